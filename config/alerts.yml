@@ -3,23 +3,48 @@
 # Scrape /metrics on the admin port of every node; it needs no token. By default, admin.listen accepts connections only
 # from the node's own machine. The quota alert also needs /metrics/buckets, which requires a token.
 #
+# A server with several disks is one target, whose series have the label "disk". "This node" then means that disk.
+#
 # A counter is not exported until its first increment. The corruption alert therefore tests the counters' values rather
 # than their rates, and it clears when the node restarts.
 groups:
   - name: quorate
     rules:
       - alert: QuorateNodeDown
-        expr: max without (instance) (quorate_gossip_peers{liveness="down"}) > 0
+        expr: max without (instance, disk) (quorate_gossip_peers{liveness="down"}) > 0
         for: 5m
         annotations:
-          summary: "Nodes down: {{ $value }}. Run 'quorate status' to identify them, and restart them."
+          summary: "Nodes or disks down: {{ $value }}. Run 'quorate status' to identify them, and restart them."
+      - alert: QuorateDiskDown
+        expr: quorate_disk_up == 0
+        for: 2m
+        annotations:
+          summary: "The disk {{ $labels.disk }} of this server is down. Run 'quorate disk list' for the remedy."
+      - alert: QuorateRedundancyExhausted
+        expr: >-
+          max without (instance, disk, liveness) (quorate_gossip_peers{liveness="down"})
+          - max without (instance, disk, state) (quorate_healing_members{state="out"})
+          >= (min without (instance, disk, domain) (quorate_layout_failures_tolerated{domain="disk"}) > 0)
+        for: 1h
+        annotations:
+          summary: "One more failed disk or node may stop requests. Run 'quorate status' for the remedy."
+      - alert: QuorateNoRedundancy
+        expr: max without (instance, disk) (quorate_disk_notices) > 0
+        for: 1h
+        annotations:
+          summary: "The failure of one device can lose data ({{ $labels.code }}). Run 'quorate status' for the remedy."
+      - alert: QuorateMetadataBackupFails
+        expr: quorate_store_backup_failed > 0
+        for: 15m
+        annotations:
+          summary: "This node cannot back up its metadata. Run 'quorate status' for the cause."
       - alert: QuorateHealingBlocked
-        expr: max without (instance) (quorate_healing_members{state="blocked"}) > 0
+        expr: max without (instance, disk) (quorate_healing_members{state="blocked"}) > 0
         for: 5m
         annotations:
           summary: "Nodes that are down and whose data cannot be re-replicated: {{ $value }}. Run 'quorate node list' to see why."
       - alert: QuorateNodeOut
-        expr: max without (instance) (quorate_healing_members{state="out"}) > 0
+        expr: max without (instance, disk) (quorate_healing_members{state="out"}) > 0
         for: 1d
         annotations:
           summary: "Nodes that have been marked out for a day: {{ $value }}. Start, remove or replace them."
@@ -36,27 +61,27 @@ groups:
         annotations:
           summary: "This node restarted {{ $value }} times in 30 minutes. Check its log for the cause."
       - alert: QuorateNoQuorum
-        expr: max without (instance) (quorate_partitions_without_quorum) > 0
+        expr: max without (instance, disk) (quorate_partitions_without_quorum) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "Partitions without a quorum (keys={{ $labels.keys }}): {{ $value }}. Run 'quorate status' to see which nodes are missing."
       - alert: QuorateObjectsUnreadable
-        expr: sum without (instance) (quorate_objects_at_risk{state=~"unreadable|lost"}) > 0
+        expr: sum without (instance, disk) (quorate_objects_at_risk{state=~"unreadable|lost"}) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "Objects that are {{ $labels.state }}: {{ $value }}. Run 'quorate object list --unreadable' to list them."
       - alert: QuorateDataLost
-        expr: max without (instance) (quorate_lost_shards) > 0
+        expr: max without (instance, disk) (quorate_lost_shards) > 0
         labels:
           severity: critical
         annotations:
           summary: "Index shards that lost all replicas: {{ $value }}. Run 'quorate loss list' to see the affected buckets."
       - alert: QuorateWritesPossiblyLost
-        expr: max without (instance) (quorate_possible_loss_shards) > 0
+        expr: max without (instance, disk) (quorate_possible_loss_shards) > 0
         labels:
           severity: warning
         annotations:
@@ -114,7 +139,7 @@ groups:
         annotations:
           summary: "Less than 10% of this node's disk space, or less than 5% of one disk, is free. Free space or delete objects."
       - alert: QuorateDiskSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(quorate_store_write_seconds_bucket[10m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (instance, disk, le) (rate(quorate_store_write_seconds_bucket[10m]))) > 0.5
         for: 10m
         annotations:
           summary: "The p99 latency of fsynced writes on this node exceeds 500 ms. Check its disk."
@@ -162,8 +187,8 @@ groups:
           summary: "This node cannot fetch missing data from any replica (extents missing: {{ $value }}). Check whether nodes are down."
       - alert: QuorateRequestsFail
         expr: >-
-          sum without (instance, operation, status) (rate(quorate_s3_requests_total{status="5xx"}[5m]))
-          / sum without (instance, operation, status) (rate(quorate_s3_requests_total{status!="throttled"}[5m])) > 0.01
+          sum without (instance, disk, operation, status) (rate(quorate_s3_requests_total{status="5xx"}[5m]))
+          / sum without (instance, disk, operation, status) (rate(quorate_s3_requests_total{status!="throttled"}[5m])) > 0.01
         for: 5m
         labels:
           severity: critical
@@ -171,63 +196,63 @@ groups:
           summary: "More than 1% of S3 requests fail with a 5xx status. Run 'quorate status'."
       - alert: QuorateKvRequestsFail
         expr: >-
-          sum without (instance, operation, status) (rate(quorate_kv_requests_total{status="5xx"}[5m]))
-          / sum without (instance, operation, status) (rate(quorate_kv_requests_total{status!="throttled"}[5m])) > 0.01
+          sum without (instance, disk, operation, status) (rate(quorate_kv_requests_total{status="5xx"}[5m]))
+          / sum without (instance, disk, operation, status) (rate(quorate_kv_requests_total{status!="throttled"}[5m])) > 0.01
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "More than 1% of key-value requests fail with a 5xx status. Run 'quorate status'."
       - alert: QuorateConfigurationInvalid
-        expr: quorate_config_reload_failed == 1
+        expr: max without (disk) (quorate_config_reload_failed == 1)
         for: 10m
         annotations:
           summary: "The node rejected its configuration and would not restart with it. Run 'quorate config reload' to see the cause."
       - alert: QuorateOverloaded
         # These requests receive a 503 response before the per-API request counters see them.
-        expr: rate(quorate_http_requests_refused_total[5m]) > 0.1
+        expr: sum without (disk) (rate(quorate_http_requests_refused_total[5m])) > 0.1
         for: 5m
         annotations:
           summary: "The '{{ $labels.listener }}' listener rejects {{ $value }} requests per second. Raise limits.requests or add nodes."
       - alert: QuorateQuotaNearlyReached
-        expr: max without (instance) (quorate_bucket_quota_used_percent) >= 90
+        expr: max without (instance, disk) (quorate_bucket_quota_used_percent) >= 90
         for: 10m
         annotations:
           summary: "The {{ $labels.scope }} {{ $labels.name }} has used {{ $value }}% of its quota. Delete objects, or raise the quota."
       - alert: QuorateTenantThrottled
-        expr: sum without (instance) (rate(quorate_rate_limit_rejections_total[5m])) > 1
+        expr: sum without (instance, disk) (rate(quorate_rate_limit_rejections_total[5m])) > 1
         for: 15m
         annotations:
           summary: "A rate limit ({{ $labels.scope }}, {{ $labels.limit }}) rejects {{ $value }} requests per second. Run 'quorate top --by principal --status 503' to identify the tenant."
       - alert: QuorateIdentityProviderDown
-        expr: quorate_oidc_issuer_up == 0 or quorate_ldap_up == 0
+        expr: max without (disk) (quorate_oidc_issuer_up == 0 or quorate_ldap_up == 0)
         for: 5m
         annotations:
           summary: "This node cannot use an OpenID Connect issuer or the LDAP server. Run 'quorate status' for the cause."
       - alert: QuorateVaultFault
-        expr: quorate_vault_fault > 0
+        expr: max without (disk) (quorate_vault_fault > 0)
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "This node cannot use Vault ({{ $labels.kind }}). Run 'quorate status' for the remedy."
       - alert: QuorateObjectsZoneUnsafe
-        expr: quorate_zone_unsafe_objects > 0
+        expr: sum without (disk) (quorate_zone_unsafe_objects) > 0
         for: 1h
         annotations:
-          summary: "Objects that would not survive the loss of a zone: {{ $value }}. Run 'quorate status' for the remedy."
+          summary: "Objects that would not survive the loss of a zone or server: {{ $value }}. Run 'quorate status' for the remedy."
       - alert: QuorateReencodingFails
         expr: increase(quorate_reencoding_failures_total[30m]) > 0 and increase(quorate_reencoded_bytes_total[30m]) == 0
         for: 1h
         annotations:
           summary: "Re-encoding on this node keeps failing and makes no progress. Run 'quorate transfers' for the cause."
       - alert: QuorateMetadataNarrow
-        expr: quorate_layout_narrow_buckets > 0
+        expr: max without (disk) (quorate_layout_narrow_buckets > 0)
         for: 1h
         annotations:
           summary: "Buckets whose metadata survives fewer failures than their erasure code: {{ $value }}. Run 'quorate status' for the reason."
       - alert: QuorateRangeLimitNear
-        expr: quorate_layout_ranges > 0.9 * 32768
+        expr: max without (disk) (quorate_layout_ranges > 0.9 * 32768)
         for: 1h
         annotations:
           summary: "The cluster has {{ $value }} of at most 32,768 ranges. Delete unused buckets, or raise index.split_size."
@@ -242,12 +267,12 @@ groups:
         annotations:
           summary: "Packing on this node keeps failing and makes no progress. Run 'quorate workers' for the cause."
       - alert: QuorateSecretMismatch
-        expr: quorate_peer_secret_mismatches > 0
+        expr: max without (disk) (quorate_peer_secret_mismatches > 0)
         for: 5m
         annotations:
           summary: "Peers whose cluster secret differs from this node's: {{ $value }}. Run 'quorate status'."
       - alert: QuorateSecretRotationUnfinished
-        expr: quorate_previous_secret_accepted > 0
+        expr: max without (disk) (quorate_previous_secret_accepted > 0)
         for: 24h
         annotations:
           summary: "This node still accepts the previous cluster secret. Run 'quorate secret status' and finish the rotation."
@@ -257,12 +282,12 @@ groups:
         annotations:
           summary: "This node cannot vote in Paxos rounds for strong keys. It regains its vote once all nodes are up at the same time."
       - alert: QuorateReplicaIncomplete
-        expr: quorate_replication_problems > 0
+        expr: max without (disk) (quorate_replication_problems > 0)
         for: 5m
         annotations:
           summary: "Replications whose target lacks data: {{ $value }}. Run 'quorate replication status'."
       - alert: QuorateImportStalled
-        expr: quorate_import_stalled > 0
+        expr: max without (disk) (quorate_import_stalled > 0)
         for: 5m
         annotations:
           summary: "Imports that cannot finish: {{ $value }}. Run 'quorate bucket import status'."
@@ -322,55 +347,55 @@ groups:
         annotations:
           summary: "This node has dropped S3 server access log records ({{ $labels.reason }}). Run 'quorate status' and 'quorate workers'."
       - alert: QuorateBucketFrozen
-        expr: quorate_site_placement_problems{problem="frozen"} > 0
+        expr: max without (disk) (quorate_site_placement_problems{problem="frozen"} > 0)
         for: 1m
         annotations:
           summary: "A switch between sites has paused the writes to buckets: {{ $value }}. Run 'quorate site buckets'."
       - alert: QuorateBucketHomeDown
-        expr: quorate_site_placement_problems{problem="home_down"} > 0
+        expr: max without (disk) (quorate_site_placement_problems{problem="home_down"} > 0)
         for: 1m
         annotations:
           summary: "The home site of buckets is unreachable: {{ $value }}. Restore it, or run 'quorate site failover SITE'."
       - alert: QuorateBucketFailedOver
-        expr: quorate_site_placement_problems{problem="failed_over"} > 0
+        expr: max without (disk) (quorate_site_placement_problems{problem="failed_over"} > 0)
         for: 1h
         annotations:
           summary: "Buckets whose former home has not returned since their failover: {{ $value }}. Run 'quorate site buckets'."
       - alert: QuorateBucketCopyDiffers
-        expr: quorate_site_placement_problems{problem="differs"} > 0
+        expr: max without (disk) (quorate_site_placement_problems{problem="differs"} > 0)
         for: 30m
         annotations:
           summary: "Buckets with a copy that differs from the home: {{ $value }}. Run 'quorate site verify'."
       - alert: QuorateSiteWriteConflicts
-        expr: quorate_site_placement_problems{problem="conflicts"} > 0
+        expr: max without (disk) (quorate_site_placement_problems{problem="conflicts"} > 0)
         for: 5m
         annotations:
           summary: "Writes were set aside after a failover. Run 'quorate site conflicts'."
       - alert: QuorateClockSkew
-        expr: abs(quorate_time_offset_seconds) > 5
+        expr: max without (disk) (abs(quorate_time_offset_seconds) > 5)
         for: 5m
         annotations:
           summary: "This node's clock differs from cluster time by {{ $value }} s. Run 'chronyc makestep'."
       - alert: QuorateTimeUnconfirmed
-        expr: quorate_time_confirmed == 0
+        expr: max without (disk) (quorate_time_confirmed == 0)
         for: 5m
         annotations:
           summary: "This node has paused automatic deletions, because its time is not confirmed. Run 'quorate status'."
       - alert: QuorateSiteUnreachable
-        expr: quorate_site_reachable == 0
+        expr: max without (disk) (quorate_site_reachable == 0)
         for: 2m
         annotations:
           summary: "This node cannot reach the site {{ $labels.site }}. Run 'quorate site list' for the cause."
       - alert: QuorateSiteRegistryStale
-        expr: quorate_site_registry_age_seconds > 60 or quorate_site_registry_age_seconds < 0
+        expr: max without (disk) (quorate_site_registry_age_seconds > 60 or quorate_site_registry_age_seconds < 0)
         for: 2m
         annotations:
           summary: "This site lacks recent buckets, identities or settings of the principal site. Run 'quorate site list'."
       - alert: QuorateSiteRestored
-        expr: quorate_site_restored > 0
+        expr: max without (disk) (quorate_site_restored > 0)
         annotations:
           summary: "This site was restored from an older copy and is catching up. Run 'quorate site list'."
       - alert: QuorateSiteChangesLost
-        expr: quorate_site_lost_changes > 0
+        expr: max without (disk) (quorate_site_lost_changes > 0)
         annotations:
           summary: "A forced promotion discarded changes at this site: {{ $value }}. Run 'quorate site list'."

@@ -96,8 +96,8 @@ pub mod ring {
         LIST_LENGTH_MAX, Layout, LayoutAssignment, LayoutDraft, LayoutError, LayoutReport,
         LayoutVersion, MEMBERS_MAX, METADATA_VOTERS_MAX, Member, MemberChange, Movement,
         NodeReport, OutMember, Partition, PartitionBounds, PartitionCount, PreferenceList,
-        RANGES_MAX, Reassignment, Rebalance, ReplicationFactorReport, ShardRange, ShardSegment,
-        SplitShard, Splits, Token, VoterSet, is_valid_boundary,
+        RANGES_MAX, Reassignment, Rebalance, ReplicationFactorReport, ScanRange as ShardSegment,
+        ShardRange, SplitShard, Splits, Token, VoterSet, is_valid_boundary,
     };
 
     #[doc(hidden)]
@@ -527,9 +527,9 @@ pub mod s3 {
 
 /// Exports of [`quorate_node`].
 pub mod node {
+    pub use quorate_node::compat::{ServeOptions, preflight, serve};
     pub use quorate_node::{
-        EmptyDirectory, Node, NodeEnvironment, NodeSettings, ServeOptions, StartError, StoredState,
-        preflight, serve,
+        EmptyDirectory, Node, NodeEnvironment, NodeSettings, StartError, StoredState,
     };
 
     #[doc(hidden)]
@@ -537,13 +537,16 @@ pub mod node {
 
     /// Exports of [`quorate_node::config`].
     pub mod config {
+        pub use quorate_node::compat::{
+            Admin, Classes, CompletedConfig, Config, Limits, Node, Oidc, S3,
+        };
         pub use quorate_node::config::{
-            Admin, Audit, Classes, Cluster, CompletedConfig, Config, ConfigError, Console,
-            DirectoryChoice, Fault, FilelessMode, GeneratedSettings, GeneratedSettingsError,
-            HostPort, Index, InitialResources, InitialResourcesError, InvalidHostPort, Kv, Ldap,
-            Limits, Log, LogFormat, MIGRATION_GUIDE, MinioError, MinioVariables, Node, Oidc,
-            OidcIssuer, Packing, Peer, RootCredential, S3, Secret, StartingUser, Store, Vault,
-            Website, ignored_minio_variables, parse_duration, with_minio_env_file,
+            Audit, Cluster, ConfigError, Console, DirectoryChoice, Fault, FilelessMode,
+            GeneratedSettings, GeneratedSettingsError, HostPort, Index, InitialResources,
+            InitialResourcesError, InvalidHostPort, Kv, Ldap, Log, LogFormat, MIGRATION_GUIDE,
+            MinioError, MinioVariables, OidcIssuer, Packing, Peer, RootCredential, Secret,
+            StartingUser, Store, Vault, Website, ignored_minio_variables, parse_duration,
+            with_minio_env_file,
         };
 
         #[doc(hidden)]

@@ -15,6 +15,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("base/types", 1),
     ("base/causality", 2),
     ("base/cipher", 2),
+    ("base/compression", 2),
     ("base/ring", 2),
     ("base/merkle", 2),
     ("base/env", 2),
@@ -86,6 +87,7 @@ const PURE: &[&str] = &[
     "base/types",
     "base/causality",
     "base/cipher",
+    "base/compression",
     "base/ring",
     "base/merkle",
     "base/consensus",
@@ -111,6 +113,8 @@ const IO_APIS: &[&str] = &[
 const IO_MODULES: &[&str] = &[
     "base/env/bulk_runtime.rs",
     "store/direct_io.rs",
+    "store/file_system.rs",
+    "store/offline_meta.rs",
     "store/os_disk.rs",
     "store/page_cache.rs",
     "store/rocks.rs",
@@ -284,7 +288,9 @@ fn the_features_crate_names_every_dependency() {
 
 #[test]
 fn every_link_in_the_manual_resolves() {
-    let mut pages = pages_in(&root());
+    let beside_code = ["", "benchmarks", "jepsen", "simulation", "src", "src/store", "tests/e2e"];
+    let mut pages: Vec<PathBuf> =
+        beside_code.iter().flat_map(|directory| pages_in(&root().join(directory))).collect();
     let mut directories = vec![root().join("docs")];
     while let Some(directory) = directories.pop() {
         pages.extend(pages_in(&directory));
@@ -394,8 +400,9 @@ fn mark_tests(sources: &mut [Source]) {
 }
 
 fn violations(sources: &[Source]) -> Vec<String> {
-    let rules: [fn(&Source) -> Vec<String>; 10] = [
+    let rules: [fn(&Source) -> Vec<String>; 11] = [
         imports,
+        compat_imports,
         purity,
         direct_io,
         placement_lookups,
@@ -696,6 +703,20 @@ fn ancestors(source: &Source) -> Vec<String> {
     at.map(|at| source.violation(at, "super::super: write the path from crate::")).collect()
 }
 
+/// Keeps the released definitions at the boundary: only the facade may import a `compat` module.
+fn compat_imports(source: &Source) -> Vec<String> {
+    if source.path == "facade.rs" || source.path.contains("/compat") {
+        return Vec::new();
+    }
+    let is_import = |at: &usize| {
+        let (before, rest) = source.code.split_at(*at);
+        let statement = before.rsplit(';').next().unwrap_or_default();
+        rest.starts_with("compat::") || !words(statement, "use").is_empty()
+    };
+    let found = words(&source.code, "compat").into_iter().filter(is_import);
+    found.map(|at| source.violation(at, "imports compat: use the complete type")).collect()
+}
+
 /// Rejects generic file names.
 fn names(source: &Source) -> Vec<String> {
     let name = source.path.rsplit('/').next().unwrap_or_default();
@@ -929,6 +950,13 @@ mod checker {
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].contains("Level belongs to the layer quorum"), "{found:?}");
         assert!(found[1].contains("calls restore in the layer repair"), "{found:?}");
+    }
+
+    #[test]
+    fn only_the_facade_may_import_released_definitions() {
+        check("node/a.rs", "fn f(a: crate::compat::Config) {}", &["imports compat"]);
+        check("cli/a.rs", "use quorate_node::{compat as old};", &["imports compat"]);
+        check("node/a.rs", "mod compat; struct A { compat: bool }", &[]);
     }
 
     #[test]

@@ -2,11 +2,13 @@
 
 To regenerate a module, run the first command with Rust 1.95 in a checkout of that commit, and the second one here:
 
-    RUSTC_BOOTSTRAP=1 cargo rustdoc --lib -- -Z unstable-options --output-format json --document-hidden-items
-    python3 scripts/exported_api 0e08512 CHECKOUT/target/doc/quorate.json > tests/compatibility/api_0e08512.rs
+    RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="-Z unstable-options --output-format json --document-hidden-items" \\
+        cargo doc --workspace --lib --no-deps --exclude quorate-simulation --exclude quorate-jepsen
+    python3 scripts/exported_api e010cb8 CHECKOUT/target/doc --after tests/compatibility/api_0e08512.rs \\
+        > tests/compatibility/api_e010cb8.rs
 
-The script lists on standard error the types that appear in exported signatures but have no exported path. It reads the
-JSON of one crate, so it checks only the path of an item that is re-exported from another crate, and lists those too.
+The script lists on standard error the types that appear in exported signatures but have no exported path. It checks
+only the path of an item that is re-exported from a third-party crate, and lists those too.
 If the output names a third-party item by a wrong path, extend `PUBLIC_MODULES` in `rustdoc.py`.
 """
 
@@ -20,6 +22,7 @@ from collections.abc import Iterator
 from checks import item_checks
 from rustdoc import Crate
 from syntax import Syntax
+from workspace import merge
 
 HEADER = """\
 //! The exported API of commit COMMIT, as code that is compiled but never run.
@@ -57,14 +60,20 @@ def imports(crate: Crate) -> Iterator[str]:
         yield textwrap.fill(declaration, 120, subsequent_indent="    ").replace("~", " ")
 
 
-def functions(syntax: Syntax) -> Iterator[str]:
-    """Yields one function for each exported item."""
+def functions(syntax: Syntax, earlier: str) -> Iterator[str]:
+    """Yields one function for each exported item, without the checks that the text `earlier` contains."""
+    earlier = " ".join(earlier.split())
     for key, (export, *_) in sorted(syntax.crate.exports.items(), key=lambda entry: entry[1]):
         item = syntax.crate.items.get(key)
         if not item or item["crate_id"] != 0:
             print(f"defined in another crate: {export.path}", file=sys.stderr)
         elif "module" not in item["inner"]:
-            body = "\n".join(item_checks(syntax, item))
+            checks = list(item_checks(syntax, item))
+            added = [check for check in checks if f" {' '.join(check.split())} " not in earlier]
+            if not added:
+                continue
+            # The checks of a trait refer to each other.
+            body = "\n".join(checks if "trait" in item["inner"] else added)
             body = f"\n{textwrap.indent(body, '    ')}\n" if "\n" in body else f" {body} "
             yield f"fn {'_'.join(export.path.split('::')[1:])}() {{{body}}}"
 
@@ -72,10 +81,14 @@ def functions(syntax: Syntax) -> Iterator[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("commit", help="the commit that the module's comment names")
-    parser.add_argument("json", type=pathlib.Path, help="rustdoc's output for that commit")
+    parser.add_argument("directory", type=pathlib.Path, help="rustdoc's output for that commit")
+    parser.add_argument("--after", type=pathlib.Path, nargs="+", default=[], help="modules whose checks are omitted")
     arguments = parser.parse_args()
-    syntax = Syntax(Crate(json.loads(arguments.json.read_bytes())), set())
-    print(HEADER.replace("COMMIT", arguments.commit), *imports(syntax.crate), "", *functions(syntax), sep="\n")
+    documents = {path.stem: json.loads(path.read_bytes()) for path in sorted(arguments.directory.glob("quorate*.json"))}
+    facade = documents.pop("quorate")
+    syntax = Syntax(Crate(merge(facade, list(documents.values()))), set())
+    checks = functions(syntax, "".join(path.read_text() for path in arguments.after))
+    print(HEADER.replace("COMMIT", arguments.commit), *imports(syntax.crate), "", *checks, sep="\n")
     for name in sorted(syntax.unnameable):
         print(f"not nameable: {name}", file=sys.stderr)
 

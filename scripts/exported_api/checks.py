@@ -151,6 +151,8 @@ def function(syntax: Syntax, path: str, item: Json, outer_generics: Json) -> str
     pointer = f"fn({', '.join(inputs)}){returns}"
     if not (is_generic or qualifiers or "impl " in pointer) and is_complete(pointer):
         return f"let _: {f'for{angled(parameters)} ' if parameters else ''}{pointer} = {path};"
+    if "impl Into<_>" in inputs:
+        return f"// {path} is not checked here, because its signature does not name the argument's type."
 
     named = list(zip(string.ascii_lowercase, inputs, strict=False))
     arguments = ", ".join(f"{name}: {text}" for name, text in named if is_complete(text))
@@ -210,7 +212,9 @@ def trait(syntax: Syntax, name: str, inner: Json) -> Iterator[str]:
     parameters += ["AnyState", *(f"{key}: {syntax.bounds(value['bounds'])}" for key, value in types.items())]
     predicates += [f"Self: {supertraits}"] if supertraits else []
     required = [member for member in members if not has_default(member)]
-    implementers = {"OnlyRequired": required} | ({"AllItems": members} if members != required else {})
+    # A program cannot override a method whose signature it cannot write.
+    writable = [member for member in members if member in required or is_complete(trait_item(syntax, member))]
+    implementers = {"OnlyRequired": required} | ({"AllItems": writable} if writable != required else {})
     for implementer, items in implementers.items():
         yield f"struct {implementer}<T>(T);"
         target = f"{implementer}<{tupled(['AnyState', *types])}>"

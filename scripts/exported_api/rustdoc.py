@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 Json = Any
 FORMAT_VERSION = 57
+HIDDEN = {"other": "#[doc(hidden)]"}
 STANDARD_CRATES = ("std", "core", "alloc")
 PRELUDE = set(
     "AsRef Box Clone Copy Default DoubleEndedIterator Eq ExactSizeIterator Extend Fn FnMut FnOnce From FromIterator "
@@ -51,14 +52,12 @@ def tagged(value: Json) -> tuple[str, Json]:
 
 
 class Crate:
-    """A documented library."""
+    """A documented library, as `workspace.merge` returns it."""
 
     def __init__(self, document: Json) -> None:
-        if document["format_version"] != FORMAT_VERSION:
-            raise SystemExit(f"cannot read rustdoc format {document['format_version']}: use Rust 1.95")
-        self.items: dict[int, Json] = {int(key): item for key, item in document["index"].items()}
-        self.definitions: dict[int, Json] = {int(key): entry for key, entry in document["paths"].items()}
-        self.exports: dict[int, list[Export]] = {}
+        self.items: dict[str, Json] = document["index"]
+        self.definitions: dict[str, Json] = document["paths"]
+        self.exports: dict[str, list[Export]] = {}
         root = self.items[document["root"]]
         self._walk(root, root["name"], is_hidden=False)
         for exports in self.exports.values():
@@ -68,16 +67,16 @@ class Crate:
         # The test imports the types whose names are unambiguous, and spells out the paths of the others.
         self.imported = {export for export in types.values() if counts[export.name] == 1}
 
-    def _is_type(self, key: int) -> bool:
+    def _is_type(self, key: str) -> bool:
         return key in self.items and tagged(self.items[key]["inner"])[0] in ("struct", "enum", "trait", "type_alias")
 
-    def _members(self, module: Json, is_hidden: bool) -> Iterator[tuple[int, str, bool]]:
+    def _members(self, module: Json, is_hidden: bool) -> Iterator[tuple[str, str, bool]]:
         """Yields the id, the name and the hidden flag of each member. An explicit name shadows a glob."""
-        explicit: list[tuple[int, str, bool]] = []
-        globbed: list[tuple[int, str, bool]] = []
+        explicit: list[tuple[str, str, bool]] = []
+        globbed: list[tuple[str, str, bool]] = []
         for key in module["inner"]["module"]["items"]:
             item = self.items[key]
-            hidden = is_hidden or {"other": "#[doc(hidden)]"} in item["attrs"]
+            hidden = is_hidden or HIDDEN in item["attrs"]
             use = item["inner"].get("use")
             if not use:
                 explicit.append((key, item["name"], hidden))
@@ -95,7 +94,7 @@ class Crate:
             if key in self.items and "module" in self.items[key]["inner"]:
                 self._walk(self.items[key], f"{path}::{name}", hidden)
 
-    def name(self, key: int) -> str | None:
+    def name(self, key: str) -> str | None:
         """Returns the name of an item in the test, or None if a program cannot name the item."""
         if key in self.exports:
             export = self.exports[key][0]

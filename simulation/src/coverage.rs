@@ -55,6 +55,7 @@ pub const MARKS: &[&str] = &[
     "Merkle leaves are recomputed",
     "a Paxos operation continues on a new replica set",
     "a Paxos round resolves a read conflict",
+    "a body is compressed",
     "a body is re-encoded",
     "a body moves from a pack to its own extent",
     "a bucket gets another number of metadata replicas",

@@ -19,6 +19,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::costs;
+use crate::disk::SimDisk;
 use crate::io_counters;
 use crate::power::{Power, Step};
 use crate::stalls::Device;
@@ -43,6 +44,8 @@ struct State {
     unsynced: Vec<Vec<(Family, Bytes, Option<Bytes>)>>,
     write_error: Option<StoreError>,
     working_space: u64,
+    /// The hard disk whose head each sync moves.
+    hard_disk: Option<SimDisk>,
     dead: bool,
 }
 
@@ -86,6 +89,11 @@ impl MemMeta {
         let state = State { write_error: None, ..old.clone() };
         old.dead = true;
         Self { state: Arc::new(RwLock::new(state)), power, device: self.device.clone() }
+    }
+
+    /// Makes each later sync cost a seek on `disk`.
+    pub(crate) fn share_head_with(&self, disk: &SimDisk) {
+        self.state.write().hard_disk = Some(disk.clone());
     }
 
     /// Makes all later writes fail with `error`. `None` lets writes succeed again.
@@ -196,6 +204,7 @@ impl MetaStore for MemMeta {
         }
         if durability == Durability::Synced {
             io_counters::count(|counters| counters.syncs += 1);
+            state.hard_disk.iter().for_each(SimDisk::seek);
             state.unsynced.clear();
         }
         Ok(())
@@ -212,6 +221,7 @@ impl MetaStore for MemMeta {
             return Err(power_off_error());
         }
         io_counters::count(|counters| counters.syncs += 1);
+        state.hard_disk.iter().for_each(SimDisk::seek);
         state.unsynced.clear();
         Ok(())
     }

@@ -6,9 +6,9 @@ use quorate_base::env::mutation::Mutation;
 use serde::{Deserialize, Serialize};
 
 use crate::entropy::Seed;
-use crate::mutations;
 use crate::scenario::{Plan, Report, RunOptions, Scenario};
 use crate::trace::TextLog;
+use crate::{bugs, mutations};
 
 /// All inputs that are needed to reproduce a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,8 +50,8 @@ impl Recording {
     /// Returns an error if the scenario or planted bug does not exist, or the run cannot complete.
     pub fn run(&self, text: TextLog) -> anyhow::Result<Report> {
         let scenario = mutations::scenario_of(&self.scenario)?;
-        let mutation = self.mutation.as_deref().map(mutations::find).transpose()?;
+        let mutation = self.mutation.as_deref().map(bugs::known_name).transpose()?;
         let options = RunOptions { span: Duration::from_secs(self.seconds), text };
-        mutations::run_plan(mutation, scenario, (Seed(self.seed), &self.plan), options)
+        mutations::run_plan_with_bug(mutation, scenario, (Seed(self.seed), &self.plan), options)
     }
 }

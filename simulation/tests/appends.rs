@@ -164,7 +164,12 @@ impl TestCluster {
     }
 
     async fn extents(&self) -> usize {
-        self.node(1).catalog.kept_body(&self.bucket, &self.key).await.unwrap().extents_count
+        self.node(1)
+            .catalog
+            .current_body_placement(&self.bucket, &self.key)
+            .await
+            .unwrap()
+            .extents_count
     }
 
     /// Appends until the object has a manifest, and returns the object's contents.
@@ -185,7 +190,7 @@ impl TestCluster {
     }
 
     async fn wait_until_all_space_is_freed(&self) {
-        let stored = |number| self.node(number).blobs.segments().figures().live_bytes;
+        let stored = |number| self.node(number).blobs.segments().stats().live_bytes;
         for _ in 0..900 {
             if (1..=3).map(stored).sum::<u64>() == 0 {
                 return;
@@ -359,8 +364,12 @@ fn an_append_follows_a_body_that_is_packed_and_reencoded() {
         let settings = PackSettings { age: Duration::ZERO, ..PackSettings::default() };
         (1..=3).for_each(|number| harness.node(number).start_packing(settings));
         harness.sleep_seconds(5).await;
-        let packed =
-            harness.node(1).catalog.kept_body(&harness.bucket, &harness.key).await.unwrap();
+        let packed = harness
+            .node(1)
+            .catalog
+            .current_body_placement(&harness.bucket, &harness.key)
+            .await
+            .unwrap();
         assert!(packed.extents[0].extent.length > packed.size);
 
         let mut expected = [record("0", 64 << 10), record("first", 96)].concat();

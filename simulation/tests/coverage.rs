@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use quorate_base::env::mutation::Mutation;
 use quorate_simulation::bugs;
 use quorate_simulation::coverage::{MARKS, POINTS};
-use quorate_simulation::mutations::{Detector, LIBRARY, TABLE};
+use quorate_simulation::mutations::{Detector, LIBRARY};
 
 /// Returns the string arguments of all `<call>("…")` calls in the production sources.
 fn literals(call: &str) -> Vec<String> {
@@ -57,15 +56,7 @@ fn coverage_probe_list_matches_the_sources() {
 
 #[test]
 fn every_planted_bug_is_listed_once() {
-    let mut in_table: Vec<Mutation> = TABLE.iter().map(|entry| entry.mutation).collect();
-    in_table.sort_unstable();
-
-    assert_eq!(in_table, Mutation::ALL, "each planted bug must be listed exactly once");
-}
-
-#[test]
-fn named_bugs_match_the_sources() {
-    let mut listed: Vec<&str> = bugs::NAMED.iter().map(|bug| bug.name).collect();
+    let mut listed: Vec<&str> = bugs::ALL.iter().map(|bug| bug.name).collect();
     listed.sort_unstable();
     // The documentation of `has_bug` uses a placeholder.
     let found: BTreeSet<String> =

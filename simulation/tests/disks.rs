@@ -340,7 +340,7 @@ async fn extent_deleted_during_a_move_remains_on_no_disk() {
             disks = machine.restart(&[A, B]).await;
         }
 
-        let left = (machine.index_row_count(), disks.figures().live_bytes);
+        let left = (machine.index_row_count(), disks.stats().live_bytes);
         assert_eq!(left, (0, 0), "a deleted extent still counts");
     }
 }
@@ -393,7 +393,7 @@ async fn retiring_a_disk_survives_a_power_failure_at_every_step() {
                 (15, 15),
                 "step {steps}"
             );
-            assert_eq!(disks.figures().live_bytes, 15 * 2 * 940, "step {steps}");
+            assert_eq!(disks.stats().live_bytes, 15 * 2 * 940, "step {steps}");
             if !retire_acknowledged {
                 disks.retire(directory).await.unwrap();
             }

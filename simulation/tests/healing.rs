@@ -4,6 +4,7 @@
 mod absence;
 mod out_members;
 mod reserved_slots;
+mod servers;
 mod voters;
 mod widening;
 
@@ -15,7 +16,7 @@ use futures_util::TryStreamExt;
 use quorate_base::ring::{Layout, ShardRange};
 use quorate_base::types::{Key, NodeId, Zone};
 use quorate_catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
@@ -111,7 +112,7 @@ impl TestCluster {
             .all_partitions()
             .map(|it| [&*layout, layout.target()].map(|of| of.preference_list(it)))
             .collect();
-        let state = (transfers.await, layout.course(), layout.absences(), lists);
+        let state = (transfers.await, layout.rebalance(), layout.absences(), lists);
         panic!("timed out until {what}: {members:?}\n{state:?}");
     }
 
@@ -129,7 +130,7 @@ impl TestCluster {
     }
 
     fn is_out(&self, number: u8) -> bool {
-        self.layout().course().is_out(id(number))
+        self.layout().rebalance().is_out(id(number))
     }
 
     fn is_moving(&self) -> bool {
@@ -150,7 +151,7 @@ impl TestCluster {
     /// Checks that a member that is down is still not out after the delay, for the given reason.
     async fn assert_held(&self, number: u8, reason: &str) {
         self.sleep(OVERDUE).await;
-        assert!(self.layout().course().healing.out.is_empty(), "a member was marked out");
+        assert!(self.layout().rebalance().healing.out.is_empty(), "a member was marked out");
         assert_eq!(self.member(number).hold.as_deref(), Some(reason));
     }
 
@@ -221,7 +222,7 @@ impl TestCluster {
     }
 
     fn is_former_replica(&self, number: u8) -> bool {
-        self.layout().course().shifts.values().any(|it| it.leaving.contains(&id(number)))
+        self.layout().rebalance().shifts.values().any(|it| it.leaving.contains(&id(number)))
     }
 
     async fn health_codes(&self) -> Vec<String> {
@@ -236,7 +237,7 @@ fn dead_member_is_marked_out_and_returns_without_resurrecting_data() {
         harness.lose(4).await;
 
         assert!(harness.is_former_replica(4), "the member's disks were forgotten");
-        assert!(!harness.layout().deciders().nodes.contains(&id(4)));
+        assert!(!harness.layout().voters().nodes.contains(&id(4)));
         assert_eq!([1, 2, 3].map(|it| harness.records(it)), [KEYS.len(); 3]);
         for number in 0..8 {
             let (catalog, request) = (harness.node(1).catalog.clone(), DeletionRequest::default());
@@ -334,7 +335,7 @@ fn operators_can_add_nodes_while_a_member_is_out_and_then_remove_it() {
         harness.change(vec![StagedChange::Remove { node: id(4).to_string() }]).await;
 
         assert!(harness.layout().member(id(4)).is_none() && !harness.is_former_replica(4));
-        assert!(harness.layout().course().healing.is_empty());
+        assert!(harness.layout().rebalance().healing.is_empty());
         harness.assert_readable(KEYS).await;
     });
 }
@@ -408,7 +409,7 @@ fn member_stays_in_if_an_erasure_code_needs_it() {
             .node(1)
             .membership
             .gossip()
-            .publish(facts::REVISION, facts::SCALING_REVISION.to_string());
+            .publish(facts::REVISION, Feature::SelfHealing.revision().to_string());
         harness.cluster.crash(id(4));
 
         harness.assert_held(4, "no_spare_node").await;
@@ -424,7 +425,7 @@ fn member_stays_in_if_it_holds_the_only_replica() {
             .node(1)
             .membership
             .gossip()
-            .publish(facts::REVISION, facts::SCALING_REVISION.to_string());
+            .publish(facts::REVISION, Feature::SelfHealing.revision().to_string());
         harness.create_bucket("single", 1).await;
         let layout = harness.layout();
         let holder = (2..=4).find(|it| layout.owned_by(id(*it), 1).count() > 0).unwrap();
@@ -515,7 +516,7 @@ fn wiped_replica_waits_for_the_out_member_that_shared_its_writes() {
         harness.start(wiped).await;
 
         let is_rebuilding =
-            || harness.node(wiped).coordinator.replica().standings().rebuilt.is_under_way();
+            || harness.node(wiped).coordinator.replica().local_status().rebuilt.is_under_way();
         harness.sleep(60).await;
         assert!(is_rebuilding(), "the wiped replica counts with only one intact source");
         harness.start(5).await;

@@ -176,7 +176,7 @@ impl TestCluster {
         topology.stage(&StageRequest { wishes: vec![change] }).await.unwrap();
         topology.commit(DangerPolicy::Accepted).await.unwrap();
         for _ in 0..120 {
-            if topology.layout().unwrap().course().goal.is_none() {
+            if topology.layout().unwrap().rebalance().goal.is_none() {
                 return;
             }
             self.sleep(1).await;

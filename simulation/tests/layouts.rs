@@ -193,7 +193,7 @@ fn only_voters_store_the_layout_row() {
         // Every member compares its registry with all other members in this time.
         harness.sleep(20).await;
 
-        let voters = harness.layout(1).deciders().nodes;
+        let voters = harness.layout(1).voters().nodes;
         assert_eq!(voters.len(), 7);
         for node in (1..=8).map(World::node_id) {
             let has_row = harness.cluster.rows(node).keys().any(|key| key.0 == Family::Layouts);
@@ -211,14 +211,14 @@ fn node_becomes_a_voter_when_the_layout_exceeds_the_frame_size() {
         harness.stage(StagedChange::Add { node: World::node_id(3).to_string() }).await.unwrap();
         harness.node(1).topology.commit(DangerPolicy::Accepted).await.unwrap();
         for _ in 0..120 {
-            if harness.layout(1).course().goal.is_some() {
+            if harness.layout(1).rebalance().goal.is_some() {
                 harness.sleep(1).await;
             }
         }
 
         let layout = harness.layout(3);
-        assert!(layout.course().goal.is_none());
-        assert_eq!(layout.deciders().nodes.len(), 3);
+        assert!(layout.rebalance().goal.is_none());
+        assert_eq!(layout.voters().nodes.len(), 3);
         assert!(encode_format(&*layout).unwrap().len() > 4 << 20);
     });
 }
@@ -289,7 +289,7 @@ fn deltas_of_a_rebalance_are_a_small_fraction_of_its_layouts() {
         layout = next;
     }
 
-    assert!(layout.course().goal.is_none() && layout.course().shifts.len() > 200);
+    assert!(layout.rebalance().goal.is_none() && layout.rebalance().shifts.len() > 200);
     assert!(delta_bytes * 10 < whole_bytes, "{delta_bytes} of {whole_bytes} bytes");
 }
 

@@ -69,7 +69,7 @@ impl TestCluster {
         let has_passed = |partition| {
             nodes
                 .iter()
-                .any(|it| it.coordinator.replica().standings().floors.of(partition).purged > now)
+                .any(|it| it.coordinator.replica().local_status().floors.of(partition).purged > now)
         };
         let deadline = world.time().elapsed() + Duration::from_secs(6 * 3_600);
         while !nodes[0].topology.layout().unwrap().all_partitions().all(has_passed) {
@@ -469,5 +469,31 @@ fn quota_rejects_writes_on_all_nodes_until_an_object_is_deleted() {
         expired.unwrap();
         put(3).await.unwrap();
         assert!(put(2).await.is_err());
+    });
+}
+
+#[test]
+fn default_expiry_aborts_only_old_uploads_without_a_rule() {
+    with_bucket(11, 3, |harness| async move {
+        let (catalog, bucket) = (harness.catalog(1), &harness.bucket);
+        let filter = LifecycleFilter { prefix: Some("ruled".into()), ..LifecycleFilter::default() };
+        let rules = vec![LifecycleRule { abort_uploads: Some(9), filter, ..rule() }];
+        let change = SettingsChange::Lifecycle(rules, SmallObjectRule::default());
+        catalog.registry().change_settings(bucket, change).await.unwrap();
+        for node in 1..=3 {
+            harness.catalog(node).abort_uploads_after(Duration::from_secs(400));
+        }
+
+        // The passes run after 200 and 1,000 seconds.
+        for (name, second) in [("existing", 0), ("ruled", 0), ("later", 300), ("young", 900)] {
+            harness.sleep_until(Duration::from_secs(second)).await;
+            catalog.uploads().create(bucket, key(name), NewObject::default()).await.unwrap();
+        }
+        harness.sleep_until(Duration::from_secs(1_100)).await;
+
+        let request = ListUploads { max: 10, ..ListUploads::default() };
+        let page = catalog.uploads().list(bucket, &request).await.unwrap();
+        let open: Vec<&str> = page.uploads.iter().map(|it| it.key.as_str()).collect();
+        assert_eq!(open, ["ruled", "young"], "the wrong uploads were aborted");
     });
 }

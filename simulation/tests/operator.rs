@@ -6,11 +6,14 @@ use quorate_admin::admin_api::endpoints;
 use quorate_simulation::scenario::sites::rehearse;
 
 /// The operations that the operator never issues, each with the reason.
-const EXCLUDED: [(&str, &str); 4] = [
+const EXCLUDED: &[(&str, &str)] = &[
     ("CANCEL_PLAN", "it is a preview and changes nothing"),
+    ("CHANGE_SERVER_DISK", "it starts or stops a process, and no supervisor is simulated"),
     ("OK_TO_STOP", "it changes nothing, and the gray failures judge its result"),
     ("PLAN_WITH", "it is a preview and changes nothing"),
     ("TRACE", "it only observes requests"),
+    ("sts:AssumeRoleWithLDAPIdentity", "it stores nothing, and no directory is simulated"),
+    ("sts:AssumeRoleWithWebIdentity", "it stores nothing, and no token issuer is simulated"),
 ];
 
 /// Returns the S3 operations that change a bucket. The comment of each operation is its route.
@@ -24,16 +27,36 @@ fn bucket_operations() -> Vec<&'static str> {
     last_lines.map(|line| line.trim().split('(').next().unwrap()).collect()
 }
 
+/// Returns the IAM actions and MinIO operations that are not reads, and all STS actions.
+fn identity_operations() -> Vec<String> {
+    let iam = include_str!("../../src/access/iam_api/table.rs").lines();
+    let iam =
+        iam.filter_map(|line| Some(format!("iam:{}", line.trim().split_once(": Change(")?.0)));
+    let signed = include_str!("../../src/access/iam_api/sts.rs").split("Operation {");
+    let unsigned =
+        include_str!("../../src/access/iam_api/unsigned.rs").split("Operation::unsigned(");
+    let minio = include_str!("../../src/admin/minio_admin/operation.rs").lines().filter(|line| {
+        matches!(line.split_whitespace().next(), Some("PUT" | "POST" | "PATCH" | "DELETE"))
+    });
+    let quoted = |api: &str, text: &str| format!("{api}:{}", text.split('"').nth(1).unwrap());
+    let sts = signed.skip(1).chain(unsigned.skip(1)).map(|text| quoted("sts", text));
+    iam.chain(sts).chain(minio.map(|line| quoted("mc", line))).collect()
+}
+
 #[test]
 fn every_mutating_endpoint_and_bucket_setting_is_issued_or_excluded() {
     let mutating = endpoints::ALL.iter().filter(|it| !it.method.is_safe()).map(|it| it.name);
+    let identity_operations = identity_operations();
     let mut missing: BTreeSet<&str> = mutating.chain(bucket_operations()).collect();
-    assert!(missing.contains("DeleteBucketLifecycle"), "the S3 operations were not found");
+    missing.extend(identity_operations.iter().map(String::as_str));
+    for name in ["DeleteBucketLifecycle", "iam:DeleteUser", "sts:AssumeRole", "mc:remove-user"] {
+        assert!(missing.contains(name), "the table with {name} was not understood");
+    }
 
     let issued = rehearse().unwrap();
 
     missing.retain(|name| !issued.contains(*name));
-    for (name, reason) in EXCLUDED {
+    for &(name, reason) in EXCLUDED {
         assert!(missing.remove(name), "{name} is issued or unknown, but excluded because {reason}");
     }
     assert!(missing.is_empty(), "add {missing:?} to procedures.txt, or exclude them with a reason");

@@ -183,7 +183,7 @@ impl TestCluster {
 
     /// Waits until the nodes store at most `percent` of the bytes of `objects` objects.
     async fn wait_for_space(&self, objects: usize, percent: usize) {
-        let stored = |node: &Arc<Node>| node.blobs.segments().figures().live_bytes;
+        let stored = |node: &Arc<Node>| node.blobs.segments().stats().live_bytes;
         let limit = (objects * BODY_BYTES * percent / 100) as u64;
         let is_freed = async || self.running().iter().map(stored).sum::<u64>() <= limit;
         self.wait_until("the space is freed", is_freed).await;
@@ -236,7 +236,11 @@ impl TestCluster {
     async fn extents(&self) -> Vec<ExtentRef> {
         let mut extents = Vec::new();
         for (number, _) in self.expected.iter().filter(|(_, content)| content.is_some()) {
-            let body = self.node().catalog.kept_body(&self.bucket(), &self.keys[*number]).await;
+            let body = self
+                .node()
+                .catalog
+                .current_body_placement(&self.bucket(), &self.keys[*number])
+                .await;
             extents.push(body.unwrap().extents[0].extent);
         }
         extents
@@ -256,7 +260,7 @@ impl TestCluster {
             let layout = self.node().topology.layout().unwrap();
             layout.splits().shards.iter().any(|shard| shard.ranges.len() >= ranges)
                 && !layout.splits().needs_placement
-                && layout.course().goal.is_none()
+                && layout.rebalance().goal.is_none()
         };
         self.wait_until("the ranges are placed", is_placed).await;
         self.running().iter().for_each(|node| node.topology.set_split_size(ByteCount(0)));
@@ -544,7 +548,7 @@ fn shrinking_the_cluster_moves_packed_objects_to_a_narrower_pack() {
         let wishes = vec![StagedChange::Remove { node: leaving.to_string() }];
         topology.stage(&StageRequest { wishes }).await.unwrap();
         topology.commit(DangerPolicy::Refused).await.unwrap();
-        let is_over = async || topology.layout().unwrap().course().goal.is_none();
+        let is_over = async || topology.layout().unwrap().rebalance().goal.is_none();
         harness.wait_until("the plan is complete", is_over).await;
         harness.cluster.crash(leaving);
         assert!(harness.extents().await.iter().all(|it| it.code == "4+2".parse().ok()));
@@ -588,7 +592,7 @@ fn each_range_re_encodes_its_own_members_of_a_pack() {
         let wishes = vec![StagedChange::Remove { node: leaving.to_string() }];
         topology.stage(&StageRequest { wishes }).await.unwrap();
         topology.commit(DangerPolicy::Refused).await.unwrap();
-        let is_over = async || topology.layout().unwrap().course().goal.is_none();
+        let is_over = async || topology.layout().unwrap().rebalance().goal.is_none();
         harness.wait_until("the plan is complete", is_over).await;
         harness.cluster.crash(leaving);
         assert_eq!(harness.ranges_per_pack().await, [1].into());
@@ -625,7 +629,11 @@ fn packs_of_a_deleted_bucket_are_freed() {
 fn lost_pack_is_reported_by_its_objects_and_forgotten_with_them() {
     run(Setup { nodes: 5, n: 5, ..SMALL }, async |harness| {
         harness.pack().await;
-        let body = harness.node().catalog.kept_body(&harness.bucket(), &harness.keys[0]).await;
+        let body = harness
+            .node()
+            .catalog
+            .current_body_placement(&harness.bucket(), &harness.keys[0])
+            .await;
         for (node, share) in &body.unwrap().extents[0].owners[..2] {
             assert!(matches!(share, Share::Fragment(_)));
             harness.cluster.wipe(*node).unwrap();

@@ -119,7 +119,12 @@ impl TestCluster {
     }
 
     async fn codes(&self, level: Level, number: u32) -> Vec<Option<String>> {
-        let body = self.node().catalog.kept_body(&self.bucket(level), &key(number)).await.unwrap();
+        let body = self
+            .node()
+            .catalog
+            .current_body_placement(&self.bucket(level), &key(number))
+            .await
+            .unwrap();
         body.extents.iter().map(|stored| stored.extent.code.map(|code| code.to_string())).collect()
     }
 
@@ -127,7 +132,7 @@ impl TestCluster {
         let topology = self.node().topology.clone();
         for second in 0.. {
             let layout = topology.layout().unwrap();
-            if layout.course().goal.is_none() {
+            if layout.rebalance().goal.is_none() {
                 return;
             }
             assert!(second < 900, "{:#?}", topology.transfers(&layout).await);

@@ -210,7 +210,7 @@ impl TestCluster {
 
     fn has_vote(&self, number: u8) -> bool {
         let node = self.cluster.node(Self::id(number));
-        node.is_some_and(|node| node.coordinator.replica().electorates().has_vote())
+        node.is_some_and(|node| node.coordinator.replica().voter_state().has_vote())
     }
 
     /// Returns each node's fence for a partition, in milliseconds.
@@ -218,7 +218,9 @@ impl TestCluster {
         let nodes = self.cluster.world().nodes().into_iter();
         let nodes = nodes.map(|node| self.cluster.node(node).unwrap());
         nodes
-            .map(|node| node.coordinator.replica().standings().of(partition).ground.fence.millis())
+            .map(|node| {
+                node.coordinator.replica().local_status().of(partition).ground.fence.millis()
+            })
             .collect()
     }
 
@@ -946,7 +948,7 @@ fn hint_metrics_stay_nonzero_until_the_last_hint_is_delivered() {
         for _ in 0..2_000 {
             let stored = fallbacks.map(hints);
             for (number, stored) in fallbacks.into_iter().zip(stored) {
-                let reported = harness.node(number).hints.figures();
+                let reported = harness.node(number).hints.stats();
                 let reported: u64 = reported.values().map(|metrics| metrics.rows).sum();
                 assert!(
                     stored == 0 || reported > 0,
@@ -1399,7 +1401,7 @@ fn unrecoverable_hint_is_reported_and_does_not_block_other_hints() {
         (1..=4).for_each(|node| harness.cluster.start(TestCluster::id(node)));
         harness.sleep(60).await;
 
-        let reported = harness.node(4).hints.figures();
+        let reported = harness.node(4).hints.stats();
         let damaged: u64 = reported.values().map(|metrics| metrics.damaged).sum();
         assert_eq!((hints(&harness, 4), damaged), (corrupt, corrupt as u64), "{reported:?}");
 

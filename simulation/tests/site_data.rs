@@ -1,5 +1,8 @@
 //! Lost data at a site or in a backup: its report, its healing, and the copies that must outlive it.
 
+mod compression;
+mod verification;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -24,6 +27,7 @@ use quorate_simulation::scenario::packs::keys_of_one_shard;
 use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
 use quorate_simulation::world::{WorldOptions, simulate};
 use quorate_store::Family;
+use quorate_sync::bucket_replication::recorded_damage;
 use quorate_sync::sites::{
     CopyComparison, CopyCondition, CopyStatus, PlacementProblem, Removal, SetPlacementRequest,
     SiteError, SwitchKind, SwitchRequest, VerifyCopiesRequest,
@@ -121,10 +125,13 @@ impl Pair {
     }
 
     async fn create_backup(&self) -> Result<()> {
+        Box::pin(self.create_backup_in(locked_bucket())).await
+    }
+
+    async fn create_backup_in(&self, destination: S3Request) -> Result<()> {
         Box::pin(self.all.join(1)).await?;
-        for site in &self.all.clusters {
-            send(site, locked_bucket()).await?;
-        }
+        send(&self.all.clusters[0], locked_bucket()).await?;
+        send(&self.all.clusters[1], destination).await?;
         let s3 = RemoteBucket {
             bucket: BUCKET.to_owned(),
             region: REGION.to_owned(),
@@ -288,6 +295,40 @@ fn source_and_backup_heal_each_other() {
 }
 
 #[test]
+fn repair_resends_only_the_lost_objects_of_a_plain_backup() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_backup_in(S3Request::bucket(Method::PUT)).await?;
+        for size in SIZES {
+            send(east, request(Method::PUT, &size.to_string()).bytes("a".repeat(size))).await?;
+        }
+        pair.sleep(5).await;
+        let (services, registry) = (east.services()?, east.node()?.registry().clone());
+        let (replicator, bucket) =
+            (services.replicator().unwrap(), registry.bucket(BUCKET).unwrap());
+        let subscription = bucket.settings.subscriptions.iter().next().unwrap();
+        let reports = async |expected: u64| {
+            let count = recorded_damage(&registry, &bucket, subscription);
+            ensure!(count == expected, "the health reports {count} lost versions, not {expected}");
+            Ok(())
+        };
+        pair.lose_segments(west).await;
+        pair.all.eventually(TIMEOUT, async || reports(2).await).await?;
+
+        replicator.verify_replicas(BUCKET, serde_json::from_value(json!({"repair": true}))?)?;
+        pair.sleep(30).await;
+
+        let report = replicator.latest_verification(BUCKET)?;
+        assert!(!report.in_sync, "a damaged backup is in sync");
+        assert_eq!(report.targets.first().map(|it| it.queued), Some(2), "{report:?}");
+        for size in SIZES {
+            let read = send(west, request(Method::GET, &size.to_string())).await?;
+            assert_eq!(read.body, "a".repeat(size));
+        }
+        pair.all.eventually(TIMEOUT, async || reports(0).await).await
+    });
+}
+
+#[test]
 fn appended_and_inline_bodies_are_healed() {
     with_pair(one_node(), async |pair, [east, west]| {
         pair.create_copy(S3Request::bucket(Method::PUT)).await?;
@@ -332,6 +373,11 @@ fn noncurrent_inline_version_is_healed_on_all_replicas() {
         for site in [east, west] {
             rot_version_rows(site);
             pair.sleep(8).await;
+            if site.name == west.name {
+                // Once their own repair has failed, the replicas serve the record without its data.
+                verify(east, VerifyCopiesRequest { deep: true, ..<_>::default() }).await?;
+                pair.sleep(15).await;
+            }
             let data = verify(east, VerifyCopiesRequest { deep: true, ..REPAIR }).await?.data;
 
             let counts = data.as_ref().map(|it| (it.healed, it.damaged));
@@ -381,7 +427,7 @@ fn packed_and_erasure_coded_bodies_are_healed() {
                 let node = west.node()?;
                 let bucket = node.registry().bucket(BUCKET).unwrap();
                 for key in &keys[..2] {
-                    let body = Box::pin(node.catalog.kept_body(&bucket, key)).await?;
+                    let body = Box::pin(node.catalog.current_body_placement(&bucket, key)).await?;
                     ensure!(body.extents[0].extent.code.is_some(), "{key:?} is not erasure-coded");
                 }
                 Ok(())

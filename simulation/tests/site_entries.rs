@@ -300,3 +300,27 @@ fn write_at_a_restored_site_joins_the_writes_from_before_and_after_the_backup() 
         assert_eq!(read(&pair.west).await, "milk rice tea");
     });
 }
+
+#[test]
+fn backup_has_caught_up_with_additional_members_but_not_with_missing_ones() {
+    with_pair(1, West::Separate, async |pair| {
+        pair.back_up().await;
+        add(&pair.east, 0, &[], "milk").await;
+        pair.sleep(5).await;
+        let services = pair.east.services().unwrap();
+        let replicator = services.replicator().unwrap();
+
+        for (change, has_caught_up) in
+            [(r#"{"add":["tea"]}"#, true), (r#"{"remove":["milk"]}"#, false)]
+        {
+            let response =
+                pair.west.client(0).kv((Method::POST, ENTRY), &[], change).await.unwrap();
+            assert!(response.status.is_success(), "{:?}", response.body);
+            replicator.verify_replicas(BUCKET, serde_json::from_str("{}").unwrap()).unwrap();
+            pair.sleep(5).await;
+
+            assert_eq!(replicator.latest_verification(BUCKET).unwrap().targets[0].differing, 1);
+            assert_eq!(pair.has_caught_up().await, has_caught_up, "after {change}");
+        }
+    });
+}

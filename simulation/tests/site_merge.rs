@@ -498,13 +498,97 @@ fn write_that_overlaps_with_a_new_rule_is_not_falsely_completed() {
     });
 }
 
+/// Replicates the versioned bucket to an unversioned one, which cannot store exact replicas.
+async fn start_plain_backup(all: &[Site]) {
+    configure(&all[0], "versioning", VERSIONED).await;
+    all[2].client(0).s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
+    replicate_all(&all[0], "https://backup-1").await;
+}
+
+#[test]
+fn delayed_write_does_not_replace_a_later_one_in_a_plain_backup() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Active, async |sites, all| {
+        let (backup, internet) = (all[2].client(0), &sites.0.internet);
+        start_plain_backup(all).await;
+        sites.sleep(3).await;
+        internet.cut("east", "west");
+        internet.cut("west", "backup");
+        for (site, data) in [(&all[1], "earlier"), (&all[0], "later")] {
+            put(site, data).await;
+            sites.sleep(1).await;
+        }
+        sites.sleep(2).await;
+        assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "later");
+
+        internet.heal();
+        internet.cut("east", "west");
+
+        // West waits until the later write is ten seconds old.
+        for _ in 0..6 {
+            sites.sleep(1).await;
+            let replica = backup.s3("replica", object(Method::GET)).await.unwrap();
+            assert_eq!(replica.body, "later", "the earlier write is current");
+        }
+        sites.heal().await;
+        sites.sleep(20).await;
+        assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "later");
+    });
+}
+
+async fn resync(site: &Site) {
+    let replicator = site.services().unwrap().replicator().cloned().unwrap();
+    Box::pin(replicator.start_resync(BUCKET, &<_>::default())).await.unwrap();
+}
+
+#[test]
+fn resync_at_a_failed_home_does_not_overwrite_a_plain_backup() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
+        let backup = all[2].client(0);
+        start_plain_backup(all).await;
+        put(&all[0], "old").await;
+        sites.sleep(30).await;
+        sites.fail_over().await;
+        put(&all[1], "new").await;
+        sites.sleep(3).await;
+
+        resync(&all[0]).await;
+
+        for second in 0..80 {
+            if second == 40 {
+                sites.0.internet.heal();
+            }
+            sites.sleep(1).await;
+            let replica = backup.s3("replica", object(Method::GET)).await.unwrap();
+            assert_eq!(replica.body, "new", "the resync replaces a newer replica");
+        }
+    });
+}
+
+#[test]
+fn resync_replaces_a_plain_replica_of_a_term_that_no_site_knows() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
+        let backup = all[2].client(0);
+        start_plain_backup(all).await;
+        let created = all[0].node().unwrap().registry().bucket(BUCKET).unwrap().created.0;
+        let lost =
+            object(Method::PUT).header("x-amz-meta-quorate-source-term", format!("{created}-9"));
+        backup.s3_ok("replica", lost.bytes("lost")).await.unwrap();
+        put(&all[0], "restored").await;
+        sites.sleep(30).await;
+        assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "lost");
+
+        resync(&all[0]).await;
+        sites.sleep(90).await;
+
+        assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "restored");
+    });
+}
+
 #[test]
 fn failed_home_does_not_overwrite_a_plain_backup() {
     with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
-        configure(&all[0], "versioning", VERSIONED).await;
         let backup = all[2].client(0);
-        backup.s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
-        replicate_all(&all[0], "https://backup-1").await;
+        start_plain_backup(all).await;
         sites.sleep(3).await;
         sites.fail_over().await;
         for (site, data) in [(&all[1], "west"), (&all[0], "east")] {

@@ -332,7 +332,7 @@ async fn compaction_of_real_files_reclaims_space() {
     }
     // The segment is open for reading when compaction removes it.
     assert_eq!(log.read(ExtentId::from_bytes([3; 16]), 0, 0).await.unwrap(), Some(chunk(12)));
-    let before = log.figures().bytes;
+    let before = log.stats().bytes;
 
     let mut freed = 0;
     loop {
@@ -347,7 +347,7 @@ async fn compaction_of_real_files_reclaims_space() {
     let sizes = std::fs::read_dir(&segments).unwrap().map(|file| file.unwrap().metadata().unwrap());
     let on_disk: u64 = sizes.map(|file| file.len()).sum();
     assert!(freed > 0 && on_disk < before * 2 / 3, "{before} {freed} {on_disk}");
-    assert_eq!(on_disk, log.figures().bytes);
+    assert_eq!(on_disk, log.stats().bytes);
     assert_four_extents_remain(&log).await;
     drop((log, meta));
     assert_four_extents_remain(&open_log(directory.path()).await.0).await;

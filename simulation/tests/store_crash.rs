@@ -704,7 +704,7 @@ async fn full_chunks_share_writes_and_never_block_other_requests() {
         for _ in 0..10 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(log.figures().bytes / CHUNK, written, "after chunk {index}");
+        assert_eq!(log.stats().bytes / CHUNK, written, "after chunk {index}");
     }
     // This request is larger than the queue, in which the last chunk is still waiting.
     log.put_whole(extent(2), 0, vec![full.clone(); 69], record(2)).await.unwrap();

@@ -3,6 +3,7 @@
 pub mod causality;
 pub mod cipher;
 pub mod codec;
+pub mod compression;
 pub mod consensus;
 pub mod env;
 pub mod merkle;

@@ -119,7 +119,7 @@ impl Compactor {
         }
         let context = &self.shared.context;
         let (logs, now) = (context.segments.logs(), context.clock().monotonic());
-        let live = logs.iter().map(|log| log.figures().live_bytes).sum();
+        let live = logs.iter().map(|log| log.stats().live_bytes).sum();
         self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, now)));
         let is_quiet = self.live.is_some_and(|(_, since)| now.since(since) >= QUIET_PERIOD);
         self.shared.is_quiet.store(is_quiet, Ordering::Relaxed);
@@ -128,7 +128,9 @@ impl Compactor {
         for disk in logs.iter().map(SegmentLog::disk) {
             self.runs.entry(disk).or_insert_with(|| self.shared.start(disk));
         }
-        Some(NextStep::after(IDLE_INTERVAL).with_error_of(&outcome))
+        // One poll dates a dead chunk and a later poll erases it, so a short limit needs more polls.
+        let interval = context.segments.zero_after().map_or(IDLE_INTERVAL, |limit| limit / 3);
+        Some(NextStep::after(interval.clamp(DYING_INTERVAL, IDLE_INTERVAL)).with_error_of(&outcome))
     }
 }
 

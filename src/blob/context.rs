@@ -126,7 +126,7 @@ impl BlobContext {
         let mut list = plan.keepers.fallbacks(n).to_vec();
         // A former replica may hold extents that it has not yet handed off.
         let layout = self.coordinator.layout().ok();
-        let reassignment = layout.as_deref().and_then(|layout| layout.shift(plan.partition));
+        let reassignment = layout.as_deref().and_then(|layout| layout.reassignment(plan.partition));
         let former = reassignment.iter().flat_map(|reassignment| &reassignment.leaving).copied();
         // The layout does not record the former partitions of a member that is written off.
         let written_off = layout.iter().flat_map(|layout| &layout.absences().written_off).copied();

@@ -44,6 +44,19 @@ pub struct DiskLatency {
     pub is_slow: bool,
 }
 
+impl DiskLatency {
+    /// Returns whether the disk is slow even in comparison with disks whose latency is `usual`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stands_out(&self, usual: Duration) -> bool {
+        self.is_slow && self.mean >= slow_threshold(usual)
+    }
+}
+
+fn slow_threshold(usual: Duration) -> Duration {
+    usual.saturating_mul(SLOW_FACTOR).clamp(SLOW, ALWAYS_SLOW)
+}
+
 struct DiskReads {
     period_start: Monotonic,
     in_flight: u32,
@@ -82,7 +95,7 @@ impl DiskReads {
             return;
         }
         let mean = self.waited / self.completed.max(self.in_flight).max(1);
-        let is_slow = mean >= (usual * SLOW_FACTOR).clamp(SLOW, ALWAYS_SLOW);
+        let is_slow = mean >= slow_threshold(usual);
         let slow_periods = if is_slow { self.slow_periods.saturating_add(1) } else { 0 };
         *self =
             Self { in_flight: self.in_flight, mean: Some(mean), slow_periods, ..Self::new(now) };

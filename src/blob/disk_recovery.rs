@@ -19,10 +19,10 @@ use futures_util::future::join_all;
 use prometheus::IntCounter;
 
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe};
 use quorate_base::types::ExtentId;
-use quorate_cluster::membership::facts::SUSTAINED_LOAD_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{DrainingDisk, Family, StoreError, StoredExtent};
 
@@ -136,9 +136,9 @@ impl DiskRecovery {
     }
 
     fn is_conversion_due(&self) -> bool {
-        let older = || self.context.coordinator.member_below(SUSTAINED_LOAD_REVISION);
         !self.context.segments.is_index_converted()
-            && (matches!(older(), Ok(None)) || has_bug("index-converted-before-upgrade"))
+            && (self.context.coordinator.supports(Feature::ChunkIndex)
+                || has_bug("index-converted-before-upgrade"))
     }
 
     /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next
@@ -214,7 +214,7 @@ impl DiskRecovery {
         };
         if source == Source::Offline {
             probe::sometimes("an extent on an offline disk is flagged as missing");
-            if !is_planted(Mutation::LostDiskUnflagged) {
+            if !has_bug("lost-disk-unflagged") {
                 self.registrar.recheck_row(extent, record.routing.into()).await?;
             }
             return Ok(0);

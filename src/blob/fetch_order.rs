@@ -38,7 +38,7 @@ impl RepairOrder {
         }
         let rank = |partition| {
             let replica_set = ReplicaSet::of(layout, partition);
-            let former = layout.shift(partition).into_iter().flat_map(|it| &it.leaving);
+            let former = layout.reassignment(partition).into_iter().flat_map(|it| &it.leaving);
             let holders: BTreeSet<NodeId> =
                 replica_set.all().iter().chain(former).copied().collect();
             let replicas = replica_set.owners(REPLICA_POSITIONS).iter();

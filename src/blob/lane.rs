@@ -204,7 +204,7 @@ pub(super) fn check_may_acknowledge(context: &BlobContext) -> Result<(), LaneErr
     if has_bug("rolled-back-node-acknowledges-extents") {
         return Ok(());
     }
-    let checked = context.coordinator.replica().electorates().check_copies_count();
+    let checked = context.coordinator.replica().voter_state().check_copies_count();
     checked.map_err(|error| LaneError::Failed(error.to_string()))
 }
 

@@ -87,6 +87,7 @@ mod writer;
 
 pub use availability::{Availability, ExtentHealth};
 pub use disk_latency::DiskLatency;
+pub use erasure::OfflineExtent;
 pub use erasure::fragment_write_quorum;
 pub use error::BlobError;
 pub use exported_params::ExportedWriteParams;

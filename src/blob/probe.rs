@@ -135,7 +135,7 @@ impl ExtentProber {
         let probes = self.probe_all(extents, n, level).await?;
         let layout = self.context.coordinator.layout()?;
         // The layout does not record the former partitions of a member that is written off.
-        let may_return = &layout.absences().written_off - &layout.course().lost;
+        let may_return = &layout.absences().written_off - &layout.rebalance().lost;
         Ok(probes.iter().map(|probe| probe.health_with(&may_return)).collect())
     }
 
@@ -232,7 +232,7 @@ impl ExtentProber {
     ) -> Result<Probe, BlobError> {
         let width = routed.extent.owners(n);
         let plan = self.context.plan(&routed.routing, width)?;
-        let reassignment = layout.shift(plan.partition);
+        let reassignment = layout.reassignment(plan.partition);
         let mut others = self.context.secondary_sources(&plan, width);
         others.push(self.context.local_node());
         others.extend(reassignment.iter().flat_map(|reassignment| &reassignment.leaving));
@@ -290,7 +290,7 @@ impl ExtentProber {
         let mut states = Vec::with_capacity(extents.len());
         let is_up = node == self.context.local_node()
             || self.context.coordinator.peers().liveness(node) == Liveness::Up;
-        if !is_up && layout.course().lost.contains(&node) {
+        if !is_up && layout.rebalance().lost.contains(&node) {
             // The operator removed the node while it was down, so it will not return.
             return vec![LocalState::Absent; extents.len()];
         }

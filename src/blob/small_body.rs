@@ -8,6 +8,8 @@
 //! The body is replicated in the same way as a record ([`Fanout`]). At strict consistency
 //! levels, the write skips a replica that is down, rejects the write or does not respond, provided
 //! that a quorum remains. Repair soon informs a replica of any body that it missed.
+//!
+//! Storing bodies of up to 64 KiB inline instead would save a sync, but no CPU time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,7 @@ use tokio::sync::Semaphore;
 
 use quorate_base::codec::{Crc32c, encode_format, encode_message};
 use quorate_base::env::deadline_in;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::tables::{Fanout, Payload, WriteAnswer, WriteResponse};
 use quorate_network::net::Message;
@@ -119,7 +121,7 @@ pub(super) async fn put_small_body(
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
     let body = SmallBody { context: Arc::clone(context), id, routing, params, body, checksums };
     let mut write = Fanout::begin(&context.coordinator, &plan, body, FALLBACK_DELAY);
-    if !is_planted(Mutation::HeadBeforeBytes) && !write.reached().await {
+    if !has_bug("head-before-bytes") && !write.reached().await {
         let failure = write.refused();
         let errors = failure
             .answers
@@ -162,7 +164,9 @@ async fn send_small_body(
     let failed = |reason: String| LaneError::Failed(reason);
     let header = encode_message(&request).map_err(|error| failed(error.to_string()))?;
     let site = context.coordinator.context();
-    let deadline = deadline_in(&*site.clock, STALL_MAX * 2);
+    // The message reports no progress, so it gets at least the time of any other replica request.
+    let timeout = context.coordinator.timeouts().answer.max(STALL_MAX * 2);
+    let deadline = deadline_in(&*site.clock, timeout);
     let message = Message { body: header.into(), attachment: body };
     let response = context
         .coordinator

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::StreamExt;
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::ExtentId;
 use quorate_cluster::tables::ReplicationError;
 
@@ -199,7 +199,7 @@ impl BlobWriter {
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first_chunks = std::mem::take(&mut self.first_chunks);
         let fills_stripe = StripeEncoder::has_enough_chunks(&self.params, first_chunks.len());
-        let codes_short = self.codes_short_extents && !is_planted(Mutation::ShortExtentReplicated);
+        let codes_short = self.codes_short_extents && !has_bug("short-extent-replicated");
         let code = self.params.code.filter(|_| fills_stripe || codes_short);
         // The last extent of a long body must survive as many failures as the others.
         self.codes_short_extents = true;

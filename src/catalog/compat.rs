@@ -13,13 +13,13 @@ use quorate_registry::{BucketRecord, KeyName};
 
 use super::body::BodySource;
 use super::error::CatalogError;
+use super::model::records::{NewObject, UploadSummary};
+use super::model::version_name::VersionId;
 use super::object_record::PutReceipt;
-use super::records::{NewObject, UploadSummary};
 use super::rotation::{KeyCensus, RetireError, RewrapResult, WhenInUse};
 use super::service::Catalog;
 use super::uploads::{CompletionRequest, ListParts, ListUploads, NewPart, PartsPage, UploadsPage};
 use super::values::{KvBase, KvBodyPermit, KvPage, KvRead, KvScan, KvWriteReceipt};
-use super::version_name::VersionId;
 
 impl Catalog {
     #[doc(hidden)]

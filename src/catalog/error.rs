@@ -2,6 +2,7 @@
 
 use quorate_base::cipher::CannotDecrypt;
 use quorate_base::codec::{DecodeError, EncodeError, FormatError};
+use quorate_base::compression::CannotDecompress;
 use quorate_base::env::UnixMillis;
 use quorate_blob::BlobError;
 use quorate_cluster::tables::{Level, Outcome, ReplicationError};
@@ -9,10 +10,10 @@ use quorate_registry::settings::Quota;
 use quorate_registry::{LevelNotAllowed, RegistryError};
 
 use super::body::BodyError;
-use super::checksum::ChecksumAlgorithm;
+use super::body::checksum::ChecksumAlgorithm;
 use super::classes::ClassFault;
-use super::encryption_error::EncryptionError;
-use super::version_name::VersionId;
+use super::encryption::error::EncryptionError;
+use super::model::version_name::VersionId;
 
 /// An error from a catalog operation. Each variant calls for a different reaction from the client.
 #[derive(Debug, thiserror::Error)]
@@ -163,6 +164,16 @@ impl CatalogError {
         }
     }
 
+    /// Adapts the error of an operation that would follow a bucket change if it had time left.
+    /// Clients retry `SlowDown`, but most do not retry a conflict.
+    #[must_use]
+    pub(super) fn after_deadline(self) -> Self {
+        match self {
+            Self::BucketChanging => Self::SlowDown { reason: self.to_string() },
+            other => other,
+        }
+    }
+
     /// Adapts the error for an operation that has already made a durable change. The operation may
     /// still complete, so transient errors report an unknown outcome.
     #[must_use]
@@ -219,6 +230,12 @@ impl From<ReplicationError> for CatalogError {
 impl From<CannotDecrypt> for CatalogError {
     /// The key was unwrapped successfully, so a decryption failure means that the data is corrupt.
     fn from(error: CannotDecrypt) -> Self {
+        Self::BytesUnavailable { reason: error.to_string() }
+    }
+}
+
+impl From<CannotDecompress> for CatalogError {
+    fn from(error: CannotDecompress) -> Self {
         Self::BytesUnavailable { reason: error.to_string() }
     }
 }

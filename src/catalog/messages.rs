@@ -12,11 +12,11 @@ use quorate_cluster::tables::TableId;
 use quorate_registry::RegistryError;
 use quorate_registry::settings::StorageAmount;
 
+use super::changes::outbox_index::LaneId;
+use super::changes::outbox_state::SubscriptionBacklog;
+use super::classes::pack_state::PackingStatus;
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
-use super::outbox_index::LaneId;
-use super::outbox_state::SubscriptionBacklog;
-use super::pack_state::PackingStatus;
 use super::usage::{CountResult, CountedKeys, ShardUsage};
 
 /// A peer request about objects.
@@ -34,7 +34,7 @@ pub(super) enum CatalogRequest {
     /// Return the local usage of these index shards, from counts not much older than
     /// `age_max_millis`.
     Count { shards: Vec<Bytes>, age_max_millis: u64 },
-    /// Works like `Count` for segments of index shards. It needs the scaling revision.
+    /// Works like `Count` for scan ranges of index shards. It needs the scaling revision.
     CountSegments { segments: Vec<CountedKeys>, age_max_millis: u64 },
     /// Record a lost write. The receiver is the first replica of the object.
     TakeLost { key: Bytes, lost: Bytes },

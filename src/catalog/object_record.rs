@@ -18,8 +18,8 @@ use quorate_registry::BucketRecord;
 
 use super::change_recorder::Effect;
 use super::error::CatalogError;
-use super::records::ObjectRecord;
-use super::row_keys::object_row;
+use super::model::records::ObjectRecord;
+use super::model::row_keys::object_row;
 use super::rows::{ObjectRow, StoredObject, VersionState};
 use super::service::{Catalog, ReplicationParams, RowRead};
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::Partition;
 use quorate_base::types::{ByteCount, boxed_future, with_names};
@@ -18,21 +18,21 @@ use quorate_cluster::tables::{
 };
 use quorate_registry::{BucketRecord, Registry};
 
-use super::body_limiter::BodyLimiter;
+use super::body::limiter::BodyLimiter;
+use super::changes::outbox_state::OutboxState;
+use super::changes::write_context::WriteContext;
 use super::classes::StorageClasses;
+use super::classes::pack_state::PackState;
+use super::classes::reencode_backlog::ReencodeBacklog;
+use super::encryption::key_generation::KeyFences;
+use super::encryption::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::error::CatalogError;
 use super::jobs::{Assignment, JobIndex};
-use super::key_generation::KeyFences;
-use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
-use super::known_damage::KnownDamage;
 use super::lost_writes::LostWrites;
 use super::origin::Origin;
-use super::outbox_state::OutboxState;
-use super::pack_state::PackState;
-use super::quota_ledger::QuotaLedgers;
-use super::reencode_backlog::ReencodeBacklog;
 use super::usage::UsageCache;
-use super::write_context::WriteContext;
+use super::usage::known_damage::KnownDamage;
+use super::usage::quota_ledger::QuotaLedgers;
 
 /// The longest random backoff, in milliseconds, before an operation that lost a race is retried.
 const BACKOFF_MILLIS_MAX: u64 = 40;
@@ -163,8 +163,8 @@ impl Catalog {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
                 let fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
-                let is_subscribed = fresh.settings.records_changes()
-                    && !is_planted(Mutation::BlindWriteWhenSubscribed);
+                let is_subscribed =
+                    fresh.settings.records_changes() && !has_bug("blind-write-when-subscribed");
                 if row.table == TableId::Objects
                     && (fresh.versioning != bucket.versioning || is_subscribed)
                 {
@@ -197,7 +197,7 @@ impl Catalog {
 
     /// Returns the deadline for retrying an operation that loses races.
     pub(super) fn retry_deadline(&self) -> Monotonic {
-        deadline_in(&*self.coordinator.context().clock, self.coordinator.patience().answer)
+        deadline_in(&*self.coordinator.context().clock, self.coordinator.timeouts().answer)
     }
 
     /// Sleeps for a short random time, so that competing requests can finish.
@@ -231,7 +231,7 @@ impl Catalog {
         partition: Partition,
         bounds_changes: u64,
     ) -> HybridTime {
-        let watermark = self.coordinator.replica().standings().of(partition).ground.purged;
+        let watermark = self.coordinator.replica().local_status().of(partition).ground.purged;
         let layout = self.coordinator.layout();
         let is_covered = layout.is_ok_and(|layout| layout.splits().changes <= bounds_changes);
         if is_covered { watermark } else { HybridTime::default() }
@@ -252,8 +252,14 @@ impl Catalog {
 
     /// Sets the external KMS, which is used for key names that the cluster does not have. Only the
     /// first call has an effect.
-    pub fn rely_on_keeper(&self, kms: Arc<dyn KeyManagementService>) {
+    #[doc(hidden)]
+    pub fn set_kms(&self, kms: Arc<dyn KeyManagementService>) {
         self.kms_keys.set_kms(kms);
+    }
+
+    #[doc(hidden)]
+    pub fn rely_on_keeper(&self, kms: Arc<dyn KeyManagementService>) {
+        self.set_kms(kms)
     }
 
     /// Returns the registry of buckets and credentials.

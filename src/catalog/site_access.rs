@@ -12,11 +12,11 @@ use quorate_cluster::tables::{
 use quorate_registry::settings::{ChangeSource, SiteAccess, SubscriptionId};
 use quorate_registry::{BucketRecord, shards};
 
-use super::contents::BucketContents;
 use super::error::CatalogError;
-use super::row_keys::upload_row;
+use super::model::row_keys::upload_row;
 use super::rows::{Entry, ObjectRow, OutboxRow, PendingChange, UploadRow, VersionRow};
 use super::service::{Catalog, ReplicationParams};
+use super::usage::contents::BucketContents;
 
 /// The number of rows that one step of a purge deletes concurrently.
 const PURGE_PAGE_ROWS: usize = 64;

@@ -11,12 +11,12 @@ use quorate_cluster::tables::{Coordinator, Repair, Tables};
 use quorate_network::net::{HandlerError, Message};
 use quorate_registry::Registry;
 
-use super::body_limiter::BodyLimiter;
+use super::body::limiter::BodyLimiter;
 use super::classes::StorageClasses;
+use super::classes::pack_state::PackSettings;
+use super::encryption::key_messages::KeyRequest;
 use super::gc::GcSettings;
-use super::key_messages::KeyRequest;
 use super::messages::{CatalogReply, CatalogRequest};
-use super::pack_state::PackSettings;
 use super::rows::{ObjectRow, UploadRow, VersionRow};
 use super::service::{Catalog, CatalogLimits};
 use super::usage::{CountResult, CountedKeys};

@@ -13,14 +13,14 @@ use quorate_cluster::tables::{
 use quorate_registry::RegistryCache;
 use quorate_store::{Batch, Family, Rows};
 
+use super::changes::outbox_state::OutboxState;
+use super::classes::reencode_backlog::ReencodeBacklog;
+use super::encryption::key_generation::KeyFences;
 use super::gc::{queue_garbage, queue_object_garbage};
 use super::jobs::JobIndex;
-use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
 use super::objects::queue_sloppy_body;
-use super::outbox_state::OutboxState;
 use super::pack::NOTES_PREFIX;
-use super::reencode_backlog::ReencodeBacklog;
 use super::rotation::check_key_fences;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
 
@@ -183,7 +183,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::CatalogWriteHook;
-    use crate::key_generation::KeyGeneration;
+    use crate::encryption::key_generation::KeyGeneration;
     use crate::values::{KvValue, RegisterRow};
     use quorate_base::causality::HybridTime;
     use quorate_base::codec::encode_format;
@@ -214,8 +214,10 @@ mod tests {
             Change { row, partition: Partition(0), n: 3, before: None, incoming: after, after };
         let is_accepted =
             || write_hook.by_table()[&row.table].accompany(&change, &mut Batch::new()).is_ok();
-        let (id, key) =
-            (OperationId::from_bytes([1; 16]), KeyGeneration::of_cluster(KeyName::usual(), 1));
+        let (id, key) = (
+            OperationId::from_bytes([1; 16]),
+            KeyGeneration::of_cluster(KeyName::default_key(), 1),
+        );
 
         write_hook.key_fences.set_fence(id, key, context.clock.monotonic());
         assert!(!is_accepted());

@@ -14,9 +14,11 @@ use quorate_registry::settings::{
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::compression::{self, CompressionArg};
 use super::key::format_rights;
 use super::placement::{self, PlacementArgs, SwitchArgs};
 use super::rate_limits::{RateLimitArgs, format_cell};
+use super::redundancy::replica_unit;
 use super::report::Report;
 use super::table::{Table, format_time};
 
@@ -48,7 +50,7 @@ pub(super) enum BucketCommand {
         /// Bucket name
         name: String,
     },
-    /// Change a bucket's consistency level, default storage class, quota, rate limits or sites
+    /// Change a bucket's consistency level, storage class, compression, quota, rate limits or sites
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
         /// Bucket name
@@ -60,6 +62,9 @@ pub(super) enum BucketCommand {
         /// Storage class for new objects that do not specify one, such as STANDARD_IA
         #[arg(long, group = "changes")]
         class: Option<StorageClass>,
+        /// Compression of new objects with Zstandard; existing objects stay as they are
+        #[arg(long, group = "changes", value_enum, value_name = "MODE")]
+        compression: Option<CompressionArg>,
         #[command(flatten)]
         quota: QuotaArgs,
         #[command(flatten)]
@@ -175,24 +180,8 @@ pub(super) async fn run(
             let buckets = admin.get(endpoints::LIST_BUCKETS).await?;
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
-        BucketCommand::Info { name } => {
-            let overview = admin.call(endpoints::GET_BUCKET, [&name], &()).await?;
-            let report =
-                Report::formatted(output, &overview, |BucketOverview { report, values }| {
-                    let BucketReport { details, rate_limits, logging, website } = report;
-                    let BucketDetails { bucket, redundancy } = details;
-                    let survival =
-                        redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
-                    let logging = logging.as_ref().map(render_logging).unwrap_or_default();
-                    let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
-                    let settings = logging + &website.unwrap_or_default();
-                    render_details(bucket, rate_limits, *values)
-                        + &settings
-                        + &survival.unwrap_or_default()
-                })?;
-            placement::append(report, output, placement::placement_of(admin, &name).await)
-        }
-        BucketCommand::Set { name, level, class, quota, rate_limits, sites } => {
+        BucketCommand::Info { name } => info(admin, &name, output).await,
+        BucketCommand::Set { name, level, class, compression: mode, quota, rate_limits, sites } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetBucketRequest { level, class, max_bytes, max_objects };
             let change = rate_limits.change()?;
@@ -203,6 +192,8 @@ pub(super) async fn run(
             let render = if level.is_some() { render_level_change } else { render_bucket };
             let report =
                 Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))?;
+            let compressed = compression::apply(admin, &name, mode).await?;
+            let report = compression::append(report, output, compressed)?;
             placement::append(report, output, sites.apply(admin, &name).await?)
         }
         BucketCommand::Move { name, to, options } => {
@@ -224,6 +215,27 @@ pub(super) async fn run(
             })
         }
     }
+}
+
+async fn info(admin: &AdminClient, name: &str, output: OutputFormat) -> anyhow::Result<Report> {
+    let overview = admin.call(endpoints::GET_BUCKET, [name], &()).await?;
+    // The request fails on an earlier release.
+    let servers = admin.call(endpoints::BUCKET_SURVIVAL, [name], &()).await.unwrap_or_default();
+    let report = Report::formatted(output, &overview, |BucketOverview { report, values }| {
+        let BucketReport { details, rate_limits, logging, website } = report;
+        let BucketDetails { bucket, redundancy } = details;
+        let survival =
+            redundancy.as_ref().map(|it| super::redundancy::render(it, &servers, bucket.n));
+        let logging = logging.as_ref().map(render_logging).unwrap_or_default();
+        let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
+        let settings = logging + &website.unwrap_or_default();
+        render_details(bucket, rate_limits, *values, replica_unit(&servers))
+            + &settings
+            + &survival.unwrap_or_default()
+    })?;
+    let compressed = compression::report_of(admin, name).await;
+    let report = compression::append(report, output, compressed)?;
+    placement::append(report, output, placement::placement_of(admin, name).await)
 }
 
 fn render_owner(report: &OwnerReport) -> String {
@@ -272,7 +284,7 @@ const fn describe_kv_mode(kv: KvMode) -> &'static str {
 
 /// Renders the details of one bucket.
 pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
-    render_details(bucket, rate_limits, None)
+    render_details(bucket, rate_limits, None, "replica")
 }
 
 /// Renders the usage of a bucket. `values` is the part of it that belongs to the key-value API.
@@ -292,6 +304,7 @@ fn render_details(
     bucket: &BucketInfo,
     rate_limits: &RateLimits,
     values: Option<StorageAmount>,
+    unit: &str,
 ) -> String {
     let lines = [
         ("Level", bucket.level.to_string()),
@@ -301,8 +314,8 @@ fn render_details(
             format!(
                 "survive the simultaneous loss of {}, because a write is acknowledged only after it \
                  is durable on at least {}",
-                counted(bucket.survives.into(), "node"),
-                counted(bucket.w.into(), "node")
+                counted(bucket.survives.into(), unit),
+                counted(bucket.w.into(), unit)
             ),
         ),
         ("Class", format!("{}, stored as {}", bucket.class, bucket.kept_as)),

@@ -8,7 +8,7 @@ use clap::Args;
 
 use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, endpoints};
 use quorate_cluster::membership::Liveness;
-use quorate_topology::PlanReport;
+use quorate_topology::PlanPreview;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -51,7 +51,7 @@ pub(super) async fn run(
     report_commit(admin, layout, &args.wait_args, output).await
 }
 
-async fn preview(admin: &AdminClient) -> anyhow::Result<PlanReport> {
+async fn preview(admin: &AdminClient) -> anyhow::Result<PlanPreview> {
     admin.call(endpoints::CANCEL_PLAN, [], &()).await
 }
 
@@ -59,8 +59,9 @@ fn is_unknown_route(error: &anyhow::Error) -> bool {
     error.downcast_ref::<AdminError>().is_some_and(|error| error.code == ErrorKind::NotFound)
 }
 
-async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> anyhow::Result<()> {
+async fn review(admin: &AdminClient, plan: &PlanPreview, args: &CancelArgs) -> anyhow::Result<()> {
     drop(write!(std::io::stderr(), "{}", render_plan(plan)));
+    let plan = &plan.report;
     if plan.dangers.is_empty() {
         return Ok(());
     }
@@ -71,7 +72,7 @@ async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> an
         if !confirm()? {
             bail!("aborted; nothing was changed");
         }
-        check_unchanged(plan, &preview(admin).await?)?;
+        check_unchanged(plan, &preview(admin).await?.report)?;
     }
     Ok(())
 }

@@ -160,7 +160,7 @@ impl AdminClient {
         }
         match serde_json::from_slice::<AdminError>(&response.body) {
             Ok(mut error) => {
-                error.message = terminal::escape_message(&error.message);
+                error.message = terminal::escape(&error.message);
                 Err(error.into())
             }
             Err(_) => {

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use anyhow::anyhow;
 use clap::Subcommand;
 
-use quorate_node::config::{ConfigError, ExtendedConfig, with_minio_env_file};
-use quorate_node::{preflight, preflight_extensions};
+use quorate_node::config::{ConfigError, with_minio_env_file};
+use quorate_node::preflight;
 
 use super::config_source::{ConfigSource, ResolvedConfig};
 use super::report::Report;
+use super::supervisor::ExistingNode;
 use super::{GlobalArgs, settings};
 
 #[derive(Subcommand, Debug)]
@@ -66,19 +67,21 @@ pub(super) async fn run(global: &GlobalArgs, command: ConfigCommand) -> anyhow::
 }
 
 async fn check(file: PathBuf) -> anyhow::Result<Report> {
-    let ResolvedConfig { config, extensions, .. } =
-        ConfigSource::from_file(file.clone()).resolve_for_start()?;
+    let source = ConfigSource::from_file(file.clone());
+    let ResolvedConfig { config, .. } =
+        source.resolve_for_start()?.checked(ExistingNode::Adopt)?.into_config();
     let mut with_all_disks = config.clone();
-    extensions.node.add_fast_disks(&mut with_all_disks.node)?;
-    let mut problems = preflight(&with_all_disks).await;
-    problems.extend(preflight_extensions(&extensions));
+    with_all_disks.node.add_fast_disks()?;
+    if !config.node.volumes.is_empty() && config.cluster.peers.is_empty() {
+        // Like a single node, a sole server can start without a routable address.
+        with_all_disks.cluster.expect = 1;
+    }
+    let problems = preflight(&with_all_disks).await;
     if !problems.is_empty() {
         return Err(ConfigError::Unusable(problems).into());
     }
-    let ExtendedConfig { config, extensions } =
-        ExtendedConfig { config, extensions }.with_memory_shares();
     let mut text = format!("{} is valid. Effective settings:\n", file.display());
-    for (setting, value) in config.understood().into_iter().chain(extensions.changed_settings()) {
+    for (setting, value) in config.with_memory_shares().changed_settings() {
         text += &format!("  {setting} = {value}\n");
     }
     text += &format!("Next: quorate server --config {}\n", file.display());

@@ -4,21 +4,24 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
 use rustix::process::geteuid;
 use rustix::system::uname;
+use serde::{Deserialize, Serialize};
 
 use quorate_base::env::OsEntropy;
 use quorate_node::config::{
-    CompletedConfig, Config, DirectoryChoice, ExtendedConfig, Extensions, FilelessMode,
-    GeneratedSettings, InitialResources, MIGRATION_GUIDE, MinioVariables, RootCredential, Secret,
-    StartingUser,
+    CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
+    MinioVariables, RootCredential, Secret, StartingUser,
 };
 
 use super::config::relevant_variables;
+use super::supervisor::{
+    DiskAssignment, ExistingNode, ServerPlan, names_server, reject_server_disk,
+};
 use super::value_parsers;
 
 /// Configuration file of the packaged system service.
@@ -28,8 +31,8 @@ const SERVICE_CONFIG_FILE: &str = "/etc/quorate/quorate.toml";
 const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
 /// Sources of a node's configuration, in addition to environment variables.
-#[derive(Args, Clone, Debug, Default)]
-pub(super) struct ConfigSource {
+#[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ConfigSource {
     /// Path of the configuration file [default: none; use environment variables and built-in
     /// defaults]
     #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", value_parser = value_parsers::path, conflicts_with = "dev")]
@@ -37,25 +40,52 @@ pub(super) struct ConfigSource {
     /// Use development mode: a node that is reachable only from this machine
     #[arg(long)]
     dev: bool,
-    /// Data directory; overrides node.data_dir
+    /// Data directory, or a range of disks such as /mnt/d{1...4}; overrides node.data_dir
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Data directory given as the positional argument of `server`
+    /// Directories given as the positional arguments of `server`
     #[arg(skip)]
-    positional: Option<PathBuf>,
+    positional: Vec<PathBuf>,
+    /// Settings from the supervisor, if this process runs one disk of a server
+    #[arg(skip)]
+    disk: Option<Box<DiskAssignment>>,
     /// Settings from other flags, as pairs of an environment variable name and its value
     #[arg(skip)]
     overrides_from_flags: Vec<(String, String)>,
 }
 
 /// Fully resolved configuration of a node.
-pub(super) struct ResolvedConfig {
+pub(crate) struct ResolvedConfig {
     pub(super) config: Config,
-    pub(super) extensions: Extensions,
     pub(super) generated: Option<GeneratedSettings>,
     pub(super) initial_resources: InitialResources,
     /// Mode of a node that runs without a configuration file, or `None` if the node has a file.
     pub(super) fileless: Option<FilelessMode>,
+}
+
+/// The kind of service that a configuration describes.
+pub(super) enum Deployment {
+    Node(Box<ResolvedConfig>),
+    /// A server with one node for each disk.
+    Server(Box<ServerPlan>),
+}
+
+impl Deployment {
+    /// Checks that the contents of the directories suit this kind of service.
+    pub(super) fn checked(self, existing: ExistingNode) -> anyhow::Result<Self> {
+        match &self {
+            Self::Node(resolved) => reject_server_disk(&resolved.config.node.data_dir)?,
+            Self::Server(plan) => plan.check(existing)?,
+        }
+        Ok(self)
+    }
+
+    pub(super) fn into_config(self) -> ResolvedConfig {
+        match self {
+            Self::Node(resolved) => *resolved,
+            Self::Server(plan) => plan.resolved,
+        }
+    }
 }
 
 impl ResolvedConfig {
@@ -87,10 +117,25 @@ impl ConfigSource {
         Self { config: Some(file), ..Self::default() }
     }
 
-    /// Sets the data directory from the positional argument.
-    pub(super) fn with_data(mut self, directory: PathBuf) -> Self {
-        self.positional = Some(directory);
+    /// Sets the data directory or the disks from the positional arguments.
+    pub(super) fn with_data(mut self, directories: Vec<PathBuf>) -> Self {
+        self.positional = directories;
         self
+    }
+
+    /// Selects the node of one disk of the server.
+    pub(super) fn for_disk(mut self, disk: DiskAssignment) -> Self {
+        self.disk = Some(Box::new(disk));
+        self
+    }
+
+    fn directory_arguments(&self) -> Vec<String> {
+        self.data.iter().chain(&self.positional).map(|it| it.display().to_string()).collect()
+    }
+
+    /// Returns whether the command line lists the disks of a server.
+    pub(super) fn lists_disks(&self) -> bool {
+        names_server(&self.directory_arguments())
     }
 
     /// Overrides the value of an environment variable.
@@ -145,30 +190,49 @@ impl ConfigSource {
         &self,
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> anyhow::Result<Config> {
-        Ok(self.read_extended(environment)?.config)
-    }
-
-    fn read_extended(
-        &self,
-        environment: impl Iterator<Item = (OsString, OsString)>,
-    ) -> anyhow::Result<ExtendedConfig> {
         let home = std::env::home_dir();
         let user = StartingUser { is_root: geteuid().is_root(), home: home.as_deref() };
         let environment: Vec<_> = relevant_variables(environment)?.collect();
         let minio = MinioVariables::new(environment.iter().cloned());
         let choice = self.directory_choice(&environment);
         let variables = minio
-            .defaults()
+            .all_defaults()
             .into_iter()
             .chain(environment)
             .chain(self.overrides_from_flags.clone());
-        let ExtendedConfig { mut config, extensions } = match self.fileless() {
-            None => ExtendedConfig::load(self.config.as_deref(), variables)?,
-            Some(fileless) => ExtendedConfig::without_file(fileless, user, variables)?,
+        let mut config = match self.fileless() {
+            None => Config::load(self.config.as_deref(), variables)?,
+            Some(fileless) => Config::without_file(fileless, user, variables)?,
         };
-        let data_dir = self.data.as_ref().or(self.positional.as_ref());
-        config.node.data_dir = minio.data_dir(data_dir.unwrap_or(&config.node.data_dir), choice)?;
-        Ok(ExtendedConfig { config, extensions })
+        config.node.volumes = self.volumes(minio.volumes(), &config.node.volumes)?;
+        let data_dir = self.data.as_ref().or(self.positional.first());
+        let data_dir = data_dir.unwrap_or(&config.node.data_dir);
+        config.node.data_dir = match config.node.volumes.is_empty() {
+            true => minio.data_dir(data_dir, choice)?,
+            false => data_dir.clone(),
+        };
+        Ok(config)
+    }
+
+    /// Returns the disks of a server, or nothing for a node with one data directory.
+    fn volumes(&self, minio: Vec<String>, configured: &[String]) -> anyhow::Result<Vec<String>> {
+        let arguments = self.directory_arguments();
+        // As in MinIO, its variable overrides the arguments, unless that would end the redundancy.
+        let given = match minio.is_empty() {
+            true => arguments,
+            false if names_server(&arguments) && !names_server(&minio) => bail!(
+                "the command lists several disks, but MINIO_VOLUMES names one directory; remove \
+                 one of the two settings"
+            ),
+            false => minio,
+        };
+        if configured.is_empty() {
+            return Ok(if names_server(&given) { given } else { Vec::new() });
+        }
+        if !given.is_empty() && given != configured {
+            bail!("node.volumes contradicts '{}'; remove one of the two settings", given.join(" "));
+        }
+        Ok(configured.to_vec())
     }
 
     fn directory_choice(&self, environment: &[(String, String)]) -> DirectoryChoice {
@@ -187,19 +251,23 @@ impl ConfigSource {
     ///
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
-    pub(super) fn resolve_for_start(&self) -> anyhow::Result<ResolvedConfig> {
+    pub(super) fn resolve_for_start(&self) -> anyhow::Result<Deployment> {
         let minio = MinioVariables::new(relevant_variables(std::env::vars_os())?);
         minio.check()?;
-        let mut resolved = self.resolve()?;
+        let mut deployment = self.deployment()?;
+        let resolved = match &mut deployment {
+            Deployment::Node(resolved) => &mut **resolved,
+            Deployment::Server(plan) => &mut plan.resolved,
+        };
         resolved.initial_resources.encrypts_all = minio.encrypts_all()?;
-        Ok(resolved)
+        Ok(deployment)
     }
 
     /// Resolves and validates the configuration again for a running node.
-    pub(super) fn reload(&self) -> anyhow::Result<ExtendedConfig> {
-        let ResolvedConfig { config, extensions, .. } = self.resolve_for_start()?;
-        extensions.node.add_fast_disks(&mut config.node.clone())?;
-        Ok(ExtendedConfig { config, extensions })
+    pub(super) fn reload(&self) -> anyhow::Result<Config> {
+        let ResolvedConfig { config, .. } = self.resolve_for_start()?.into_config();
+        config.node.clone().add_fast_disks()?;
+        Ok(config)
     }
 
     /// Resolves the full configuration, including the values that the node has saved or generates
@@ -208,39 +276,45 @@ impl ConfigSource {
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
     pub(super) fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
-        let ExtendedConfig { config, extensions } = self.read_extended(std::env::vars_os())?;
+        self.deployment().map(Deployment::into_config)
+    }
+
+    fn deployment(&self) -> anyhow::Result<Deployment> {
+        let mut loaded = self.read(std::env::vars_os())?;
+        let hostname = uname().nodename().to_string_lossy().into_owned();
+        if let Some(disk) = &self.disk {
+            disk.apply(&mut loaded)?;
+            let mut resolved = self.complete(loaded, disk.settings.clone(), &hostname)?;
+            resolved.config.cluster.expect = disk.expect;
+            return Ok(Deployment::Node(Box::new(resolved)));
+        }
+        if !loaded.node.volumes.is_empty() {
+            return Ok(Deployment::Server(Box::new(ServerPlan::read(self, loaded)?)));
+        }
+        let stored = GeneratedSettings::read(&loaded.node.data_dir)?;
+        Ok(Deployment::Node(Box::new(self.complete(loaded, stored, &hostname)?)))
+    }
+
+    /// Fills in the stored and generated values, and validates the result.
+    pub(super) fn complete(
+        &self,
+        config: Config,
+        stored: GeneratedSettings,
+        hostname: &str,
+    ) -> anyhow::Result<ResolvedConfig> {
         let mut initial_resources =
             InitialResources::read(relevant_variables(std::env::vars_os())?)?;
-        let hostname = uname().nodename().to_string_lossy().into_owned();
-        let CompletedConfig { config, drawn: generated, root } =
-            config.complete(&hostname, &OsEntropy::new())?;
-        config.check_with(&extensions)?;
+        let CompletedConfig { config, generated, root } =
+            config.complete_from(stored, hostname, &OsEntropy::new())?;
+        config.check()?;
         let fileless = self.fileless();
         if initial_resources.root.is_none()
             && (fileless.is_some() || !initial_resources.buckets.is_empty())
         {
             initial_resources.root = root;
         }
-        Ok(ResolvedConfig { config, extensions, generated, initial_resources, fileless })
+        Ok(ResolvedConfig { config, generated, initial_resources, fileless })
     }
-}
-
-/// Returns the data directory among the positional arguments, if there is one. Rejects MinIO's
-/// syntax for multiple drives or servers with an explanation.
-pub(super) fn single_data_dir(directories: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
-    let names_several_drives = |directory: &&PathBuf| {
-        let text = directory.to_string_lossy();
-        text.contains("...") || text.contains("://")
-    };
-    if directories.len() > 1 || directories.iter().any(|directory| names_several_drives(&directory))
-    {
-        bail!(
-            "a node accepts only one data directory; run a separate node for each directory. Set \
-             QUORATE_CLUSTER__PEERS so that the nodes find each other, and \
-             QUORATE_CLUSTER__EXPECT so that they initialize a cluster (see {MIGRATION_GUIDE})"
-        );
-    }
-    Ok(directories.first().map(PathBuf::as_path))
 }
 
 /// Returns the shell exports that point clients at a node.
@@ -285,9 +359,7 @@ fn shell_quote(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
-    use super::{local_url, shell_quote, single_data_dir};
+    use super::{local_url, shell_quote};
 
     #[test]
     fn any_secret_is_quoted_as_one_shell_word() {
@@ -301,15 +373,5 @@ mod tests {
         assert_eq!(local_url("0.0.0.0:9000".parse().unwrap()), "http://127.0.0.1:9000");
         assert_eq!(local_url("[::]:9000".parse().unwrap()), "http://127.0.0.1:9000");
         assert_eq!(local_url("192.0.2.1:80".parse().unwrap()), "http://192.0.2.1:80");
-    }
-
-    #[test]
-    fn minio_multi_drive_arguments_are_rejected() {
-        let directories = |names: &[&str]| names.iter().map(PathBuf::from).collect::<Vec<_>>();
-
-        assert!(single_data_dir(&directories(&["/data"])).unwrap().is_some());
-        for names in [&["/a", "/b"][..], &["/data{1...4}"], &["http://minio{1...4}/data"]] {
-            assert!(single_data_dir(&directories(names)).is_err(), "{names:?}");
-        }
     }
 }

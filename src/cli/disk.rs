@@ -12,11 +12,16 @@ use quorate_admin::admin_api::{
 use quorate_base::env::{Clock, OsClock};
 use quorate_node::config::parse_duration;
 use quorate_store::DiskCondition;
+use quorate_topology::DangerPolicy;
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::node::ConfirmationArgs;
 use super::report::{Exit, Report};
+use super::server_disk::Server;
+use super::storage::{WithStorage, render_disks, render_notices, render_summary};
 use super::table::{Table, or_dash};
+use super::transfers::WaitArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -26,23 +31,26 @@ pub(super) enum DiskCommand {
     List,
     /// Show the logical and raw bytes of the whole cluster, by medium and storage class
     Usage,
-    /// Move a disk's data to the node's other disks, or write off a lost disk
+    /// Add an empty disk of any size to a running server that has several disks
+    Add {
+        /// Directory of the new disk
+        directory: String,
+        #[command(flatten)]
+        confirmation: ConfirmationArgs,
+    },
+    /// Move a disk's data to the other disks, or write off a lost disk
     Retire {
         /// Directory or ID of the disk
         disk: String,
-        /// Wait until no disk on the node is still retiring
-        #[arg(long)]
-        wait: bool,
-        /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
-        #[arg(long, requires = "wait", value_parser = parse_duration)]
-        timeout: Option<Duration>,
+        #[command(flatten)]
+        confirmation: ConfirmationArgs,
         /// Cancel the retirement, so that the disk accepts new data again
         #[arg(long, conflicts_with = "wait")]
         cancel: bool,
     },
     /// Start using an empty disk mounted in place of a failed, missing or retired one
     Replace {
-        /// Directory of the new disk, as listed in node.disks or node.fast_disks
+        /// Directory of the new disk, which is the path of the old disk
         folder: String,
         /// Wait until all data of the old disk has been restored
         #[arg(long)]
@@ -50,6 +58,9 @@ pub(super) enum DiskCommand {
         /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
         #[arg(long, requires = "wait", value_parser = parse_duration)]
         timeout: Option<Duration>,
+        /// Proceed even if the other disks of the cluster may lack some of the old disk's data
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -59,19 +70,46 @@ pub(super) async fn run(
     command: DiskCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let (change, wait, timeout) = match command {
+    let (change, WaitArgs { wait, timeout }) = match command {
         DiskCommand::Usage => {
-            return Report::formatted(output, &admin.get(endpoints::USAGE).await?, render_usage);
+            let usage = WithStorage::fetch(admin, admin.get(endpoints::USAGE).await?).await;
+            return Report::formatted(output, &usage, |it| {
+                render_summary(&it.storage) + &render_usage(&it.response)
+            });
         }
         DiskCommand::List => {
-            return Report::formatted(output, &admin.get(endpoints::DISKS).await?, render);
+            let list = WithStorage::fetch(admin, admin.get(endpoints::DISKS).await?).await;
+            return Report::formatted(output, &list, |it| match it.storage.server {
+                Some(_) => render_disks(&it.storage),
+                None => render(&it.response) + &render_notices(&it.storage),
+            });
         }
-        DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false, None),
-        DiskCommand::Retire { disk, wait, timeout, .. } => {
-            (DiskChange::Retire(disk), wait, timeout)
+        DiskCommand::Add { directory, confirmation } => match Server::find(admin, output).await? {
+            Some(server) => return Box::pin(server.add(&directory, &confirmation)).await,
+            None => anyhow::bail!(
+                "cannot add a disk online, because this node was started with one directory\n\
+                 Next: add the directory to node.disks and restart the node; for redundancy \
+                 across the disks, see --adopt in 'quorate server --help'"
+            ),
+        },
+        DiskCommand::Retire { disk, cancel, confirmation } => {
+            match Server::find(admin, output).await? {
+                Some(_) if cancel => anyhow::bail!(
+                    "a server retires a disk with a plan, which you can cancel only as a whole\n\
+                 Next: quorate layout cancel"
+                ),
+                Some(server) => return Box::pin(server.retire(&disk, &confirmation)).await,
+                None if cancel => (DiskChange::Keep(disk), confirmation.wait_args),
+                None => (DiskChange::Retire(disk), confirmation.wait_args),
+            }
         }
-        DiskCommand::Replace { folder, wait, timeout } => {
-            (DiskChange::Replace(folder), wait, timeout)
+        DiskCommand::Replace { folder, wait, timeout, force } => {
+            let policy = if force { DangerPolicy::Accepted } else { DangerPolicy::Refused };
+            let wait = WaitArgs { wait, timeout };
+            match Server::find(admin, output).await? {
+                Some(server) => return Box::pin(server.replace(&folder, policy, &wait)).await,
+                None => (DiskChange::Replace(folder), wait),
+            }
         }
     };
     let mut report = admin.call(endpoints::CHANGE_DISK, [], &change).await?;

@@ -23,12 +23,12 @@ pub(super) fn render(findings: &[Finding]) -> String {
     // Without this finding, the nodes that are down hold no replicas and explain nothing.
     let outage = findings.iter().find(|it| it.code == "UNDER_REPLICATED");
     let causes = match outage {
-        Some(_) => with_codes(&["NODE_DOWN"]),
+        Some(_) => with_codes(&["NODE_DOWN", "SERVER_DOWN", "DISK_DOWN"]),
         None => with_codes(&["REBUILDING", "NO_VOTE"]),
     };
     let follows = |it: &&Finding| {
         CONSEQUENCES.contains(&it.code.as_str())
-            || outage.is_some_and(|outage| outage.next == it.next)
+            || (!causes.contains(it) && outage.is_some_and(|outage| outage.next == it.next))
     };
     let effects: Vec<_> = findings.iter().filter(|_| !causes.is_empty()).filter(follows).collect();
     // The remedy of the outage names all nodes that are down.

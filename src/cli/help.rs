@@ -2,13 +2,15 @@
 
 use clap::{Command, CommandFactory};
 
+use quorate_base::env::build_info;
+
 use super::Cli;
 
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Run a node", &["server", "health", "env", "config"]),
     ("Monitor and diagnose", &["status", "trace", "top", "workers", "report"]),
     ("Change the cluster", &["cluster", "node", "disk", "layout", "ring", "transfers", "upgrade"]),
-    ("Check and repair data", &["repair", "hints", "locate", "object", "loss"]),
+    ("Check and repair data", &["repair", "hints", "locate", "object", "loss", "salvage"]),
     ("Store and replicate data", &["bucket", "kv", "replication", "target", "site"]),
     ("Control access", &["key", "user", "group", "policy", "role", "session", "import-iam"]),
     ("Manage encryption", &["encryption", "secret"]),
@@ -17,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
 
 /// Returns the command tree with the grouped help.
 pub(super) fn command() -> Command {
-    let root = Cli::command();
+    let root = Cli::command().version(build_info::description());
     let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let width = root.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or(0);
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();

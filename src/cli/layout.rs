@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use quorate_admin::admin_api::{CommitRequest, endpoints};
 use quorate_base::types::{ByteCount, Zone, counted};
 use quorate_topology::{
-    DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedChange, StagedInfo,
-    is_placement,
+    DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanPreview, PlanReport, StageRequest, StagedChange,
+    StagedInfo, is_placement,
 };
 
 use super::OutputFormat;
@@ -45,17 +45,20 @@ pub(super) enum StageCommand {
     Remove(NodeListArgs),
     /// Stage the replacement of a member with a new node
     Replace(ReplacementArgs),
-    /// Stage a change to a member's capacity or zone
+    /// Stage a change to a member's capacity, zone or server
     Set {
-        /// Name or ID of the member
+        /// Name or ID of the member; the name of a server stands for each of its disks
         node: String,
         /// New capacity, such as 4TiB; data is distributed in proportion to capacity, and 0 makes
         /// the node a gateway that stores no data
-        #[arg(long, required_unless_present = "zone")]
+        #[arg(long, required_unless_present_any = ["zone", "server"])]
         capacity: Option<ByteCount>,
         /// New zone; the replicas of a key are spread across as many zones as possible
         #[arg(long)]
         zone: Option<String>,
+        /// Take the server from the member's node.server, which the other options do too
+        #[arg(long)]
+        server: bool,
     },
     /// Stage a doubling of the number of ring partitions, which cannot be undone once committed
     DoublePartitions,
@@ -63,17 +66,17 @@ pub(super) enum StageCommand {
 
 #[derive(Args, Debug)]
 pub(super) struct NodeListArgs {
-    /// Names or IDs of the nodes
+    /// Names or IDs of the nodes; the name of a server stands for all its disks
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ReplacementArgs {
-    /// Name or ID of the member to replace, which may be down
+    /// Name or ID of the member or server to replace, which may be down
     #[arg(value_name = "MEMBER")]
     node: String,
-    /// Name or ID of the new node
+    /// Name or ID of the new node or server
     #[arg(value_name = "NODE")]
     by: String,
 }
@@ -111,7 +114,7 @@ impl StageCommand {
             Self::Add(nodes) => nodes.into_additions(),
             Self::Remove(nodes) => nodes.into_removals(),
             Self::Replace(pair) => pair.into_replacement(),
-            Self::Set { node, capacity, zone } => {
+            Self::Set { node, capacity, zone, server: _ } => {
                 vec![StagedChange::Set { node, capacity, zone: zone.map(Zone::new) }]
             }
         })
@@ -140,7 +143,7 @@ pub(super) async fn run(
         }
         LayoutCommand::Plan => {
             let plan = admin.get(endpoints::PLAN).await?;
-            Report::formatted(output, &plan, |plan| render_plan(plan) + next_command(plan))
+            Report::formatted(output, &plan, |plan| render_plan(plan) + next_command(&plan.report))
         }
         LayoutCommand::Commit(CommitArgs { force, wait_args }) => {
             if force {
@@ -276,7 +279,7 @@ fn render_changes(staged: &[StagedInfo]) -> String {
 }
 
 /// Renders a plan: the effect on each node, the data to move, and any warnings and dangers.
-pub(super) fn render_plan(plan: &PlanReport) -> String {
+pub(super) fn render_plan(PlanPreview { report: plan, outlook }: &PlanPreview) -> String {
     if plan.staged.is_empty() {
         let advice = plan.warnings.iter().find(|warning| warning.ends_with(DOUBLING_COMMAND));
         let advice = advice.map(|advice| format!("Warning: {advice}\n")).unwrap_or_default();
@@ -289,6 +292,7 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
         table.row(row(node));
     }
     text.push_str(&format!("\n{}\n", table.render()));
+    text.extend(outlook.as_ref().map(super::plan_outlook::render));
     let bytes = plan.bytes.map(|bytes| format!(", about {bytes}")).unwrap_or_default();
     text.push_str(&match plan.moved {
         0 => "No data will move\n".to_owned(),
@@ -361,7 +365,7 @@ mod tests {
     use crate::cli::report::Exit;
     use quorate_base::types::{ByteCount, NodeId, Zone};
     use quorate_topology::{
-        CommitInfo, LayoutInfo, MemberInfo, MemberPlan, PlanReport, StagedInfo,
+        CommitInfo, LayoutInfo, MemberInfo, MemberPlan, PlanPreview, PlanReport, StagedInfo,
     };
 
     fn member(number: u8) -> MemberInfo {
@@ -433,7 +437,7 @@ mod tests {
             dangers: vec!["two zones are left".to_owned()],
         };
 
-        let output = render_plan(&plan);
+        let output = render_plan(&PlanPreview { report: plan.clone(), outlook: None });
 
         let cells = |name: &str| {
             let line = output.lines().find(|line| line.starts_with(name)).unwrap_or_default();
@@ -453,7 +457,8 @@ mod tests {
         );
         assert!(output.contains("Warning: n3 is down\nDANGER: two zones"), "{output}");
         assert!(next_command(&plan).contains("--force"));
-        let empty = PlanReport { staged: Vec::new(), ..plan };
+        let report = PlanReport { staged: Vec::new(), ..plan };
+        let empty = PlanPreview { report, outlook: None };
         assert_eq!(render_plan(&empty), "No changes are staged.\n");
     }
 

@@ -18,7 +18,7 @@ use super::table::{Table, format_duration, or_dash};
 
 #[derive(Args, Debug)]
 pub(super) struct MaintenanceArgs {
-    /// Name or ID of the member
+    /// Name or ID of the member or server
     #[arg(value_parser = parse_member_name, required_unless_present = "zone")]
     node: Option<String>,
     /// Apply the change to all members of this zone

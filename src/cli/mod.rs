@@ -6,8 +6,8 @@
 //!    a critical state.
 //! 2. A command writes its result to stdout completely or not at all. Errors, progress and logs go
 //!    to stderr.
-//! 3. `-o json` prints exactly one JSON value, with stable field names. `trace` streams its output
-//!    instead, with one value on each line.
+//! 3. `-o json` prints exactly one JSON value, with stable field names. `trace` and `salvage list`
+//!    stream their output instead, with one value on each line.
 //! 4. An error message names the operation, the object and the command to run next.
 
 mod bench;
@@ -18,6 +18,7 @@ mod cancel;
 mod check;
 mod client;
 mod cluster;
+mod compression;
 mod config;
 mod config_source;
 mod disk;
@@ -44,6 +45,7 @@ mod object;
 mod object_list;
 mod placement;
 mod placement_output;
+mod plan_outlook;
 mod rate_limits;
 mod redundancy;
 mod reencoding;
@@ -52,13 +54,17 @@ mod replication;
 mod report;
 mod restore;
 mod ring;
+mod salvage;
 mod secret;
 mod server;
+mod server_disk;
 mod settings;
 mod signing;
 mod site;
 mod status;
 mod stop_check;
+mod storage;
+mod supervisor;
 mod table;
 mod target;
 mod terminal;
@@ -168,7 +174,7 @@ enum OutputFormat {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Run a storage node
+    /// Run a storage node, or a server with several disks
     Server(server::ServerArgs),
     /// Check whether a node is ready to serve requests (exit code 1 if it is not)
     Health(health::HealthArgs),
@@ -222,6 +228,9 @@ enum Command {
     /// List or acknowledge data loss
     #[command(subcommand)]
     Loss(loss::LossCommand),
+    /// List or export the data on the disks of stopped nodes, without changing them
+    #[command(subcommand)]
+    Salvage(salvage::SalvageCommand),
     /// Manage S3 credentials (access keys) and their bucket permissions
     #[command(subcommand)]
     Key(key::KeyCommand),
@@ -295,6 +304,9 @@ fn execute(cli: Cli) -> anyhow::Result<Report> {
     if let Command::Server(args) = cli.command {
         return server::run(args);
     }
+    if let Command::Salvage(command) = &cli.command {
+        return salvage::run(command, cli.global.output);
+    }
     // Client commands use one thread. That is cheaper, and a benchmark must leave the other cores
     // to the server that it measures.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -311,8 +323,8 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
             | Command::Encryption(encryption::EncryptionCommand::List { .. })
     );
     let report = match command {
-        Command::Server(_) => {
-            anyhow::bail!("cannot run the server on the single-threaded client runtime")
+        Command::Server(_) | Command::Salvage(_) => {
+            anyhow::bail!("cannot run this command on the single-threaded client runtime")
         }
         Command::Health(args) => health::run(args, global.admin_url.clone(), &global.trust()).await,
         Command::Env(source) => source.resolve()?.shell_exports().map(Report::text),

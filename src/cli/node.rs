@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, RebuildApproval, endpoints};
 use quorate_cluster::membership::Liveness;
-use quorate_topology::{PlanReport, StageRequest};
+use quorate_topology::{LayoutInfo, PlanPreview, PlanReport, StageRequest, StagedChange};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -27,7 +27,7 @@ pub(super) enum NodeCommand {
     ///
     /// Each row shows the links from one node. The JSON output always contains the whole matrix.
     Links(LinksArgs),
-    /// Add nodes that are running and waiting to join
+    /// Add nodes or servers that are running and waiting to join
     ///
     /// Adding several nodes with one command moves less data than adding them one at a time.
     Add {
@@ -36,7 +36,7 @@ pub(super) enum NodeCommand {
         #[command(flatten)]
         confirmation: ConfirmationArgs,
     },
-    /// Remove members after they have handed off their data
+    /// Remove members or servers after they have handed off their data
     ///
     /// You can power off a node once its removal has finished.
     Remove {
@@ -57,7 +57,7 @@ pub(super) enum NodeCommand {
     /// When the member next starts with an empty data directory, the other members restore its
     /// data.
     Rebuild {
-        /// Name or ID of the member, which must be down
+        /// Name or ID of the member or server, which must be down
         #[arg(value_parser = parse_member_name)]
         node: String,
         /// Accepted for consistency with the other subcommands; this command never prompts
@@ -108,7 +108,7 @@ pub(super) struct ConfirmationArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    wait_args: WaitArgs,
+    pub(super) wait_args: WaitArgs,
 }
 
 /// Runs `quorate node`.
@@ -130,9 +130,30 @@ pub(super) async fn run(
             return Report::formatted(output, &approval, render_approval);
         }
     };
+    change_members(admin, changes, &confirmation, output).await
+}
+
+/// Commits the changes as [`commit_changes`] does, and reports the outcome.
+pub(super) async fn change_members(
+    admin: &AdminClient,
+    changes: Vec<StagedChange>,
+    confirmation: &ConfirmationArgs,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
+    let layout = commit_changes(admin, changes, confirmation).await?;
+    report_commit(admin, layout, &confirmation.wait_args, output).await
+}
+
+/// Shows the plan for the changes, and commits it once it is confirmed.
+pub(super) async fn commit_changes(
+    admin: &AdminClient,
+    changes: Vec<StagedChange>,
+    confirmation: &ConfirmationArgs,
+) -> anyhow::Result<LayoutInfo> {
     let request = StageRequest { wishes: changes };
-    let plan = preview_plan(admin, &request).await?;
-    drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
+    let preview = preview_plan(admin, &request).await?;
+    drop(write!(std::io::stderr(), "{}", render_plan(&preview)));
+    let plan = preview.report;
     if !confirmation.force && !plan.dangers.is_empty() {
         return Err(dangerous_plan_error(admin, &plan).await.into());
     }
@@ -146,27 +167,46 @@ pub(super) async fn run(
         if !confirm()? {
             bail!("aborted; nothing was changed");
         }
-        check_unchanged(&plan, &preview_plan(admin, &request).await?)?;
+        check_unchanged(&plan, &preview_plan(admin, &request).await?.report)?;
     }
     let staged = admin.call(endpoints::STAGE, [], &request).await?;
     if staged.staged != plan.staged {
         bail!("another client staged other changes at the same time\nNext: quorate layout plan");
     }
     let request = CommitRequest { force: confirmation.force };
-    let layout = admin.call(endpoints::COMMIT, [], &request).await?;
-    report_commit(admin, layout, &confirmation.wait_args, output).await
+    admin.call(endpoints::COMMIT, [], &request).await
+}
+
+/// Returns how many of the `staged` changes `change` accounts for. A server has one for each disk.
+fn change_count(change: &StagedChange, staged: &[&str]) -> usize {
+    let count = |verb: &str, name: &str| {
+        let is_node = staged.iter().any(|it| it.split(' ').nth(1) == Some(name));
+        let prefix = format!("{verb} {name}-d");
+        let numbers = staged.iter().filter_map(|it| it.strip_prefix(&prefix)?.split(' ').next());
+        numbers.filter(|it| !is_node && it.parse::<u32>().is_ok()).count().max(1)
+    };
+    match change {
+        StagedChange::Add { node } => count("add", node),
+        StagedChange::Remove { node } => count("remove", node),
+        StagedChange::Replace { node, by } => count("remove", node) + count("add", by),
+        StagedChange::Set { node, .. } => count("set", node),
+    }
 }
 
 /// Returns the plan for the requested changes. Fails if other changes are already staged.
-async fn preview_plan(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<PlanReport> {
+async fn preview_plan(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<PlanPreview> {
     let layout = admin.get(endpoints::LAYOUT).await?;
     let plan = admin.call(endpoints::PLAN_WITH, [], request).await?;
-    // An interrupted run of this command may have staged the same changes.
-    if !layout.staged.is_empty() && layout.staged != plan.staged {
+    // An interrupted run of this command may have staged the same changes, but no others.
+    let staged: Vec<&str> = layout.staged.iter().map(|it| it.what.as_str()).collect();
+    let is_repeated = layout.staged == plan.report.staged
+        && staged.len() <= request.wishes.iter().map(|it| change_count(it, &staged)).sum::<usize>();
+    if !staged.is_empty() && !is_repeated {
         bail!(
-            "other changes are already staged and would be committed too\n\
-             Next: review them with 'quorate layout show', then add this change with 'quorate \
-             layout stage' or discard them with 'quorate layout clear'"
+            "other changes are already staged: {}\n\
+             Next: discard them with 'quorate layout clear' and repeat this command, or add this \
+             change with 'quorate layout stage' and review the result with 'quorate layout plan'",
+            staged.join("; ")
         );
     }
     Ok(plan)
@@ -208,4 +248,24 @@ pub(super) fn confirm() -> anyhow::Result<bool> {
     let mut input = String::new();
     std::io::stdin().read_line(&mut input).context("cannot read the confirmation from stdin")?;
     Ok(matches!(input.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{StagedChange, change_count};
+
+    #[test]
+    fn server_accounts_only_for_the_changes_of_its_own_disks() {
+        let staged = [
+            "add s2-d1 (zone a)",
+            "add s2-d10 (zone a)",
+            "add s2-db-d1",
+            "remove s2-d3",
+            "remove n1",
+        ];
+        let replace = StagedChange::Replace { node: "n1".to_owned(), by: "s2".to_owned() };
+
+        assert_eq!(change_count(&StagedChange::Add { node: "s2".to_owned() }, &staged), 2);
+        assert_eq!(change_count(&replace, &staged), 3);
+    }
 }

@@ -84,7 +84,7 @@ fn render(list: &ObjectList, state: &str) -> String {
     };
     if list.unreadable_omitted > 0 {
         text.push_str(&format!(
-            "Nodes or disks that are down may still hold the data of {}. For a list, run: \
+            "Nodes or disks that are down or were replaced may still hold the data of {}. For a list, run: \
              quorate object list --unreadable\n",
             counted(list.unreadable_omitted, "unreadable object")
         ));

@@ -303,7 +303,8 @@ async fn verify(
                 Ok(report) if report.finished => break report,
                 Ok(report) => show_phase(&bucket, report.phase, &mut shown),
                 Err(error) if is_single => {
-                    return Err(error).with_context(|| format!("cannot verify bucket '{bucket}'"));
+                    return Err(error)
+                        .with_context(|| format!("verification of '{bucket}' failed"));
                 }
                 Err(error) => {
                     let (bucket, unverified) = (bucket.clone(), vec![format!("{error:#}")]);

@@ -1,4 +1,4 @@
-//! The `quorate server` command, which runs a node.
+//! The `quorate server` command, which runs a node, or the supervisor of a server with several disks.
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
+use futures_util::future::OptionFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing_subscriber::layer::SubscriberExt;
@@ -14,22 +15,23 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use quorate_base::env::{
-    BLOCKING_THREADS_MAX, BulkThreads, THREAD_KEEP_ALIVE, Tasks, blocking, log, mark_async_thread,
+    BLOCKING_THREADS_MAX, BulkThreads, THREAD_KEEP_ALIVE, Tasks, TokioTasks, blocking, log,
+    mark_async_thread,
 };
 use quorate_base::types::with_causes;
 use quorate_node::config::{
-    Config, ExtendedConfig, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables,
-    RootCredential, ignored_minio_variables,
+    Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
 };
-use quorate_node::{EmptyDirectory, Reloader, ServeExtras, ServeOptions};
+use quorate_node::supervision::Supervision;
+use quorate_node::{EmptyDirectory, Reloader, ServeOptions, StopSignals};
+use quorate_store::raise_descriptor_limit;
 
 use super::config::relevant_variables;
-use super::config_source::{
-    ConfigSource, ResolvedConfig, local_url, shell_exports, single_data_dir,
-};
+use super::config_source::{ConfigSource, Deployment, ResolvedConfig, local_url, shell_exports};
 use super::log_queue::{self, QueuedStderr};
 use super::minio::MinioFlags;
 use super::report::{Exit, Report};
+use super::supervisor::{EventLoop, ExistingNode, Link, NodeOptions, Ports, ServerPlan};
 use super::terminal::EscapedFields;
 use super::value_parsers;
 
@@ -37,7 +39,8 @@ use super::value_parsers;
 pub(super) struct ServerArgs {
     #[command(flatten)]
     source: ConfigSource,
-    /// Data directory (same as --data DIR)
+    /// Data directory (same as --data DIR), or several disks across which data is stored
+    /// redundantly, such as `/mnt/d{1...4}` or `http://host{1...3}/mnt/d{1...4}`
     #[arg(value_name = "DIR")]
     folders: Vec<PathBuf>,
     /// Rebuild this node from the other members if its data directory is empty; use this only after
@@ -48,22 +51,59 @@ pub(super) struct ServerArgs {
     /// variable, because the previous release ignores it but may reject the flag
     #[arg(long, env = "QUORATE_UPGRADE_HOLD", value_parser = value_parsers::boolean)]
     upgrade_hold: bool,
+    /// Make the existing node in one of the directories the first disk of a new server
+    #[arg(long, env = "QUORATE_ADOPT", value_parser = value_parsers::boolean)]
+    adopt: bool,
+    /// Run the node of this disk for the supervisor on standard input
+    #[arg(long, hide = true, value_name = "DIR")]
+    supervised_disk: Option<PathBuf>,
     #[command(flatten)]
     minio: MinioFlags,
 }
 
 impl ServerArgs {
-    fn source(&self) -> anyhow::Result<ConfigSource> {
-        let mut source = self.source.clone();
-        match single_data_dir(&self.folders)? {
-            Some(_) if source.has_data() => bail!(
+    fn node_options(&self) -> anyhow::Result<NodeOptions> {
+        if self.source.has_data() && !self.folders.is_empty() {
+            bail!(
                 "the data directory was specified twice; use either --data or the positional \
                  argument"
-            ),
-            Some(directory) => source = source.with_data(directory.to_owned()),
-            None => {}
+            );
         }
-        self.minio.apply(source)
+        let source = self.minio.apply(self.source.clone().with_data(self.folders.clone()))?;
+        Ok(NodeOptions { source, rebuild: self.rebuild, upgrade_hold: self.upgrade_hold })
+    }
+
+    /// Logs the warnings about the configuration, and returns the message for the end of startup.
+    fn announce(&self, resolved: &ResolvedConfig) -> anyhow::Result<StartupMessage> {
+        let ResolvedConfig { config, generated, initial_resources, fileless, .. } = resolved;
+        let minio = MinioVariables::new(relevant_variables(std::env::vars_os())?);
+        for (remedy, names) in minio.ignored_by_remedy() {
+            log::warn!(
+                remedy,
+                "ignored unsupported MinIO environment variables: {}",
+                names.join(", ")
+            );
+        }
+        self.minio.warn_about_ignored_flags();
+        if initial_resources.encrypts_all
+            && generated.as_ref().is_some_and(GeneratedSettings::has_secret)
+        {
+            log::warn!(
+                "generated a cluster secret and stored it in the data directory, so anyone who can \
+                 read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
+            );
+        }
+        let is_dev = *fileless == Some(FilelessMode::Dev);
+        Ok(StartupMessage {
+            config: config.clone(),
+            root: initial_resources.root.clone(),
+            directories: vec![config.node.data_dir.clone()],
+            env_command: "quorate env".to_owned(),
+            // Redirected output may be readable by other users, so secrets go only to a terminal,
+            // except in development mode.
+            with_secrets: self.minio.allow_banner()
+                && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
+        })
     }
 }
 
@@ -75,9 +115,35 @@ const EVENT_INTERVAL: u32 = 31;
 /// The time for which an exiting process waits for the blocking work of each runtime.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the node on all cores until it receives a stop signal.
+/// Runs the node or the server until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let _flush = log_queue::start().context("cannot start the log thread")?;
+    // A direct write to a blocked stderr would keep a failed node from exiting.
+    launch(args).or_else(|error| {
+        QueuedStderr.write_all(format!("error: {}\n", with_causes(error.as_ref())).as_bytes())?;
+        Ok(Report::text("").exit(Exit::Failed))
+    })
+}
+
+fn launch(args: ServerArgs) -> anyhow::Result<Report> {
+    if let Some(path) = args.supervised_disk.clone() {
+        return run_node(args, NodeRole::Disk(path));
+    }
+    let existing = if args.adopt { ExistingNode::Adopt } else { ExistingNode::Reject };
+    match args.node_options()?.source.resolve_for_start()?.checked(existing)? {
+        Deployment::Node(resolved) => run_node(args, NodeRole::Separate(resolved)),
+        Deployment::Server(plan) => run_server(&args, *plan),
+    }
+}
+
+enum NodeRole {
+    /// A node without a supervisor.
+    Separate(Box<ResolvedConfig>),
+    /// The node of the disk in this directory, which its supervisor configures.
+    Disk(PathBuf),
+}
+
+fn run_node(args: ServerArgs, role: NodeRole) -> anyhow::Result<Report> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(mark_async_thread);
     builder.thread_keep_alive(THREAD_KEEP_ALIVE);
@@ -86,69 +152,82 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     // The bulk transfer threads must be dropped before the runtime. Variables are dropped in
     // reverse order, so the threads are declared after the runtime.
     let bulk = BulkThreads::start().context("cannot start the bulk transfer threads")?;
-    let result = runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))));
+    let result =
+        runtime.block_on(Box::pin(serve(args, role, Arc::new(bulk.beside(runtime.handle())))));
     bulk.stop(EXIT_TIMEOUT);
     runtime.shutdown_timeout(EXIT_TIMEOUT);
-    // A direct write to a blocked stderr would keep a failed node from exiting.
-    result.or_else(|error| {
-        QueuedStderr.write_all(format!("error: {}\n", with_causes(error.as_ref())).as_bytes())?;
-        Ok(Report::text("").exit(Exit::Failed))
-    })
+    result
 }
 
-async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
-    let source = args.source()?;
-    let ResolvedConfig { config, extensions, generated, initial_resources, fileless } =
-        source.resolve_for_start()?;
-    let initial = ExtendedConfig { config: config.clone(), extensions: extensions.clone() };
-    let reloader = Reloader::new(initial, move || source.reload());
-    start_logging(&config.log, &reloader)?;
-    let ignored =
-        ignored_minio_variables(relevant_variables(std::env::vars_os())?.map(|(name, _)| name));
-    if !ignored.is_empty() {
-        log::warn!("ignored unsupported MinIO environment variables: {}", ignored.join(", "));
+/// Runs the supervisor on the main thread.
+fn run_server(args: &ServerArgs, plan: ServerPlan) -> anyhow::Result<Report> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("cannot start the async runtime")?;
+    let result = runtime.block_on(Box::pin(supervise(args, plan)));
+    // A hung disk may hold a thread forever.
+    runtime.shutdown_background();
+    result.map(|()| Report::text(""))
+}
+
+async fn supervise(args: &ServerArgs, plan: ServerPlan) -> anyhow::Result<()> {
+    let watch_hangups =
+        || signal(SignalKind::hangup()).context("cannot install the SIGHUP handler");
+    let (stop, reloads, mut hangup) = (StopSignals::watch()?, watch_hangups()?, watch_hangups()?);
+    start_logging(&plan.resolved.config.log, None)?;
+    raise_descriptor_limit();
+    let (options, mut message) = (args.node_options()?, args.announce(&plan.resolved)?);
+    message.directories = plan.disks().to_vec();
+    if options.source.lists_disks() {
+        message.env_command += &format!(" --data {}", message.config.node.data_dir.display());
     }
-    args.minio.warn_about_ignored_flags();
-    if initial_resources.encrypts_all
-        && generated.as_ref().is_some_and(GeneratedSettings::has_secret)
-    {
-        log::warn!(
-            "generated a cluster secret and stored it in the data directory, so anyone who can \
-             read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
-        );
+    let is_dev = plan.resolved.fileless == Some(FilelessMode::Dev);
+    let tasks: Arc<dyn Tasks> = Arc::new(TokioTasks::current());
+    let (ports, (ready, is_ready)) = (Ports::bind(&plan)?, oneshot::channel());
+    let server = EventLoop::new(plan, ports, options, Arc::clone(&tasks), ready)?;
+    tokio::select! {
+        biased;
+        Some(()) = hangup.recv(), if is_dev => Ok(()),
+        result = Box::pin(server.run(stop, reloads)) => result,
+        failed = message.print_when_ready(is_ready, &tasks) => failed.map(|never| match never {}),
     }
-    let empty_directory =
-        if args.rebuild { EmptyDirectory::Lost } else { EmptyDirectory::Unmounted };
+}
+
+async fn serve(args: ServerArgs, role: NodeRole, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
+    let (resolved, options, supervision) = match role {
+        NodeRole::Separate(resolved) => (*resolved, args.node_options()?, Supervision::default()),
+        NodeRole::Disk(path) => {
+            let (link, options) = Link::open(&path, &*tasks).await?;
+            (options.source.resolve_for_start()?.into_config(), options, Supervision(Some(link)))
+        }
+    };
+    let NodeOptions { source, rebuild, upgrade_hold } = options;
+    let reloader = Reloader::new(resolved.config.clone(), move || source.reload());
+    start_logging(&resolved.config.log, Some(&reloader))?;
+    // A supervisor speaks for all of its nodes.
+    let message = supervision.0.is_none().then(|| args.announce(&resolved)).transpose()?;
+    let ResolvedConfig { config, generated, initial_resources, fileless } = resolved;
+    let empty_directory = if rebuild { EmptyDirectory::Lost } else { EmptyDirectory::Unmounted };
     let is_dev = fileless == Some(FilelessMode::Dev);
-    let startup_message = StartupMessage {
-        config: config.clone(),
-        root: initial_resources.root.clone(),
-        // Redirected output may be readable by other users, so secrets go only to a terminal,
-        // except in development mode.
-        with_secrets: args.minio.allow_banner()
-            && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
-    };
     let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
-    let extras = ServeExtras {
-        upgrade_hold: args.upgrade_hold,
-        extensions,
-        webhooks,
-        reloader: Some(reloader),
-    };
     let (ready, is_ready) = oneshot::channel();
     let options = ServeOptions {
         config,
-        drawn: generated,
+        generated,
         empty: empty_directory,
-        beginning: initial_resources,
+        initial_resources,
+        webhooks,
+        reloader: Some(reloader),
+        upgrade_hold,
+        supervision,
         ready,
         tasks: Arc::clone(&tasks),
     };
+    let printing = OptionFuture::from(message.map(|it| it.print_when_ready(is_ready, &tasks)));
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = Box::pin(quorate_node::serve_with(options, extras)) => result?,
-        failed = startup_message.print_when_ready(is_ready, &tasks) => failed.map(|never| match never {})?,
+        result = Box::pin(quorate_node::serve(options)) => result?,
+        Some(failed) = Box::pin(printing) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}
     }
@@ -164,7 +243,7 @@ fn log_filter(log: &Log) -> EnvFilter {
     EnvFilter::new(muted.collect::<String>() + &log.filter)
 }
 
-fn start_logging(log: &Log, reloader: &Reloader) -> anyhow::Result<()> {
+fn start_logging(log: &Log, reloader: Option<&Arc<Reloader>>) -> anyhow::Result<()> {
     let (filter, handle) = reload::Layer::new(log_filter(log));
     let filtered = tracing_subscriber::registry().with(filter);
     let output = tracing_subscriber::fmt::layer()
@@ -177,8 +256,9 @@ fn start_logging(log: &Log, reloader: &Reloader) -> anyhow::Result<()> {
         LogFormat::Json => filtered.with(output.json()).try_init(),
     }
     .map_err(|error| anyhow!("cannot initialize logging: {error}"))?;
+    let Some(reloader) = reloader else { return Ok(()) };
     // Replacing the filter fails only if the subscriber is gone, and the global one never is.
-    reloader.subscribe(move |loaded| drop(handle.reload(log_filter(&loaded.config.log))));
+    reloader.subscribe(move |loaded| drop(handle.reload(log_filter(&loaded.log))));
     Ok(())
 }
 
@@ -186,6 +266,9 @@ fn start_logging(log: &Log, reloader: &Reloader) -> anyhow::Result<()> {
 struct StartupMessage {
     config: Config,
     root: Option<RootCredential>,
+    directories: Vec<PathBuf>,
+    /// The command that prints the credentials.
+    env_command: String,
     with_secrets: bool,
 }
 
@@ -197,16 +280,16 @@ impl StartupMessage {
         tasks: &Arc<dyn Tasks>,
     ) -> anyhow::Result<std::convert::Infallible> {
         if is_ready.await.is_ok() {
-            let s3 = local_url(self.config.s3.listen);
+            let (s3, env) = (local_url(self.config.s3.listen), &self.env_command);
             match &self.root {
                 _ if self.with_secrets => {
-                    let text = banner(&self.config, self.root.as_ref());
+                    let text = banner(&self.config, self.root.as_ref(), &self.directories);
                     let print = move || std::io::stdout().write_all(text.as_bytes());
                     blocking(tasks, print).await.transpose().context("cannot write to stdout")?;
                 }
                 Some(root) if !root.is_given => log::info!(
-                    "ready: S3 is at {s3}; run 'quorate env' to print the credentials (in a \
-                     container: docker exec NAME quorate env)"
+                    "ready: S3 is at {s3}; run '{env}' to print the credentials (in a \
+                     container: docker exec NAME {env})"
                 ),
                 _ => log::info!("ready: S3 is at {s3}"),
             }
@@ -215,7 +298,7 @@ impl StartupMessage {
     }
 }
 
-fn banner(config: &Config, root: Option<&RootCredential>) -> String {
+fn banner(config: &Config, root: Option<&RootCredential>, directories: &[PathBuf]) -> String {
     let tls = config.s3.tls_listen.map(local_url).map(|url| url.replacen("http", "https", 1));
     format!(
         "Quorate is ready. Data directory: {data}\n\
@@ -227,7 +310,7 @@ fn banner(config: &Config, root: Option<&RootCredential>) -> String {
          \n\
          {lines}\n\
          Next: aws s3 mb s3://first && aws s3 cp README.md s3://first/ && aws s3 ls s3://first\n",
-        data = config.node.data_dir.display(),
+        data = directories.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>().join(", "),
         s3 = local_url(config.s3.listen),
         tls = tls.unwrap_or_default(),
         kv = local_url(config.kv.listen),

@@ -13,7 +13,7 @@ use super::report::{Exit, Report};
 use super::table::Table;
 
 /// The keys that a restart does not apply to a member either, because the layout holds their values.
-const LAYOUT_KEYS: [&str; 3] = ["cluster.partitions", "node.capacity", "node.zone"];
+const LAYOUT_KEYS: [&str; 4] = ["cluster.partitions", "node.capacity", "node.server", "node.zone"];
 
 #[derive(Args, Debug)]
 pub(super) struct ShowArgs {

@@ -156,7 +156,13 @@ pub(super) async fn run(
         SiteCommand::Remove { name, force, abandon_buckets } => {
             let query = RemoveSiteQuery { force, abandon_buckets };
             admin.call(endpoints::REMOVE_SITE, [&name], &query).await?;
-            admin.get(endpoints::LIST_SITES).await?
+            let report = admin.get(endpoints::LIST_SITES).await?;
+            if report.local.is_some()
+                && let Err(error) = notify_targets(&admin, &name).await
+            {
+                eprintln!("Warning: cannot check the targets, so rotate all their keys: {error:#}");
+            }
+            report
         }
         SiteCommand::Promote { name, force } => {
             admin.call(endpoints::PROMOTE_SITE, [&name], &PromoteSiteRequest { force }).await?
@@ -174,6 +180,30 @@ pub(super) async fn run(
         }
     };
     Report::formatted(output, &report, render)
+}
+
+/// Passes the removal of `site` on to the targets, and names those that the site can still overwrite.
+async fn notify_targets(admin: &AdminClient, site: &str) -> anyhow::Result<()> {
+    // The probes for this report deliver the notices.
+    let replications = admin.get(endpoints::REPLICATION).await?.replications;
+    let targets = admin.get(endpoints::LIST_TARGETS).await?;
+    // The removed site may have rules for a target that no bucket uses here.
+    for report in targets.iter().filter(|it| it.target.bucket.is_some() && !it.read_only) {
+        let name = &report.target.name;
+        if replications.iter().any(|it| it.target == *name && it.stops_removed_sites) {
+            eprintln!(
+                "Target {name} now tells site {site} to stop writing. If that site runs an earlier \
+                 release or is compromised, rotate the target's key."
+            );
+        } else {
+            eprintln!(
+                "Warning: site {site} can overwrite objects at target {name} until it learns of its \
+                 removal.\nNext: rotate the key with 'quorate target set {name} --access-key-id ID \
+                 --secret-access-key SECRET', and revoke the former key at the target"
+            );
+        }
+    }
+    Ok(())
 }
 
 async fn invite(admin: &AdminClient) -> anyhow::Result<SiteInvitation> {

@@ -1,7 +1,8 @@
 //! The `quorate status` command, which shows cluster health, the nodes and the suggested next step.
 
 use quorate_admin::admin_api::{
-    ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress, endpoints,
+    ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress, StorageReport,
+    endpoints,
 };
 use quorate_cluster::membership::Liveness;
 use quorate_topology::HealingMember;
@@ -10,6 +11,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::maintenance::state_suffix;
 use super::report::{Exit, Report};
+use super::storage::{WithStorage, all_disks, render_notices, render_servers, render_summary};
 use super::table::{Table, format_duration, or_dash, percent};
 use super::transfers::progress_line;
 
@@ -26,26 +28,36 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
         OutputFormat::Table => admin.get(endpoints::LIST_NODES).await.ok(),
         _ => None,
     };
-    let text = healing.map_or_else(|| render(&status), |it| render_with(&status, &it.members));
-    Ok(Report::formatted(output, &status, |_| text)?.exit(exit))
+    let healing = healing.map(|report| report.members).unwrap_or_default();
+    let status = WithStorage::fetch(admin, status).await;
+    Ok(Report::formatted(output, &status, |it| render(&it.response, &it.storage, &healing))?
+        .exit(exit))
 }
 
-pub(super) fn render(status: &ClusterStatus) -> String {
-    render_with(status, &[])
-}
-
-fn render_with(status: &ClusterStatus, healing: &[HealingMember]) -> String {
+pub(super) fn render(
+    status: &ClusterStatus,
+    storage: &StorageReport,
+    healing: &[HealingMember],
+) -> String {
     let mut text = format!("{}  {}\n", status.health.level.name(), status.health.summary);
     text.push_str(&super::findings::render(&status.health.findings));
     text.push_str(&cluster_line(status));
+    text.push_str(&render_summary(storage));
     if let Some(plan) = &status.plan {
         let (changes, progress) = (plan.what.join(", "), progress_line(plan));
         text.push_str(&format!(
             "Layout change: {changes}\n{progress} · details: quorate transfers\n"
         ));
     }
-    text.push('\n');
-    text.push_str(&nodes(status, healing));
+    text.push_str(&render_servers(storage, &status.nodes, healing));
+    let disks = all_disks(storage);
+    let is_ordinary = |node: &&NodeStatus| disks.iter().all(|(_, disk)| disk.node != node.name);
+    let ordinary: Vec<&NodeStatus> = status.nodes.iter().filter(is_ordinary).collect();
+    if !ordinary.is_empty() {
+        text.push('\n');
+        text.push_str(&nodes(&ordinary, healing));
+    }
+    text.push_str(&render_notices(storage));
     let is_new = |next: &&String| status.health.findings.iter().all(|it| it.next != **next);
     if let Some(next) = status.next.as_ref().filter(is_new) {
         text.push_str(&format!("\nNext: {next}\n"));
@@ -66,7 +78,7 @@ fn cluster_line(status: &ClusterStatus) -> String {
     }
 }
 
-fn nodes(status: &ClusterStatus, healing: &[HealingMember]) -> String {
+fn nodes(nodes: &[&NodeStatus], healing: &[HealingMember]) -> String {
     let mut table = Table::new(&[
         "State",
         "Name",
@@ -82,7 +94,7 @@ fn nodes(status: &ClusterStatus, healing: &[HealingMember]) -> String {
         ">Clock offset",
         "ID",
     ]);
-    for node in &status.nodes {
+    for node in nodes {
         let mut cells = row(node);
         if let Some(member) = healing.iter().find(|member| member.node_id == node.node_id) {
             if member.out_since_unix_ms.is_some() {

@@ -20,13 +20,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("members").required(true)))]
 pub(super) struct StopCheckArgs {
-    /// Names or IDs of the members that would stop together
+    /// Names or IDs of the members or servers that would stop together
     #[arg(value_name = "NAME", value_parser = parse_member_name, group = "members")]
     nodes: Vec<String>,
     /// Check all members of this zone
     #[arg(long, group = "members")]
     zone: Option<String>,
-    /// Check the node that this command connects to
+    /// Check the node or server that this command connects to
     #[arg(long = "self", group = "members")]
     is_self: bool,
     /// Accept an outage of this bucket (repeatable)

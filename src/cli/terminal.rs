@@ -45,12 +45,6 @@ pub(super) fn escape_lines(text: &str) -> String {
     })
 }
 
-/// Escapes an error message of the admin API, which can end with an indented list. Its lines are
-/// marked, so that a key cannot pass for other output.
-pub(super) fn escape_message(text: &str) -> String {
-    text.split("\n  ").map(escape).collect::<Vec<_>>().join("\n  | ")
-}
-
 /// Escapes a JSON document without changing its value.
 pub(super) fn escape_json(json: &str) -> String {
     replace_unsafe(json, |it| match it {
@@ -94,7 +88,7 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
 mod tests {
     use serde_json::json;
 
-    use super::{escape, escape_json, escape_message, escape_strings};
+    use super::{escape, escape_json, escape_strings};
 
     const KEY: &str = "ü \u{1b}[2J\n\u{9b}\u{202e}";
     const ESCAPED: &str = r"ü \u{1b}[2J\n\u{9b}\u{202e}";
@@ -102,7 +96,6 @@ mod tests {
     #[test]
     fn text_is_escaped_only_once() {
         assert_eq!([escape(KEY), escape(ESCAPED)], [ESCAPED; 2]);
-        assert_eq!(escape_message(&format!("keys:\n  {KEY}")), format!("keys:\n  | {ESCAPED}"));
     }
 
     #[test]

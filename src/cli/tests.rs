@@ -178,7 +178,7 @@ fn status_shows_health_then_nodes_then_the_next_step() {
         next: Some("quorate key create NAME".to_owned()),
     };
 
-    let output = status::render(&status);
+    let output = status::render(&status, &<_>::default(), &[]);
 
     let lines: Vec<&str> = output.lines().collect();
     assert_eq!(lines[0], "HEALTH_WARN  1/2 nodes up");

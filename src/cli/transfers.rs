@@ -39,7 +39,7 @@ pub(super) struct WaitArgs {
     pub(super) wait: bool,
     /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
     #[arg(long, requires = "wait", value_parser = quorate_node::config::parse_duration)]
-    timeout: Option<Duration>,
+    pub(super) timeout: Option<Duration>,
 }
 
 /// One progress report, with each node's fetch rate in bytes per second since the previous sample.

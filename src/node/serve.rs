@@ -17,13 +17,13 @@ use quorate_admin::admin_api::routes_with;
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
 use quorate_base::env::{
-    OsClock, OsEntropy, Tasks, blocking, deadline_in, log, metrics, timeout_at,
+    OsClock, OsEntropy, Tasks, blocking, build_info, deadline_in, log, metrics, timeout_at,
 };
 use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{CatalogLimits, GcSettings};
-use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
+use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig};
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
 use quorate_network::http::{Environment, Proxies, Server, Tls, router};
 use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
@@ -33,34 +33,36 @@ use quorate_store::{
     max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
-use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
-use super::admin_port::AdminPort;
 use super::audit::RequestLogs;
-use super::certificates;
-use super::config::{
-    Config, ExtendedConfig, Extensions, GeneratedSettings, InitialResources, Secret,
-};
-use super::console::{self, ConsoleBackends, ConsoleHandlers};
-use super::directory_check::{previous_address, record_address, reject_clone};
-use super::discovery::Discovery;
+use super::cluster::addresses::resolve_addresses;
+use super::cluster::discovery::Discovery;
+use super::cluster::peer_readiness::PeerReadiness;
+use super::config::{Config, GeneratedSettings, InitialResources, Secret};
 use super::disk_probe::history::HUNG_AFTER;
-use super::drain::Drain;
-use super::layout_overrides::warn_about_overrides;
-use super::listeners::{HttpListeners, http_limits};
-use super::media::MediaSettings;
-use super::peer_readiness::PeerReadiness;
-use super::preflight::check_ports_and_directory;
-use super::provisioning::ProvisioningTask;
-use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
-use super::reloader::Reloader;
-use super::s3_port::S3Port;
-use super::secrets::Secrets;
+use super::ports::admin_port::AdminPort;
+use super::ports::certificates;
+use super::ports::console::{self, ConsoleBackends, ConsoleHandlers};
+use super::ports::listeners::{HttpListeners, http_limits};
+use super::ports::s3_port::S3Port;
+use super::process::drain::Drain;
+use super::process::reloader::Reloader;
+use super::process::secrets::Secrets;
+use super::process::signals::StopSignals;
+use super::process::supervision::Supervision;
 use super::services::start_background_work;
-use super::sizes;
-use super::sizes::max_concurrent_bodies;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
+use super::startup::directory_check::{previous_address, record_address, reject_clone};
+use super::startup::layout_overrides::warn_about_overrides;
+use super::startup::preflight::check_ports_and_directory;
+use super::startup::provisioning::ProvisioningTask;
+use super::startup::rejoin::{
+    EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member,
+};
+use super::storage::media::MediaSettings;
+use super::storage::sizes;
+use super::storage::sizes::max_concurrent_bodies;
 
 /// The derivation label of the key that encrypts stored credentials and encryption keys.
 pub(super) const STORED_SECRETS: &str = "stored secrets";
@@ -82,29 +84,24 @@ pub struct ServeOptions {
     /// The configuration, with all generated values filled in.
     pub config: Config,
     /// Values that were generated for the configuration and must be saved in the data directory.
-    pub drawn: Option<GeneratedSettings>,
+    pub generated: Option<GeneratedSettings>,
     /// The way in which this node treats an empty data directory if the peers know the node as a
     /// member.
     pub empty: EmptyDirectory,
     /// The root credential and the buckets to create once the cluster is serving.
-    pub beginning: InitialResources,
+    pub initial_resources: InitialResources,
     /// The channel that is notified once the node is ready and those resources exist.
     pub ready: oneshot::Sender<()>,
     /// The executor for the node's tasks.
     pub tasks: Arc<dyn Tasks>,
-}
-
-/// The arguments of [`serve_with`] that the exported [`ServeOptions`] cannot hold.
-#[derive(Default)]
-pub struct ServeExtras {
-    /// The configuration keys that [`Config`] does not hold.
-    pub extensions: Extensions,
     /// The targets to store before the node reports ready.
     pub webhooks: Vec<Target>,
     /// The source of changed settings. Without it, a reload affects only the TLS certificate.
     pub reloader: Option<Arc<Reloader>>,
     /// Whether to keep the formats of the previous release until the upgrade is finalized.
     pub upgrade_hold: bool,
+    /// The supervisor, if the node is one disk of a server.
+    pub supervision: Supervision,
 }
 
 /// Runs a node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
@@ -112,41 +109,40 @@ pub struct ServeExtras {
 /// # Errors
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
-pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
-    serve_with(options, ServeExtras::default()).await
-}
-
-/// Runs a node like [`serve`], and also applies `extras`.
-pub async fn serve_with(mut options: ServeOptions, mut extras: ServeExtras) -> anyhow::Result<()> {
-    options.config.check_with(&extras.extensions)?;
-    let sized = ExtendedConfig { config: options.config, extensions: extras.extensions }
-        .with_memory_shares();
-    super::metrics::update_memory_limits(&sized);
-    let reloader = extras.reloader.clone().unwrap_or_else(|| Reloader::fixed(sized.clone()));
-    (options.config, extras.extensions) = (sized.config, sized.extensions);
-    extras.extensions.node.add_fast_disks(&mut options.config.node)?;
+pub async fn serve(mut options: ServeOptions) -> anyhow::Result<()> {
+    options.config.check()?;
+    options.config = options.config.with_memory_shares();
+    super::monitoring::metrics::update_memory_limits(&options.config);
+    let reloader =
+        options.reloader.take().unwrap_or_else(|| Reloader::fixed(options.config.clone()));
+    options.config.node.add_fast_disks()?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
     let mut stop = StopSignals::watch()?;
     let (drain_time, stop_timeout) =
-        (extras.extensions.node.drain_time, extras.extensions.node.stop_timeout);
-    let is_drain_configured = !extras.extensions.unset.drain_time;
+        (options.config.node.drain_time, options.config.node.stop_timeout);
+    let is_drain_configured = !options.config.unset.drain_time;
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
+    let supervision = options.supervision.clone();
+    // A supervisor holds the ports, and its nodes must not create a directory that has vanished.
+    if supervision.0.is_none() {
+        check_ports_and_directory(&options.config)?;
+    }
     let running = tokio::select! {
         biased;
         () = stop.received() => {
             log::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(RunningNode::start(options, extras, reloader, hangups)) => running?,
+        running = Box::pin(RunningNode::start(options, reloader, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
     // A node with a fatal fault must not continue to serve.
     if result.is_ok() {
-        let is_useful = is_drain_configured || running.has_live_peer();
+        let is_useful = is_drain_configured || supervision.has_live_peer(&running.gossip.peers());
         running.drain(if is_useful { drain_time } else { Duration::ZERO }, &mut stop).await;
     }
-    running.stop(stop_timeout).await;
+    running.stop(stop_timeout, &supervision).await;
     result
 }
 
@@ -163,30 +159,33 @@ struct RunningNode {
 impl RunningNode {
     async fn start(
         options: ServeOptions,
-        extras: ServeExtras,
         reloader: Arc<Reloader>,
         hangups: Signal,
     ) -> anyhow::Result<Self> {
         let ServeOptions {
-            config,
-            drawn: generated,
+            mut config,
+            generated,
             empty,
-            beginning: initial_resources,
+            initial_resources,
             ready,
             tasks,
+            webhooks,
+            upgrade_hold,
+            supervision,
+            ..
         } = options;
-        check_ports_and_directory(&config)?;
         let environment = ProcessEnvironment {
             clock: Arc::new(OsClock::new()),
             entropy: Arc::new(OsEntropy::new()),
             tasks,
         };
+        build_info::publish_metric();
         STARTED.set(i64::try_from(environment.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
         let secrets = Secrets::of(&config, initial_resources.root.as_ref())?;
 
-        let admin_port = open_admin_port(&reloader.initial, &environment).await?;
+        let admin_port = open_admin_port(&reloader.initial, &environment, &supervision).await?;
         let former = find_former_member(&config, &secrets, &environment, empty).await?;
-        let node_environment = open_storage(&config, &extras.extensions, environment).await?;
+        let node_environment = open_storage(&config, environment).await?;
         // This process now holds the lock on the data directory.
         generated.map_or(Ok(()), |generated| generated.keep(&config.node.data_dir))?;
         if let Some(member) = former {
@@ -197,36 +196,29 @@ impl RunningNode {
             StoredState::lay(node_environment.clone()).await.context("cannot start the node")?;
         stored_state.previous_secret =
             secrets.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
-        stored_state.revision.is_hold_requested = extras.upgrade_hold;
-        stored_state.media = MediaSettings::of(&extras.extensions);
-        warn_about_overrides(&config.node, &stored_state);
-        let (transport, gossip) = join_gossip(&config, &secrets, &stored_state).await?;
-        let node = Node::start(
-            settings(&config, &secrets),
-            stored_state,
-            Arc::clone(&transport) as Arc<dyn Transport>,
-            Arc::clone(&gossip) as Arc<dyn Gossip>,
-        )
-        .await
-        .context("cannot start the node")?;
-        start_background_work(&config, &node)?;
-        node.topology.set_rebuild_after(extras.extensions.repair.rebuild_after);
+        stored_state.revision.is_hold_requested = upgrade_hold;
+        stored_state.media = MediaSettings::of(&config);
+        let (transport, gossip) =
+            join_gossip(&config, &secrets, &stored_state, &supervision).await?;
+        let node =
+            start_node(&mut config, &supervision, &secrets, stored_state, &transport, &gossip)
+                .await?;
         let peers = Discovery::start(&config, &node, &gossip);
         let traffic = TrafficHistory::start(&node);
-        let admin_backend = admin_backend(&config, &node, secrets, reloader, peers, traffic)?;
+        let admin_backend =
+            admin_backend(&config, &node, secrets, reloader, peers, traffic, supervision)?;
         let drain = admin_backend.drain.clone();
         let logs = RequestLogs::start(&config, &node).await?;
         let tls = certificate.map(|certificate| node.certificate.get_or_init(|| certificate));
         let recorder = logs.recorder.clone();
         node.await_peer_state().await;
-        let servers =
-            listen(&config, &extras.extensions, &admin_backend, tls, admin_port, recorder).await?;
-        super::reloading::start(&admin_backend, &servers, hangups);
+        let servers = listen(&config, &admin_backend, tls, admin_port, recorder).await?;
+        super::process::reloading::start(&admin_backend, &servers, hangups);
         let provisioning = ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
             resources: initial_resources,
-            webhooks: extras.webhooks,
+            webhooks,
             ready,
         };
         node_environment
@@ -255,11 +247,6 @@ impl RunningNode {
         }
     }
 
-    /// Returns whether another node could take over this node's clients.
-    fn has_live_peer(&self) -> bool {
-        self.gossip.peers().iter().filter(|peer| peer.liveness == Liveness::Up).count() > 1
-    }
-
     /// Keeps serving as an unready node until `time` has passed or another signal arrives.
     async fn drain(&self, time: Duration, stop: &mut StopSignals) {
         self.drain.begin(&self.node);
@@ -271,44 +258,52 @@ impl RunningNode {
         }
     }
 
-    async fn stop(self, timeout: Duration) {
+    async fn stop(self, timeout: Duration, supervision: &Supervision) {
         log::info!("shutdown started; waiting for in-flight requests");
         self.node.watch_hub.close();
         let stops = self.servers.into_iter().map(|server| server.stop(timeout));
         futures_util::future::join_all(stops).await;
         self.logs.flush().await;
+        supervision.await_other_nodes().await;
         // Acknowledged writes are already durable, so a hung disk need not delay the exit.
         let clock = &*self.node.environment().clock;
-        if timeout_at(clock, deadline_in(clock, HUNG_AFTER), self.node.stop()).await.is_none() {
+        let stopped = timeout_at(clock, deadline_in(clock, HUNG_AFTER), self.node.stop()).await;
+        if stopped.is_none() {
             log::error!("skipped the final checkpoint because a disk did not respond");
         }
         self.transport.close(Duration::from_secs(1)).await;
+        if stopped.is_some() {
+            super::process::stop_marker::write(&self.node).await;
+        }
         log::info!("stopped");
     }
 }
 
-/// The signals that request a graceful shutdown.
-struct StopSignals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl StopSignals {
-    fn watch() -> anyhow::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())
-                .context("cannot install the SIGTERM handler")?,
-            interrupt: signal(SignalKind::interrupt())
-                .context("cannot install the SIGINT handler")?,
-        })
-    }
-
-    async fn received(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
-    }
+/// Completes the capacity in `config`, and starts the node and its background work.
+async fn start_node(
+    config: &mut Config,
+    supervision: &Supervision,
+    secrets: &Secrets,
+    stored_state: StoredState,
+    transport: &Arc<QuicTransport>,
+    gossip: &Arc<ChitchatGossip>,
+) -> anyhow::Result<Arc<Node>> {
+    super::storage::disk_size::apply(config, &stored_state, &**gossip).await;
+    warn_about_overrides(&config.node, &stored_state);
+    let node = Node::start(
+        settings(config, secrets),
+        stored_state,
+        Arc::clone(transport) as Arc<dyn Transport>,
+        Arc::clone(gossip) as Arc<dyn Gossip>,
+    )
+    .await
+    .context("cannot start the node")?;
+    node.supervision.get_or_init(|| supervision.clone());
+    start_background_work(config, &node)?;
+    node.topology.set_rebuild_after(config.repair.rebuild_after);
+    let backups = super::metadata_backups::worker(&node, config);
+    node.workers.start([backups, node.redundancy_exporter(&config.node)]);
+    Ok(node)
 }
 
 /// Returns the total connection limit for all HTTP listeners. The limit leaves enough file
@@ -327,12 +322,11 @@ fn connection_limit(config: &Config) -> anyhow::Result<usize> {
 
 /// Returns the maximum number of bulk TCP connections with peers.
 fn bulk_connection_limit(config: &Config) -> usize {
-    if config.has_pipes() { max_peer_connections(raise_descriptor_limit()) } else { 0 }
+    if config.allows_bulk_tcp() { max_peer_connections(raise_descriptor_limit()) } else { 0 }
 }
 
 async fn open_storage(
     config: &Config,
-    extensions: &Extensions,
     environment: ProcessEnvironment,
 ) -> anyhow::Result<NodeEnvironment> {
     let ProcessEnvironment { clock, entropy, tasks } = environment;
@@ -340,7 +334,7 @@ async fn open_storage(
     let (defaults, buffers_max) = (MetaOptions::default(), config.store.write_buffers);
     let options = MetaOptions {
         block_cache: config.store.block_cache.unwrap_or(defaults.block_cache),
-        write_buffers: match extensions.unset.write_buffers {
+        write_buffers: match config.unset.write_buffers {
             true => buffers_max.min(defaults.write_buffers),
             false => buffers_max,
         },
@@ -348,9 +342,11 @@ async fn open_storage(
     let inline =
         if config.store.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
-        super::reserve::adjust(&directory)
+        super::storage::reserve::adjust(&directory)
             .with_context(|| format!("cannot use the data directory '{}'", directory.display()))?;
         let disk = OsDisk::open(&directory)?;
+        // A failure recurs, and is reported, at the next backup.
+        drop(super::metadata_backups::remove_checkpoint(&directory));
         let segments = OsDisk::open(&directory.join("segments"))?;
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
         let options = MetaOptions { write_buffers, ..options };
@@ -374,6 +370,7 @@ async fn join_gossip(
     config: &Config,
     secrets: &Secrets,
     stored_state: &StoredState,
+    supervision: &Supervision,
 ) -> anyhow::Result<(Arc<QuicTransport>, Arc<ChitchatGossip>)> {
     let node_environment = &stored_state.seams;
     let previous = previous_address(&*node_environment.meta);
@@ -411,7 +408,7 @@ async fn join_gossip(
             boot: stored_state.identity.boot,
             advertise,
             seeds,
-            interval: GossipConfig::INTERVAL,
+            interval: supervision.gossip_interval(),
         },
         Arc::clone(&node_environment.clock),
         Arc::clone(&node_environment.tasks),
@@ -426,7 +423,7 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
         zone: Zone::new(config.node.zone.clone()),
         capacity: config.node.capacity,
         capacity_is_limit: config.node.capacity_is_limit,
-        disks: super::disks::disk_directories(&config.node),
+        disks: super::storage::disks::disk_directories(&config.node),
         secret: secrets.current.derive(STORED_SECRETS),
         limits: CatalogLimits {
             inline_max: config.store.inline_max,
@@ -447,7 +444,7 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
             lifecycle_day: config.s3.lifecycle_day,
             ..GcSettings::default()
         },
-        classes: config.classes.0.clone(),
+        classes: config.classes.schemes.clone(),
         hints: HintLimits { bytes_max: config.hints.bytes_max, age_max: config.hints.age_max },
         repair: RepairSettings {
             interval: config.repair.interval,
@@ -464,6 +461,7 @@ pub(super) fn admin_backend(
     reloader: Arc<Reloader>,
     peers: Arc<PeerReadiness>,
     traffic: TrafficHistory,
+    supervision: Supervision,
 ) -> anyhow::Result<Arc<AdminBackend>> {
     let others =
         config.cluster.peers.iter().filter(|peer| Some(*peer) != config.peer.advertise.as_ref());
@@ -477,6 +475,7 @@ pub(super) fn admin_backend(
         traffic,
         reloader,
         drain: Drain::new(),
+        supervision,
         stop_cache: <_>::default(),
         secrets,
         peers,
@@ -485,14 +484,15 @@ pub(super) fn admin_backend(
 
 /// Opens the admin port, and returns it with the connection budget that is left for other ports.
 async fn open_admin_port(
-    settings: &ExtendedConfig,
+    config: &Config,
     process: &ProcessEnvironment,
+    supervision: &Supervision,
 ) -> anyhow::Result<(AdminPort, usize)> {
-    let connection_limit = connection_limit(&settings.config)?;
+    let connection_limit = connection_limit(config)?;
     let share = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
     let (clock, tasks) = (Arc::clone(&process.clock), Arc::clone(&process.tasks));
     let environment = Environment { clock, tasks, connections: Arc::new(Semaphore::new(share)) };
-    let port = AdminPort::open(settings, environment).await?;
+    let port = AdminPort::open(config, environment, supervision).await?;
     Ok((port, connection_limit - share))
 }
 
@@ -500,7 +500,6 @@ async fn open_admin_port(
 /// share a budget of `connection_limit`.
 async fn listen(
     config: &Config,
-    extensions: &Extensions,
     admin_backend: &Arc<AdminBackend>,
     certificate: Option<&Tls>,
     (admin_port, connection_limit): (AdminPort, usize),
@@ -511,21 +510,21 @@ async fn listen(
     let limits = http_limits(config);
     let client_connections = Arc::new(Semaphore::new(connection_limit));
     let environment = Environment { clock, tasks, connections: client_connections };
-    let drain = admin_backend.drain.clone();
-    let mut listeners = HttpListeners { drain, environment, limits, recorder, servers: Vec::new() };
-    let federation = super::federation::start(config, extensions, &admin_backend.node)?;
+    let (drain, supervision) = (admin_backend.drain.clone(), admin_backend.supervision.clone());
+    let mut listeners =
+        HttpListeners { drain, supervision, environment, limits, recorder, servers: Vec::new() };
+    let federation = super::federation::start(config, &admin_backend.node)?;
     let backends = (admin_backend, Arc::clone(&federation));
-    let (s3, kv) =
-        open_client_ports(&mut listeners, config, extensions, backends, certificate).await?;
+    let (s3, kv) = open_client_ports(&mut listeners, config, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
-    let read_only_token = extensions.admin.read_only_token.as_ref().map(Secret::reveal);
+    let read_only_token = config.admin.read_only_token.as_ref().map(Secret::reveal);
     let admin = router(routes_with(
         Arc::clone(admin_backend),
         super::admin::routes::handlers(),
         admin_backend.secrets.admin_token(token.reveal()).with_read_only(read_only_token),
     ));
-    let (admin, admin_token, recorder) =
-        (Api::new(admin), token.reveal(), listeners.recorder.clone());
+    let admin = admin_backend.supervision.with_server_metrics(Api::new(admin));
+    let (admin_token, recorder) = (token.reveal(), listeners.recorder.clone());
     let backends = ConsoleBackends { admin, admin_token, s3, kv, recorder, federation };
     let ConsoleHandlers { with_admin, console_only } =
         console::handlers(config, &admin_backend.node, backends);
@@ -535,6 +534,7 @@ async fn listen(
             .await?;
     }
     listeners.servers.extend(admin_port.serve(with_admin, listeners.recorder));
+    admin_backend.report_to_supervisor();
     Ok(listeners.servers)
 }
 
@@ -543,14 +543,14 @@ async fn listen(
 async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
-    extensions: &Extensions,
     (backend, federation): (&Arc<AdminBackend>, Arc<Federation>),
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
     let (node, health) = (&backend.node, Arc::clone(backend) as Arc<dyn Health>);
     let proxies = Proxies::new(&config.s3.trusted_proxies);
-    let port = S3Port::new(node, (config, extensions, &listeners.limits), health, federation);
-    super::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate).await?;
+    let port = S3Port::new(node, config, &listeners.limits, health, federation);
+    super::ports::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate)
+        .await?;
     let frontends = Arc::clone(&port.frontends);
     frontends.follow_limits(&backend.reloader);
     let port = Arc::new(port);

@@ -18,11 +18,11 @@ use quorate_sync::bucket_replication::Replicator;
 
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
-use super::config::{Config, ExtendedConfig, Extensions};
-use super::peer_readiness::PeerReadiness;
-use super::reloader::Reloader;
-use super::s3_port::S3Port;
-use super::secrets::Secrets;
+use super::cluster::peer_readiness::PeerReadiness;
+use super::config::Config;
+use super::ports::s3_port::S3Port;
+use super::process::reloader::Reloader;
+use super::process::secrets::Secrets;
 use super::serve::admin_backend;
 use super::start::Node;
 use super::vault::VaultClient;
@@ -51,10 +51,10 @@ pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow
     node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);
-        node.catalog.rely_on_keeper(vault);
+        node.catalog.set_kms(vault);
     }
-    super::sites::start(node);
-    super::deliveries::start(node);
+    super::sync::sites::start(node);
+    super::sync::deliveries::start(node);
     Ok(())
 }
 
@@ -77,12 +77,12 @@ struct AdminService {
 impl AdminService {
     fn new(node: &Arc<Node>, config: &Config) -> anyhow::Result<Self> {
         let token = config.admin.token.as_ref().context("admin.token is missing")?;
-        let settings = ExtendedConfig { config: config.clone(), extensions: Extensions::default() };
-        let (secrets, reloader) = (Secrets::of(config, None)?, Reloader::fixed(settings));
+        let (secrets, reloader) = (Secrets::of(config, None)?, Reloader::fixed(config.clone()));
         let peers = Arc::new(PeerReadiness::new(&[], node.environment().clock.monotonic()));
         // Traffic is not sampled, because all nodes of a process share their metrics.
         let traffic = TrafficHistory::default();
-        let backend = admin_backend(config, node, secrets, reloader, peers, traffic)?;
+        let backend =
+            admin_backend(config, node, secrets, reloader, peers, traffic, <_>::default())?;
         node.peer_queries.answer_with(&backend);
         Ok(Self { backend, token: AdminToken::new(token.reveal()), api: OnceLock::new() })
     }
@@ -107,12 +107,11 @@ impl Services {
     ) -> anyhow::Result<Self> {
         anyhow::ensure!(node.connector.set(connector).is_ok(), "the services are already running");
         start_background_work(config, node)?;
-        let federation = super::federation::start(config, &Extensions::default(), node)?;
+        let federation = super::federation::start(config, node)?;
         let health = Arc::new(RegistryHealth(Arc::clone(node)));
-        let settings = (config, &Extensions::default(), &Limits::default());
         Ok(Self {
             node: Arc::clone(node),
-            port: Arc::new(S3Port::new(node, settings, health, federation)),
+            port: Arc::new(S3Port::new(node, config, &Limits::default(), health, federation)),
             admin: Arc::new(AdminService::new(node, config)?),
         })
     }

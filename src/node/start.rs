@@ -13,8 +13,8 @@ use quorate_base::ring::Capacity;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
 use quorate_catalog::{
-    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassMedia,
-    ClassSettings, GcSettings, StorageClasses,
+    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
+    GcSettings, StorageClasses,
 };
 use quorate_cluster::membership::{
     ClusterClock, Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
@@ -38,15 +38,15 @@ use quorate_sync::events::WatchHub;
 use quorate_topology::{LayoutRow, Topology};
 
 use super::admin::peer_queries::QueryServer;
-use super::directory_check::open_witness;
+use super::cluster::peers::GossipPeerView;
+use super::cluster::rpc_dispatcher::RpcDispatcher;
+use super::cluster::upgrade::LocalRevision;
 use super::disk_probe::DiskProbes;
 use super::links::LinkMonitor;
-use super::media::MediaSettings;
-use super::peers::GossipPeerView;
-use super::rpc_dispatcher::RpcDispatcher;
-use super::sizes;
+use super::startup::directory_check::open_witness;
+use super::storage::media::MediaSettings;
+use super::storage::sizes;
 use super::trace::{TracedHandler, Tracer};
-use super::upgrade::LocalRevision;
 
 /// The default replication factor of a bucket.
 pub(super) const DEFAULT_REPLICATION_FACTOR: usize = 3;
@@ -276,6 +276,8 @@ pub struct Node {
     pub watch_hub: WatchHub,
     /// The component that imports buckets, which is set before the listeners open.
     pub(super) importer: OnceLock<Arc<Importer>>,
+    /// The supervisor, which is set before the listeners open.
+    pub(super) supervision: OnceLock<super::process::supervision::Supervision>,
     /// The sessions of request traces.
     pub(super) tracer: Arc<Tracer>,
     /// The state of the probes that detect hung and slow disks.
@@ -330,15 +332,12 @@ impl Node {
         gossip: Arc<dyn Gossip>,
     ) -> Result<Arc<Self>, StartError> {
         let storage = LocalStorage::open(&settings, &stored_state).await?;
-        gossip.publish(ClassMedia::FACT, stored_state.media.classes.to_string());
+        stored_state.media.publish(&*gossip, &settings.disks.home);
         let StoredState { seams: environment, identity, holder, memory: membership_state, .. } =
             stored_state;
-        let peers = GossipPeerView::follow(
-            (Arc::clone(&gossip), Arc::clone(&membership_state.book)),
-            Arc::clone(&transport),
-            Arc::clone(&environment.clock),
-            &environment.tasks,
-        );
+        let sources = (Arc::clone(&gossip), Arc::clone(&membership_state.book));
+        let (clock, tasks) = (Arc::clone(&environment.clock), &environment.tasks);
+        let peers = GossipPeerView::follow(sources, Arc::clone(&transport), clock, tasks);
         let coordinator = Coordinator::new(CoordinatorParts {
             replica: storage.replica,
             kept: storage.hint_ledger,
@@ -391,6 +390,7 @@ impl Node {
             connector: OnceLock::new(),
             notifier: OnceLock::new(),
             importer: OnceLock::new(),
+            supervision: OnceLock::new(),
             sites: OnceLock::new(),
             placements: OnceLock::new(),
             replicator: OnceLock::new(),
@@ -435,7 +435,7 @@ impl Node {
             quorate_cluster::membership::facts::CLUSTER,
             cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
         );
-        if self.coordinator.replica().standings().rebuilt.is_under_way() {
+        if self.coordinator.replica().local_status().rebuilt.is_under_way() {
             // Publish the rebuild immediately, before the partition count is known, so that peers
             // do not rely on this node's data.
             gossip.publish(quorate_cluster::membership::facts::REBUILDING, "0/0".to_owned());
@@ -518,7 +518,8 @@ impl LocalStorage {
         rows.number_commits(Arc::clone(stored_state.witness.history()));
         let segments = open_segments(settings, environment, identity).await?;
         segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
-        let local_status = LocalStatus::open(&rows, context, identity.folder(), holder).await?;
+        let local_status =
+            LocalStatus::open(&rows, context, identity.directory_state(), holder).await?;
         local_status.electorates.begin_inquiry(Arc::clone(&stored_state.witness));
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         if let Some(previous) = &stored_state.previous_secret {

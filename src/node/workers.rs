@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use quorate_base::env::{NextStep, Step, Worker, blocking, log};
 use quorate_catalog::PackSettings;
 
-use super::metrics;
+use super::monitoring::metrics;
 use super::start::Node;
 
 /// Interval between checkpoints of the segment index. It bounds the recovery time after a crash.
@@ -91,7 +91,7 @@ impl Node {
         let measure = move || {
             meta.tune();
             meta.update_metrics();
-            (disks.space(), meta.log_bytes(), disks.figures(), meta.figures())
+            (disks.space(), meta.log_bytes(), disks.stats(), meta.figures())
         };
         if let Some((Ok(space), log_bytes, segments, meta)) =
             blocking(&self.environment().tasks, measure).await

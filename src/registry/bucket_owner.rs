@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_cluster::tables::Outcome;
 
+use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::records::{BucketRecord, OwnerId};
 use super::rows::BucketRow;
@@ -45,6 +46,7 @@ impl Registry {
         bucket: &BucketRecord,
         owner: &OwnerId,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.refresh_entry(&EntryKey::Bucket(bucket.name.clone())).await?;
         let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
             let change = |row: BucketRow| Ok(transferred(row, owner));

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
-use quorate_cluster::membership::facts::{
-    POLICY_ACTIONS_REVISION, SITE_MERGE_REVISION, VERIFIED_COPY_REVISION,
-};
-use quorate_cluster::tables::{Level, Outcome, TableId};
+use quorate_cluster::membership::Feature;
+use quorate_cluster::tables::{Level, TableId};
 
 use super::changes::RegistryRequest;
+use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::lock_rule::LockRule;
 use super::records::{BucketName, BucketRecord, Versioning};
@@ -18,6 +17,13 @@ use super::rows::BucketRow;
 use super::service::Registry;
 use super::settings::SettingsChange;
 
+/// The words for [`Feature::PolicyActions`] in an error.
+pub(crate) const NEWER_ACTIONS: &str =
+    "policy actions for annotations or the default storage class";
+/// The words for the condition keys of [`Feature::PolicyDialects`] in an error.
+pub(crate) const NEWER_KEYS: &str =
+    "the condition keys s3:TlsVersion, s3:LocationConstraint and aws:groups";
+
 impl Registry {
     /// Applies a change to `bucket` and returns the updated bucket.
     pub(super) async fn change_bucket(
@@ -25,6 +31,13 @@ impl Registry {
         change: RegistryRequest,
         bucket: &BucketRecord,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        // Erasure codes are local to a site, and the write that adds one must not need the principal.
+        if !matches!(
+            change,
+            RegistryRequest::ChangeSettings { change: SettingsChange::Code(_), .. }
+        ) {
+            self.refresh_entry(&EntryKey::Bucket(bucket.name.clone())).await?;
+        }
         self.change(change).await?;
         self.bucket(bucket.name.as_str()).ok_or(RegistryError::NoSuchBucket)
     }
@@ -44,7 +57,7 @@ impl Registry {
         change: SettingsChange,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         if let SettingsChange::Website(website) = &change
-            && let Err(error) = self.require_identity_support("websites")
+            && let Err(error) = self.require(Feature::Identities, "websites")
         {
             // An older member cannot decode this change, but here there is nothing to remove.
             if website.is_none() && bucket.settings.website.is_none() {
@@ -53,82 +66,46 @@ impl Registry {
             return Err(error);
         }
         if change.is_unknown_to_old_releases() {
-            self.require_setting_support()?;
+            self.require(Feature::StorageClasses, "this setting")?;
         }
         if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
             &change
             && policy.needs_identities()
         {
-            self.require_identity_support("policies that name users, roles or account numbers")?;
+            self.require(
+                Feature::Identities,
+                "policies that name users, roles or account numbers",
+            )?;
         }
         if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
             &change
             && policy.text().to_ascii_lowercase().contains("s3:listen")
         {
-            self.require_outbox_support("policies that name s3:ListenBucketNotification")?;
+            self.require(Feature::Outbox, "policies that name s3:ListenBucketNotification")?;
         }
         if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
             &change
             && policy.has_revision_5_actions()
         {
-            self.require_revision_5_actions()?;
+            self.require(Feature::PolicyActions, NEWER_ACTIONS)?;
         }
         if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
             &change
             && policy.has_revision_6_keys()
         {
-            self.require_revision_6_keys()?;
+            self.require(Feature::PolicyDialects, NEWER_KEYS)?;
         }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }
         if matches!(change, SettingsChange::Logging(_)) {
-            self.require_identity_support("server access logging")?;
+            self.require(Feature::Identities, "server access logging")?;
         }
         if let Some(feature) = change.needs_upgraded_members() {
-            self.require_upgraded_members(feature)?;
+            self.require(Feature::EncryptionChanges, feature)?;
         }
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change_bucket(RegistryRequest::ChangeSettings { name, id, change }, bucket).await
-    }
-
-    /// Fails if any member runs a release that does not support the newer settings. Such a member
-    /// would drop those settings whenever it changed any other setting.
-    pub(super) fn require_setting_support(&self) -> Result<(), RegistryError> {
-        let Some(outdated) = self.coordinator.member_behind()? else { return Ok(()) };
-        let reason = format!(
-            "node {outdated} runs a release that does not support this setting; upgrade it first"
-        );
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
-    }
-
-    /// Rejects the use of `feature` until every member has feature revision 1 or later.
-    ///
-    /// # Errors
-    /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
-    pub fn require_upgraded_members(&self, feature: &str) -> Result<(), RegistryError> {
-        self.require_revision(1, feature)
-    }
-
-    /// Rejects the policy actions of feature revision 5 until every member knows them.
-    pub(crate) fn require_revision_5_actions(&self) -> Result<(), RegistryError> {
-        let feature = "policy actions for annotations or the default storage class";
-        self.require_revision(POLICY_ACTIONS_REVISION, feature)
-    }
-
-    /// Rejects the condition keys of feature revision 6 until every member knows them.
-    pub(crate) fn require_revision_6_keys(&self) -> Result<(), RegistryError> {
-        let feature = "the condition keys s3:TlsVersion, s3:LocationConstraint and aws:groups";
-        self.require_revision(SITE_MERGE_REVISION, feature)
-    }
-
-    fn require_revision(&self, revision: u32, feature: &str) -> Result<(), RegistryError> {
-        self.require_no_hold(revision, feature)?;
-        let Some(older) = self.coordinator.member_below(revision)? else { return Ok(()) };
-        let reason = format!(
-            "node {older} runs a release that does not support {feature}; upgrade it first"
-        );
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
 
     pub(super) async fn apply_settings(
@@ -185,7 +162,7 @@ impl Registry {
     pub(super) fn with_versioning(&self, row: &BucketRow, versioning: Versioning) -> BucketRow {
         let enables = versioning == Versioning::Enabled
             && row.versioning != versioning
-            && matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None));
+            && self.coordinator.supports(Feature::VersioningEpochs);
         let versioned_since = enables.then(|| row.epoch.saturating_add(1)).or(row.versioned_since);
         BucketRow { versioning, versioned_since, ..row.clone() }
     }

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::{BucketView, SloppyBuckets, TableId};
@@ -36,16 +36,14 @@ impl BucketView for Registry {
         partition: Partition,
         known_until: HybridTime,
     ) -> SloppyBuckets {
-        if !self.knows_buckets_until(known_until).await
-            && !is_planted(Mutation::PurgeWithStaleBuckets)
-        {
+        if !self.knows_buckets_until(known_until).await && !has_bug("purge-with-stale-buckets") {
             return SloppyBuckets::InPartition;
         }
         // Replicas discard the hints of a deleted bucket.
         let may_have_hints =
             |row: &BucketRow| row.state != BucketState::Deleted && row.may_be_under_replicated();
         let names = self.cache.unsettled_buckets_where(may_have_hints);
-        if names.is_empty() || is_planted(Mutation::PurgePastObjectHints) {
+        if names.is_empty() || has_bug("purge-past-object-hints") {
             return SloppyBuckets::None;
         }
         let mut buckets = names.iter().filter_map(|name| self.cache.bucket(name.as_str()));
@@ -65,7 +63,7 @@ impl BucketView for Registry {
     }
 
     async fn merge_buckets(&self, peer: NodeId) -> bool {
-        if is_planted(Mutation::JoinWithoutBuckets) {
+        if has_bug("join-without-buckets") {
             return true;
         }
         self.exchange(peer, TableId::Buckets).await.unwrap_or_else(|error| {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::deadline_in;
 use quorate_base::types::BucketId;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Coordinator, Level, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
@@ -23,7 +24,6 @@ use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
 use super::settings::{BucketSettings, Ownership, Placement, PublicAccessBlock};
 use super::shards::new_bucket_id;
-use super::sloppy_values::tracks_sloppy_values;
 use super::subscriptions::check_subscriptions;
 
 /// Default replication factor of a bucket.
@@ -107,7 +107,7 @@ impl CreateBucket {
             lock: locked.then(LockRule::default),
             settings: Arc::clone(&self.settings),
             sloppy_until: None,
-            has_sloppy_values: tracks_sloppy_values(coordinator).then_some(false),
+            has_sloppy_values: coordinator.supports(Feature::SloppyValueMarks).then_some(false),
             entry_changed: None,
             plain_since: None,
             versioned_since: None,
@@ -157,6 +157,7 @@ impl Registry {
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         self.apply_bucket_defaults(Arc::make_mut(&mut params.settings));
         let name = params.name.clone();
+        self.forget_compression(&name).await?;
         self.change(RegistryRequest::CreateBucket(params)).await?;
         self.bucket(name.as_str()).ok_or_else(|| RegistryError::Unavailable {
             outcome: Outcome::Unknown,

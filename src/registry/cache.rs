@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 
 use quorate_base::codec::decode_format;
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{
     Guard, IncomingWrite, Level, Record, ReplicationError, ReplicationMode, TableId, TableSnapshot,
@@ -420,16 +420,15 @@ impl RegistryCache {
         self.tables.read().credentials.get(access_key_id).map(|(row, _)| row.clone())
     }
 
+    /// Returns the selected rows of the credentials table, which includes tombstones.
+    pub(super) fn rows_where(&self, select: fn(&CredentialRow) -> bool) -> Vec<CredentialRow> {
+        let tables = self.tables.read();
+        tables.credentials.values().map(|(row, _)| row).filter(|row| select(row)).cloned().collect()
+    }
+
     /// Returns the rows of all live credentials and named keys.
     pub(super) fn live_rows(&self) -> Vec<CredentialRow> {
-        let tables = self.tables.read();
-        tables
-            .credentials
-            .values()
-            .map(|(row, _)| row)
-            .filter(|row| is_live(row))
-            .cloned()
-            .collect()
+        self.rows_where(is_live)
     }
 
     /// Returns the access key IDs of the credentials whose secrets cannot be decrypted.
@@ -588,7 +587,7 @@ impl Guard for RegistryCache {
             {
                 Ok(Verdict::Take)
             }
-            _ if is_planted(Mutation::IgnoreEpochs) => Ok(Verdict::Take),
+            _ if has_bug("ignore-epochs") => Ok(Verdict::Take),
             _ => Err(ReplicationError::StaleBucket),
         }
     }

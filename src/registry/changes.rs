@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::LayoutVersion;
 use quorate_base::types::{BucketId, NodeId};
@@ -21,6 +23,7 @@ use super::buckets::CreateBucket;
 use super::error::RegistryError;
 use super::exchange::{FullTable, KnownRows, TableRows};
 use super::lock_rule::LockRule;
+use super::named_keys::{KeyName, id_of};
 use super::records::{BucketName, MAX_REPLICATION_FACTOR, Versioning};
 use super::secret_rotation::SecretState;
 use super::service::Registry;
@@ -117,6 +120,17 @@ pub(super) enum RegistryRequest {
 }
 
 impl RegistryRequest {
+    /// Returns whether a client's write waits for this change, and a second attempt is harmless.
+    fn is_repeatable(&self) -> bool {
+        match self {
+            Self::CreateCredential { given: Some((id, _)), .. } => {
+                *id == id_of(&KeyName::default_key(), 1)
+                    && !has_bug("default-key-needs-coordinator")
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the table and sort key of the row that this request changes, or `None` if it may
     /// change several rows.
     fn changed_row(&self, reply: &RegistryReply) -> Option<(TableId, String)> {
@@ -235,6 +249,9 @@ impl Registry {
                     error: RegistryError::Unavailable { outcome: Outcome::None, .. },
                 }),
             ) => self.apply_detached(request).await,
+            Some(Err(RegistryError::Unavailable { .. })) if request.is_repeatable() => {
+                self.apply_detached(request).await
+            }
             Some(result) => {
                 let reply = result?;
                 // The coordinator may consider this node down and not send it the change. This node
@@ -270,14 +287,16 @@ impl Registry {
 
     /// Applies a change in a detached task, so that a client that disconnects cannot leave a bucket
     /// half deleted.
-    async fn apply_detached(&self, request: RegistryRequest) -> RegistryReply {
-        let (sender, receiver) = oneshot::channel();
-        let registry = self.clone();
-        let work = async move { drop(sender.send(registry.apply_with_retries(request).await)) };
-        self.coordinator.context().tasks.spawn("catalogue change", work.boxed()).detach();
-        receiver.await.unwrap_or_else(|_| {
-            let (outcome, reason) = (Outcome::Unknown, "this node is shutting down".to_owned());
-            RegistryReply::Failed { error: RegistryError::Unavailable { outcome, reason } }
+    fn apply_detached(&self, request: RegistryRequest) -> BoxFuture<'_, RegistryReply> {
+        Box::pin(async move {
+            let (sender, receiver) = oneshot::channel();
+            let registry = self.clone();
+            let work = async move { drop(sender.send(registry.apply_with_retries(request).await)) };
+            self.coordinator.context().tasks.spawn("catalogue change", work.boxed()).detach();
+            receiver.await.unwrap_or_else(|_| {
+                let (outcome, reason) = (Outcome::Unknown, "this node is shutting down".to_owned());
+                RegistryReply::Failed { error: RegistryError::Unavailable { outcome, reason } }
+            })
         })
     }
 

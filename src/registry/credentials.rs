@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use quorate_base::env::{Entropy, UnixMillis};
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{TableId, Version};
 
 use super::changes::{RegistryReply, RegistryRequest};
 use super::documents::is_document_row;
+use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::identities::account_of_row;
 use super::named_keys::is_named_key_id;
@@ -155,7 +157,7 @@ impl Registry {
     pub async fn set_quota(&self, access_key_id: &str, quota: Quota) -> Result<(), RegistryError> {
         // Removing a quota is safe with members of any release.
         if !quota.is_none() {
-            self.require_setting_support()?;
+            self.require(Feature::StorageClasses, "this setting")?;
         }
         let access_key_id = access_key_id.to_owned();
         self.change(RegistryRequest::SetQuota { access_key_id, quota }).await.map(drop)
@@ -189,6 +191,9 @@ impl Registry {
             && row.is_none_or(|row| self.cache.complete_secret(&row).is_none());
         if is_named_key_id(access_key_id) && !is_lost {
             return Err(RegistryError::NoSuchCredential);
+        }
+        if self.cache.credential_row(access_key_id).is_none_or(|row| row.deleted) {
+            self.refresh_entry(&EntryKey::Credential(access_key_id.to_owned())).await?;
         }
         self.delete_credential_row(access_key_id).await?;
         if let Some(row) = self.cache.credential_row(access_key_id).filter(|row| row.deleted) {

@@ -59,7 +59,10 @@ impl Registry {
             return Ok(());
         }
         let (name, id) = (bucket.name.clone(), bucket.id);
-        self.change(RegistryRequest::DeleteBucket { name, id }).await.map(drop)
+        self.change(RegistryRequest::DeleteBucket { name, id }).await?;
+        // If this fails, the next creation of a bucket with the same name removes the setting.
+        drop(self.forget_compression(&bucket.name).await);
+        Ok(())
     }
 
     /// Returns whether this cluster stores no data in a bucket. Writes are not fenced.
@@ -153,7 +156,7 @@ impl Registry {
     pub(super) async fn require_no_hints(&self) -> Result<(), RegistryError> {
         let layout = self.coordinator.layout()?;
         for member in layout.members() {
-            let hints = self.coordinator.kept_by(member.node).await;
+            let hints = self.coordinator.hint_stats_of(member.node).await;
             let has_no_hints =
                 hints.is_some_and(|hints| hints.values().all(|stats| stats.rows == 0));
             // The rows of a member that is written off are as invisible as hints.
@@ -184,7 +187,7 @@ impl Registry {
         id: BucketId,
     ) -> Result<(), RegistryError> {
         let clock = &self.coordinator.context().clock;
-        let deadline = deadline_in(&**clock, self.coordinator.patience().answer);
+        let deadline = deadline_in(&**clock, self.coordinator.timeouts().answer);
         loop {
             let row = self.cache.bucket_row(name.as_str()).filter(|row| row.id == id);
             match row.map(|row| row.state) {

@@ -26,8 +26,10 @@ use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, TableId};
 
+use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::CredentialRow;
@@ -148,7 +150,7 @@ impl Registry {
         R: Send,
         E: From<RegistryError> + Send,
     {
-        self.require_outbox_support("targets and sites")?;
+        self.require(Feature::Outbox, "targets and sites")?;
         let (id, context) = (format!("{ROW_PREFIX}{name}"), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
@@ -190,6 +192,15 @@ impl Registry {
         }
         let row = CredentialRow { name: name.to_owned(), ..self.new_credential(&id, &text)? };
         Ok((Some(row), result))
+    }
+
+    /// Fetches the committed value of a document, from the principal site if there is one.
+    pub(super) async fn refresh_document(&self, name: &str) -> Result<(), RegistryError> {
+        let key = EntryKey::Credential(format!("{ROW_PREFIX}{name}"));
+        if let Some(link) = self.site_link()? {
+            link.refresh(&key).await?;
+        }
+        self.committed_entry(&key).await.map(drop)
     }
 
     /// Deletes a document, even if it is unreadable. Returns whether it existed.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Record};
 
 use super::cache::RegistryCache;
@@ -178,6 +178,7 @@ fn without_nonce(text: &str) -> Option<serde_json::Value> {
         account.remove("revision");
         account.remove("sessions_from");
         account.remove("revoked_people");
+        account.remove("skipped");
     }
     Some(value)
 }
@@ -370,7 +371,7 @@ impl Registry {
     pub(super) fn dated<R: PortableRow>(&self, expected: Option<&R>, next: &R) -> R {
         let is_dated = self.has_sites()
             && next.entry_key().is_global()
-            && matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+            && self.coordinator.supports(Feature::DatedEntries)
             && !has_bug("local-change-renews-entry");
         let digest = |row: &R| StoredEntry::of(Some(row), &self.cache).digest;
         let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));

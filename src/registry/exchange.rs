@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -176,7 +176,7 @@ struct ExchangeState {
 /// Returns the metadata voters against which freshness is measured. During a change of the voter
 /// set, these are the old voters, because the new voters may not have any data yet.
 pub(super) fn established_voters(layout: &Layout) -> Vec<NodeId> {
-    let voters = layout.deciders();
+    let voters = layout.voters();
     let before: Vec<NodeId> = voters.shift.before.iter().map(|it| it.node).collect();
     if before.is_empty() { voters.nodes } else { before }
 }
@@ -219,24 +219,28 @@ impl Registry {
     }
 
     /// Returns the current summary of a table.
-    pub(super) async fn table_summary(
+    pub(super) fn table_summary(
         &self,
         table: TableId,
-    ) -> Result<TableSummary, ReplicationError> {
-        let version = self.coordinator.replica().rows().edition(table.family());
-        let cached = self.summaries.lock().get(&table).cloned();
-        if let Some((_, summary)) =
-            cached.filter(|(cached_version, _)| Some(*cached_version) == version)
-        {
-            return Ok(summary);
-        }
-        let summary = self.full_table(table, |local| TableSummary {
-            digest: local.digest(),
-            undecided: local.0.undecided.into_keys().collect(),
-        });
-        let summary = summary.await?;
-        self.summaries.lock().extend(version.map(|version| (table, (version, summary.clone()))));
-        Ok(summary)
+    ) -> BoxFuture<'_, Result<TableSummary, ReplicationError>> {
+        Box::pin(async move {
+            let version = self.coordinator.replica().rows().edition(table.family());
+            let cached = self.summaries.lock().get(&table).cloned();
+            if let Some((_, summary)) =
+                cached.filter(|(cached_version, _)| Some(*cached_version) == version)
+            {
+                return Ok(summary);
+            }
+            let summary = self.full_table(table, |local| TableSummary {
+                digest: local.digest(),
+                undecided: local.0.undecided.into_keys().collect(),
+            });
+            let summary = summary.await?;
+            self.summaries
+                .lock()
+                .extend(version.map(|version| (table, (version, summary.clone()))));
+            Ok(summary)
+        })
     }
 
     /// Returns the worker that compares the tables with each peer in turn and merges the

@@ -24,11 +24,11 @@ use futures_util::future::join_all;
 
 use quorate_base::consensus::majority;
 use quorate_base::env::deadline_in;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, LayoutVersion};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
@@ -52,7 +52,7 @@ fn missing_majority(
         let count = nodes.iter().filter(|node| reached.contains(node)).count();
         !nodes.is_empty() && count < majority(nodes.len())
     };
-    let voters = layout.deciders();
+    let voters = layout.voters();
     let previous_voters: Vec<NodeId> = voters.shift.before.iter().map(|it| it.node).collect();
     if lacks_majority(&voters.nodes) || lacks_majority(&previous_voters) {
         return Some("a majority of the metadata voters".to_owned());
@@ -62,9 +62,9 @@ fn missing_majority(
         let before = ReplicaAssignments::of(layout, *partition, n).before;
         let previous: Vec<NodeId> = before.iter().map(|assignment| assignment.node).collect();
         lacks_majority(ReplicaSet::of(layout, *partition).owners(n))
-            || (lacks_majority(&previous) && !is_planted(Mutation::FenceNewReplicasOnly))
+            || (lacks_majority(&previous) && !has_bug("fence-new-replicas-only"))
     });
-    let partition = partition.filter(|_| !is_planted(Mutation::FenceVotersOnly))?;
+    let partition = partition.filter(|_| !has_bug("fence-voters-only"))?;
     Some(format!("a majority of the replicas of partition {}", partition.as_u32()))
 }
 
@@ -77,7 +77,7 @@ impl Registry {
         bucket: &BucketRow,
         reached: &BTreeSet<NodeId>,
     ) -> Result<Option<String>, RegistryError> {
-        Ok(match self.coordinator.member_below(SCALING_REVISION)? {
+        Ok(match self.coordinator.member_without(Feature::MajorityFences)? {
             Some(name) => Some(format!("nearly all members until node {name} is upgraded")),
             None => missing_majority(layout, bucket, reached),
         })
@@ -91,7 +91,7 @@ impl Registry {
         reached: &BTreeSet<NodeId>,
     ) -> Result<Option<String>, RegistryError> {
         let shortfall = self.fence_shortfall(&*self.coordinator.layout()?, bucket, reached)?;
-        if shortfall.is_some() || is_planted(Mutation::FenceWithStaleLayout) {
+        if shortfall.is_some() || has_bug("fence-with-stale-layout") {
             return Ok(shortfall);
         }
         let versions = join_all(reached.iter().map(|node| self.layout_version_of(*node))).await;

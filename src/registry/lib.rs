@@ -18,7 +18,10 @@ mod bucket_view;
 mod buckets;
 mod cache;
 mod changes;
+mod compat;
+mod compression;
 mod credentials;
+mod deleted_credentials;
 mod deletion;
 mod documents;
 mod entries;
@@ -58,7 +61,9 @@ mod write_count;
 pub use buckets::CreateBucket;
 pub use cache::RegistryCache;
 pub use changes::REGISTRY_SERVICE;
+pub use compression::CompressionMode;
 pub use credentials::check_credential;
+pub use deleted_credentials::DeletedCredentials;
 pub use deletion::EmptinessCheck;
 pub use entries::{
     BucketEntry, CredentialEntry, Entry, EntryDigest, EntryKey, Manifest, RowVersion, StoredEntry,
@@ -75,6 +80,7 @@ pub use records::{
 };
 pub use restore::{OnConflict, RestoreAction, RestorePlan, RestoredEntry};
 pub use root::RootChange;
+pub use rows::{BucketRow, CredentialRow};
 pub use secret_box::{SecretBox, SecretDecryptionError};
 pub use secret_rotation::{EncryptedRowSet, SecretState};
 pub use service::Registry;

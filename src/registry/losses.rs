@@ -19,7 +19,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::consensus::majority;
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{BucketId, NodeId};
@@ -216,7 +216,7 @@ impl Registry {
                 lost.push(shard);
             }
         }
-        if lost.is_empty() || is_planted(Mutation::LossUnrecorded) {
+        if lost.is_empty() || has_bug("loss-unrecorded") {
             return Ok(());
         }
         let now = self.coordinator.context().now();

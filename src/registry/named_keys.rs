@@ -17,11 +17,13 @@ use serde::{Deserialize, Serialize};
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::NodeId;
-use quorate_cluster::tables::Outcome;
+use quorate_cluster::membership::Feature;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
 use super::records::Credential;
+use super::rows::CredentialRow;
+use super::secret_box::SecretBox;
 use super::service::Registry;
 
 /// Prefix of the row IDs of named keys.
@@ -54,8 +56,14 @@ pub struct InvalidKeyName(String);
 impl KeyName {
     /// Returns the name of the default key, which is used when a request does not name a key.
     #[must_use]
-    pub fn usual() -> Self {
+    #[doc(hidden)]
+    pub fn default_key() -> Self {
         Self("default".to_owned())
+    }
+
+    #[doc(hidden)]
+    pub fn usual() -> Self {
+        Self::default_key()
     }
 
     /// Returns the name as a string.
@@ -128,10 +136,22 @@ pub(super) fn parse_id(id: &str) -> Option<(KeyName, u32)> {
 
 impl NamedKey {
     fn from_credential(stored: &Credential) -> Option<Self> {
-        let (name, generation) = parse_id(&stored.access_key_id)?;
-        let secret = hex::decode(&stored.secret_access_key).ok()?.try_into().ok()?;
-        let secret = WrappingKey::new(secret);
-        Some(Self { name, generation, created: stored.created, secret })
+        Self::parse(&stored.access_key_id, &stored.secret_access_key, stored.created)
+    }
+
+    fn parse(id: &str, secret: &str, created: UnixMillis) -> Option<Self> {
+        let (name, generation) = parse_id(id)?;
+        let secret = WrappingKey::new(hex::decode(secret).ok()?.try_into().ok()?);
+        Some(Self { name, generation, created, secret })
+    }
+}
+
+impl CredentialRow {
+    /// Returns the key in this row, if the row holds one and `secrets` decrypts it.
+    #[must_use]
+    pub fn named_key(&self, secrets: &SecretBox) -> Option<NamedKey> {
+        let secret = secrets.open(&self.access_key_id, &self.sealed_secret).ok()?;
+        NamedKey::parse(&self.access_key_id, &secret, self.created)
     }
 }
 
@@ -151,7 +171,7 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a
     /// member's release does not support encryption.
     pub async fn encrypt_all(&self) -> Result<(), RegistryError> {
-        self.require_encryption_support()?;
+        self.require(Feature::StorageClasses, "encryption")?;
         let supplied = Some((ENCRYPT_ALL_MARKER.to_owned(), self.generate_secret()));
         let name = "everything is encrypted".to_owned();
         match self.change(RegistryRequest::CreateCredential { name, given: supplied }).await {
@@ -177,14 +197,6 @@ impl Registry {
     fn generate_secret(&self) -> String {
         let entropy = &self.coordinator.context().entropy;
         hex::encode([entropy.next_id(), entropy.next_id()].concat())
-    }
-
-    /// Fails if any member runs an earlier release, which would mistake keys for credentials.
-    fn require_encryption_support(&self) -> Result<(), RegistryError> {
-        let Some(name) = self.coordinator.member_behind()? else { return Ok(()) };
-        let reason =
-            format!("{name} runs a release that does not support encryption; upgrade it first");
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
 
     /// Returns all key generations that are not retired, sorted by name and generation.
@@ -220,8 +232,9 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the key must be created and the metadata voters
     /// have no quorum.
-    pub async fn usual_key(&self) -> Result<NamedKey, RegistryError> {
-        let name = KeyName::usual();
+    #[doc(hidden)]
+    pub async fn default_key(&self) -> Result<NamedKey, RegistryError> {
+        let name = KeyName::default_key();
         if let Some(key) = self.newest_key(&name) {
             return Ok(key);
         }
@@ -231,6 +244,11 @@ impl Registry {
             result => return result,
         }
         self.newest_key(&name).ok_or(RegistryError::NoSuchCredential)
+    }
+
+    #[doc(hidden)]
+    pub async fn usual_key(&self) -> Result<NamedKey, RegistryError> {
+        self.default_key().await
     }
 
     /// Creates a named key.
@@ -258,7 +276,7 @@ impl Registry {
     }
 
     async fn create_generation(&self, name: &KeyName) -> Result<NamedKey, RegistryError> {
-        self.require_encryption_support()?;
+        self.require(Feature::StorageClasses, "encryption")?;
         // Generation numbers are never reused. Otherwise, data that was wrapped with a retired
         // generation would be mistaken for corrupt data.
         let ids = self.cache.ids_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));

@@ -1,9 +1,11 @@
 //! Storage of rate limits. An account's limits are on the row of its root credential, and a bucket's
 //! limits are in its settings.
 
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::TableId;
 
 use super::changes::RegistryRequest;
+use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::named_keys::is_named_key_id;
 use super::records::OwnerId;
@@ -33,6 +35,7 @@ impl Registry {
         self.check_rate_limits(change)?;
         let credential = self.credential_of(owner).ok_or(RegistryError::NoSuchCredential)?;
         let access_key_id = credential.access_key_id.clone();
+        self.refresh_entry(&EntryKey::Credential(access_key_id.clone())).await?;
         self.change(RegistryRequest::ChangeRateLimits { access_key_id, change }).await.map(drop)
     }
 
@@ -43,7 +46,7 @@ impl Registry {
         if change.new_limits().is_none() {
             return Ok(());
         }
-        self.require_identity_support("rate limits")
+        self.require(Feature::Identities, "rate limits")
     }
 
     pub(super) async fn apply_rate_limits(

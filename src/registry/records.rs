@@ -242,8 +242,14 @@ impl BucketRecord {
     /// Returns whether `owner` has `right` on this bucket, either as the bucket owner or through a
     /// grant.
     #[must_use]
-    pub fn lets(&self, owner: &OwnerId, right: Right) -> bool {
+    #[doc(hidden)]
+    pub fn allows(&self, owner: &OwnerId, right: Right) -> bool {
         self.owner == *owner || self.settings.rights_of(owner).has(right)
+    }
+
+    #[doc(hidden)]
+    pub fn lets(&self, owner: &OwnerId, right: Right) -> bool {
+        self.allows(owner, right)
     }
 
     /// Returns this bucket with the consistency level that a request specified, if it specified

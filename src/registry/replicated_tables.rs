@@ -7,11 +7,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::OwnedMutexGuard;
 
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::consensus;
+use quorate_base::env::log;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Liveness;
@@ -30,7 +31,7 @@ pub(super) const TABLES: [TableId; 2] = [TableId::Buckets, TableId::Credentials]
 
 /// Returns whether the layouts table is in use, which is the case once the layout has changed.
 pub(super) fn has_layout_row(layout: &Layout) -> bool {
-    layout.course().deciders.is_some() || layout.version().0 > 1
+    layout.rebalance().deciders.is_some() || layout.version().0 > 1
 }
 
 /// Returns the tables that two members keep identical: [`TABLES`], plus the layouts table if both
@@ -40,7 +41,7 @@ pub(super) fn tables_between(
     layout: &Layout,
     pair: [NodeId; 2],
 ) -> impl Iterator<Item = TableId> + use<> {
-    let voters = layout.deciders();
+    let voters = layout.voters();
     let is_voter = |node: &NodeId| {
         voters.nodes.contains(node) || voters.shift.before.iter().any(|former| former.node == *node)
     };
@@ -276,53 +277,58 @@ impl Registry {
     }
 
     /// Sends a committed row to all members.
-    async fn propagate(
-        &self,
-        row: &RowKey,
+    fn propagate<'a>(
+        &'a self,
+        row: &'a RowKey,
         record: Bytes,
-        propagation: Propagation<'_>,
-    ) -> Result<MissedMembers, RegistryError> {
-        let coordinator = &self.coordinator;
-        let (me, layout) = (coordinator.context().node, coordinator.layout()?);
-        let committed = registry_row_write(row, WritePurpose::Repair, &record);
-        let local_result = coordinator.replica().write(committed).await;
-        let members: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();
-        let is_up =
-            |node: &NodeId| *node == me || coordinator.peers().liveness(*node) == Liveness::Up;
-        // Members that appear to be down are contacted only if they are needed, because such a call
-        // can take a full request timeout.
-        let mut reached: BTreeSet<NodeId> = members.iter().copied().filter(is_up).collect();
-        if self.shortfall(&layout, propagation, &reached)?.is_some() {
-            reached.clone_from(&members);
-        }
-        let targets: Vec<NodeId> = reached.iter().copied().filter(|node| *node != me).collect();
-        let calls =
-            targets.iter().map(|to| coordinator.replicate(*to, row, ALL_MEMBERS, record.clone()));
-        let mut reasons = Vec::new();
-        for (node, result) in targets.iter().zip(join_all(calls).await) {
-            if let Err(error) = result {
-                reached.remove(node);
-                // Each error names its node, so the errors can be listed as they are.
-                reasons.push(error.to_string());
+        propagation: Propagation<'a>,
+    ) -> BoxFuture<'a, Result<MissedMembers, RegistryError>> {
+        Box::pin(async move {
+            let coordinator = &self.coordinator;
+            let (me, layout) = (coordinator.context().node, coordinator.layout()?);
+            let committed = registry_row_write(row, WritePurpose::Repair, &record);
+            let local_result = coordinator.replica().write(committed).await;
+            let members: BTreeSet<NodeId> =
+                layout.members().iter().map(|member| member.node).collect();
+            let is_up =
+                |node: &NodeId| *node == me || coordinator.peers().liveness(*node) == Liveness::Up;
+            // Members that appear to be down are contacted only if they are needed, because such a call
+            // can take a full request timeout.
+            let mut reached: BTreeSet<NodeId> = members.iter().copied().filter(is_up).collect();
+            if self.shortfall(&layout, propagation, &reached)?.is_some() {
+                reached.clone_from(&members);
             }
-        }
-        // The row is committed and the other members use it, even if the local write failed.
-        local_result.map_err(|error| RegistryError::from(error).with_unknown_outcome())?;
-        let missed = members.len() - reached.len();
-        if missed <= propagation.may_miss(members.len()) {
-            return Ok(if missed == 0 { MissedMembers::None } else { MissedMembers::Few });
-        }
-        if let Propagation::ReplicaQuorums(bucket) = propagation {
-            let shortfall = self.confirmed_fence_shortfall(bucket, &reached).await;
-            match shortfall.map_err(RegistryError::with_unknown_outcome)? {
-                None => return Ok(MissedMembers::Minorities),
-                Some(needed) => reasons.insert(0, format!("it needs {needed}")),
+            let targets: Vec<NodeId> = reached.iter().copied().filter(|node| *node != me).collect();
+            let calls = targets
+                .iter()
+                .map(|to| coordinator.replicate(*to, row, ALL_MEMBERS, record.clone()));
+            let mut reasons = Vec::new();
+            for (node, result) in targets.iter().zip(join_all(calls).await) {
+                if let Err(error) = result {
+                    reached.remove(node);
+                    log::info!(%error, "a member will receive a registry change in its next exchange");
+                    // Each error names its node, so the errors can be listed as they are.
+                    reasons.push(error.to_string());
+                }
             }
-        }
-        // The change is committed and will propagate. The caller may retry.
-        let reasons = reasons.join("; ");
-        let reason =
-            format!("the change did not reach enough members ({missed} missed it): {reasons}");
-        Err(RegistryError::Unavailable { outcome: Outcome::Unknown, reason })
+            // The row is committed and the other members use it, even if the local write failed.
+            local_result.map_err(|error| RegistryError::from(error).with_unknown_outcome())?;
+            let missed = members.len() - reached.len();
+            if missed <= propagation.may_miss(members.len()) {
+                return Ok(if missed == 0 { MissedMembers::None } else { MissedMembers::Few });
+            }
+            if let Propagation::ReplicaQuorums(bucket) = propagation {
+                let shortfall = self.confirmed_fence_shortfall(bucket, &reached).await;
+                match shortfall.map_err(RegistryError::with_unknown_outcome)? {
+                    None => return Ok(MissedMembers::Minorities),
+                    Some(needed) => reasons.insert(0, format!("it needs {needed}")),
+                }
+            }
+            // The change is committed and will propagate. The caller may retry.
+            let reasons = reasons.join("; ");
+            let reason =
+                format!("the change did not reach enough members ({missed} missed it): {reasons}");
+            Err(RegistryError::Unavailable { outcome: Outcome::Unknown, reason })
+        })
     }
 }

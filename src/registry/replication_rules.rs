@@ -9,7 +9,7 @@ use quorate_base::env::mutation::has_bug;
 use super::settings::{
     BucketSettings, Purpose, ReplicationRule, Subscription, SubscriptionId, SubscriptionRules,
 };
-use super::{BucketRecord, Registry, RegistryError, Versioning};
+use super::{BucketRecord, EntryKey, Registry, RegistryError, Versioning};
 
 impl Registry {
     /// Replaces the replication rules of a bucket with `rules`, which are grouped by target name.
@@ -23,6 +23,7 @@ impl Registry {
         bucket: &BucketRecord,
         rules: &BTreeMap<String, Vec<ReplicationRule>>,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.refresh_entry(&EntryKey::Bucket(bucket.name.clone())).await?;
         let clock = &self.coordinator.context().clock;
         let changed = self
             .change_settings_given_versioning(bucket, |settings, versioning| {

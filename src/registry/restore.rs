@@ -7,13 +7,15 @@
 //! 3. An import never replaces a generation of an encryption key or a root credential.
 //! 4. An import never starts replication to a target. That target may be the backup from which the
 //!    objects are about to be restored.
-//! 5. An import never makes a secret valid that this cluster has revoked.
+//! 5. An import never makes a secret valid that this cluster or another of its sites has revoked.
 
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
+use quorate_cluster::membership::Feature;
 
 use super::credentials::generate_credential;
+use super::deleted_credentials::grants_access;
 use super::entries::{CredentialEntry, Entry, RowVersion, StoredEntry};
 use super::error::RegistryError;
 use super::identities::is_account_row;
@@ -82,6 +84,14 @@ impl RestorePlan {
     pub fn conflicts(&self) -> impl Iterator<Item = &str> {
         let conflicts = self.entries.iter().filter(|it| it.action == RestoreAction::Conflict);
         conflicts.map(|it| it.entry.as_str())
+    }
+
+    /// Returns whether the import would write a credential or the identities of an account.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn writes_credentials(&self) -> bool {
+        let mut entries = self.writes.iter().map(|(_, entry)| entry);
+        entries.any(|entry| matches!(entry, Entry::Credential(it) if grants_access(&it.id)))
     }
 }
 
@@ -253,7 +263,7 @@ impl Registry {
             let reason = format!("{entry} differs from the export");
             return Err(RegistryError::Refused { reason });
         }
-        self.require_outbox_support("the import of an export")?;
+        self.require(Feature::Outbox, "the import of an export")?;
         for (base, entry) in &plan.writes {
             let key = entry.key();
             let Err(error) = Box::pin(self.swap_entry(&key, *base, Some(entry))).await else {

@@ -37,7 +37,7 @@ const MAX_PREDECESSORS: usize = 256;
 
 /// A bucket, as stored on every member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct BucketRow {
+pub struct BucketRow {
     #[serde(rename = "v")]
     pub(super) version: Version,
     pub(super) id: BucketId,
@@ -74,7 +74,7 @@ pub(super) struct BucketRow {
     /// IDs of deleted buckets that had the same name, oldest first. No other record shows that they
     /// were deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) former: Vec<BucketId>,
+    pub former: Vec<BucketId>,
     /// Time of the last change that all sites share, if a later write changed only local parts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) entry_changed: Option<UnixMillis>,
@@ -163,7 +163,7 @@ impl BucketRow {
     }
 
     /// Converts the row to the record that the frontends use.
-    pub(super) fn record(&self) -> BucketRecord {
+    pub fn record(&self) -> BucketRecord {
         BucketRecord {
             id: self.id,
             name: self.name.clone(),
@@ -184,7 +184,7 @@ impl BucketRow {
 
 /// A credential, as stored on every member. Its secret is encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CredentialRow {
+pub struct CredentialRow {
     #[serde(rename = "v")]
     pub(super) version: Version,
     pub(super) access_key_id: String,

@@ -4,6 +4,8 @@
 //! # Failure handling
 //! - *This site's copy of the entry is stale.* The principal rejects the change. This site fetches
 //!   the entry, and the caller recomputes the change as after a conflict with another node.
+//! - *The change has no effect on the stale copy.* Nothing would be committed, so a client's command
+//!   first compares the copy with the principal's entry.
 //! - *The principal commits the change, but this site fails before it stores the change.* The outcome
 //!   is reported as unknown, and synchronization stores the change later.
 //! - *The principal is unreachable at the last step of a bucket deletion.* The bucket is reactivated,
@@ -13,6 +15,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Outcome;
 
 use super::entries::{Entry, EntryDigest, EntryKey, PortableRow, StoredEntry};
@@ -120,6 +123,41 @@ impl Registry {
         })
     }
 
+    /// Brings this site's copy of an entry up to date. A stale copy can make a command seem needless,
+    /// such as the revocation of a grant that this site has not received yet.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the principal is unreachable.
+    #[doc(hidden)]
+    pub async fn refresh_entry(&self, key: &EntryKey) -> Result<(), RegistryError> {
+        if !key.is_global() || has_bug("stale-site-skips-change") {
+            return Ok(());
+        }
+        let Some(link) = self.site_link()? else { return Ok(()) };
+        // A commit of the expected value only compares, and waits for a planned promotion.
+        let comparison = {
+            let entry = self.entry(key).entry;
+            link.commit(key, entry.as_ref().map(Entry::digest), entry)
+        };
+        match comparison.await {
+            Err(RegistryError::Superseded) => link.refresh(key).await,
+            result => result.map(drop),
+        }
+    }
+
+    /// Works like [`Registry::refresh_entry`], and returns the current record of `bucket`.
+    ///
+    /// # Errors
+    /// Also returns [`RegistryError::NoSuchBucket`] if the bucket has been deleted.
+    #[doc(hidden)]
+    pub async fn bucket_at_principal(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.refresh_entry(&EntryKey::Bucket(bucket.name.clone())).await?;
+        self.bucket_by_id(bucket.id).ok_or(RegistryError::NoSuchBucket)
+    }
+
     /// Replaces the row `expected` (or no row, if `None`) with `next` by compare-and-swap.
     ///
     /// # Errors
@@ -162,7 +200,7 @@ impl Registry {
             Ok(decider) => decider,
             // The first encrypted write creates the default key, and must not need the principal.
             Err(RegistryError::Unavailable { .. })
-                if key == EntryKey::Credential(id_of(&KeyName::usual(), 1)) =>
+                if key == EntryKey::Credential(id_of(&KeyName::default_key(), 1)) =>
             {
                 return Box::pin(self.replace_locally(expected, next, propagation)).await;
             }

@@ -10,6 +10,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
 use quorate_base::env::UnixMillis;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, Record};
 
 use super::credentials::generate_credential;
@@ -243,7 +244,7 @@ impl Registry {
         id: &str,
         edit: impl Fn(Option<&str>) -> Result<Option<String>, RegistryError> + Send,
     ) -> Result<(), RegistryError> {
-        self.require_outbox_support("sites")?;
+        self.require(Feature::Outbox, "sites")?;
         let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
             let existing = self.cache.credential_row(id);

@@ -23,8 +23,8 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::Layout;
 use quorate_base::types::{BucketId, NodeId};
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
-use quorate_cluster::tables::{Coordinator, Outcome, ReplicaSet, StoredValues, TableId};
+use quorate_cluster::membership::Feature;
+use quorate_cluster::tables::{Outcome, ReplicaSet, StoredValues, TableId};
 
 use super::buckets::CHANGE_POLL_INTERVAL;
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
@@ -39,14 +39,9 @@ use super::shards::{partitions_of_bucket, shards};
 /// The maximum time that a write waits for the mark.
 const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns whether every member maintains [`BucketRow::has_sloppy_values`].
-pub(super) fn tracks_sloppy_values(coordinator: &Coordinator) -> bool {
-    matches!(coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
-}
-
 /// Returns whether `nodes` alone could have acknowledged a write to `bucket`.
 fn could_form_quorum(layout: &Layout, bucket: &BucketRow, nodes: &BTreeSet<NodeId>) -> bool {
-    let rebalance = layout.course();
+    let rebalance = layout.rebalance();
     partitions_of_bucket(layout, &bucket.record()).into_iter().any(|partition| {
         let replicas = ReplicaSet::of(layout, partition);
         // A member keeps its hints when a plan removes it from the preference list.
@@ -61,6 +56,18 @@ fn could_form_quorum(layout: &Layout, bucket: &BucketRow, nodes: &BTreeSet<NodeI
     })
 }
 
+impl BucketRow {
+    /// Returns whether only `nodes` may have a write that was acknowledged below the bucket's level.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_sloppy_writes_on(&self, layout: &Layout, nodes: &BTreeSet<NodeId>) -> bool {
+        let has_values =
+            self.has_sloppy_values != Some(false) && self.settings.kv != KvMode::Strong;
+        (self.sloppy_until.is_some() && !nodes.is_empty())
+            || (has_values && could_form_quorum(layout, self, nodes))
+    }
+}
+
 impl Registry {
     /// Returns whether a value may be written to `bucket` with a sloppy quorum now. Starts to mark
     /// the bucket if it has no mark.
@@ -73,7 +80,9 @@ impl Registry {
             if row.level.is_sloppy() { Some(true) } else { row.has_sloppy_values }
         });
         let mark = mark.flatten();
-        if mark == Some(false) || (mark.is_none() && tracks_sloppy_values(&self.coordinator)) {
+        if mark == Some(false)
+            || (mark.is_none() && self.coordinator.supports(Feature::SloppyValueMarks))
+        {
             let (registry, name, id) = (self.clone(), bucket.name.clone(), bucket.id);
             let work = async move {
                 if let Err(error) = Box::pin(registry.mark_sloppy_values(&name, id)).await {
@@ -166,8 +175,10 @@ impl Registry {
             self.local_values(id, epoch).await?
         } else if !coordinator.is_live(node) {
             return None;
-        } else if coordinator.member_below(VERIFIED_COPY_REVISION).ok()?.is_some() {
-            return Some(coordinator.kept_by(node).await?.values().any(|hints| hints.rows > 0));
+        } else if coordinator.member_without(Feature::SloppyValueMarks).ok()?.is_some() {
+            return Some(
+                coordinator.hint_stats_of(node).await?.values().any(|hints| hints.rows > 0),
+            );
         } else {
             match call_peer(coordinator, node, &RegistryRequest::StoredValues { id, epoch }).await {
                 Ok(RegistryReply::StoredValues { values }) => values?,

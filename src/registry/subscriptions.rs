@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::membership::facts::OUTBOX_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome};
 
 use super::error::RegistryError;
@@ -20,18 +20,6 @@ impl Registry {
     #[must_use]
     pub fn has_subscriptions(&self) -> bool {
         self.cache.has_subscriptions()
-    }
-
-    /// Rejects the use of `feature` until every member has the outbox.
-    ///
-    /// # Errors
-    /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
-    pub fn require_outbox_support(&self, feature: &str) -> Result<(), RegistryError> {
-        let Some(older) = self.coordinator.member_below(OUTBOX_REVISION)? else { return Ok(()) };
-        let reason = format!(
-            "node {older} runs a release that does not support {feature}; upgrade it first"
-        );
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
 
     /// Applies `edit` to a bucket's settings, and starts a new bucket epoch if they changed. When
@@ -57,7 +45,7 @@ impl Registry {
         bucket: &BucketRecord,
         edit: impl Fn(&mut BucketSettings, Versioning) -> Result<(), RegistryError> + Send + Sync,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        self.require_outbox_support("notifications, replication, imports and sites")?;
+        self.require(Feature::Outbox, "notifications, replication, imports and sites")?;
         let context = self.coordinator.context();
         let change = |row: BucketRow| {
             let mut settings = BucketSettings::clone(&row.settings);

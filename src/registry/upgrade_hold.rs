@@ -5,7 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use quorate_cluster::membership::facts::CURRENT_REVISION;
+use quorate_cluster::membership::Feature;
+use quorate_cluster::membership::facts::{CURRENT_REVISION, ROLLBACK_REVISION_MIN};
 use quorate_cluster::tables::Outcome;
 
 use super::error::RegistryError;
@@ -62,6 +63,22 @@ impl Registry {
             Ok(())
         };
         Box::pin(self.change_document(DOCUMENT, change)).await
+    }
+
+    /// Rejects a request until every member allows `feature` and no hold excludes it. `usage` names
+    /// the rejected use in the error.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] with the remedy.
+    #[doc(hidden)]
+    pub fn require(&self, feature: Feature, usage: &str) -> Result<(), RegistryError> {
+        if feature.revision() > ROLLBACK_REVISION_MIN {
+            self.require_no_hold(feature.revision(), usage)?;
+        }
+        let Some(older) = self.coordinator.member_without(feature)? else { return Ok(()) };
+        let reason =
+            format!("node {older} runs a release that does not support {usage}; upgrade it first");
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
 
     /// Rejects `feature` while an upgrade is held below `revision`. This also stops a site that

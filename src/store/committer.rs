@@ -1,6 +1,9 @@
 //! Group commit. It combines many small batches into one synced write, and keeps an in-memory
 //! overlay of the pending rows, which are queued but not yet durable.
 //!
+//! A commit starts as soon as a batch is queued, so groups grow only while the disk or the async
+//! threads are busy. Delaying writes to share more syncs saves no measurable CPU time.
+//!
 //! # Invariants
 //! 1. Batches reach the metadata store in the order in which their updates were decided.
 //! 2. A pending row stays in the overlay until its value can be read from the metadata store.
@@ -22,7 +25,7 @@ use super::meta::{Batch, Cached, Durability, Family, KeyRange, MetaStore, Operat
 use super::metrics::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
 use super::scan_cache::{ScanCache, ScanNumber, ScanSummaries, ScanSummary};
 use quorate_base::codec::Crc32c;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{LOCK_WAIT_MAX, leave_runtime, log};
 
@@ -418,7 +421,7 @@ impl QueuedWriter for Committer {
         while let Some(mut group) = self.next_group() {
             let is_full = group.is_full;
             let timer = COMMIT_LATENCY.start_timer();
-            let durability = match is_planted(Mutation::SkipRowSync) {
+            let durability = match has_bug("skip-row-sync") {
                 true => Durability::Derived,
                 false => Durability::Synced,
             };

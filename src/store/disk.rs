@@ -60,6 +60,12 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
+    /// Returns a number that identifies the directory's ZFS dataset, if it is in one.
+    #[doc(hidden)]
+    fn dataset(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the age of the oldest unfinished read, write or sync. This method does not block.
     #[doc(hidden)]
     fn longest_wait(&self) -> Duration {

@@ -23,7 +23,9 @@ mod scratch;
 
 mod descriptors;
 mod direct_io;
+mod file_system;
 mod inline_reads;
+mod offline_meta;
 mod os_disk;
 mod page_cache;
 mod rocks;
@@ -49,10 +51,12 @@ pub use corrupt_reads::CorruptRead;
 pub use descriptors::{max_connections_for_limit, max_peer_connections, raise_descriptor_limit};
 pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
+pub use file_system::{FileSystem, SpaceSum};
 pub use meta::{
     Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
     Visit, decode_sum, encode_sum, next_prefix,
 };
+pub use offline_meta::{OfflineMeta, RowPage};
 pub use os_disk::{OsDisk, OsMounts};
 pub use rocks::RocksMeta;
 pub use rocks_options::{InlineStorage, MetaOptions};
@@ -67,6 +71,7 @@ pub use segment::{
     SealedExtent, SegmentLog, SegmentOptions, SegmentStats, StoredExtent, SuspectSegments,
     TornTail, UnregisteredExtent, VerifiedExtent, has_unflagged_missing_extents, note_boot,
 };
+pub use segment::{FoundChunks, OfflineSegments};
 
 #[cfg(test)]
 mod rocks_options_tests;

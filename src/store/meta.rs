@@ -1,4 +1,6 @@
 //! The metadata store abstraction: one node's ordered tables of small rows.
+//!
+//! The `README.md` of this crate lists the keys of all local tables.
 
 use std::any::Any;
 use std::fmt;
@@ -452,6 +454,15 @@ pub trait MetaStore: Send + Sync + 'static {
     #[doc(hidden)]
     fn log_bytes(&self) -> u64 {
         0
+    }
+
+    /// Creates `directory` with a consistent copy of the store, in which tables are hard links.
+    ///
+    /// # Errors
+    /// Returns an error if the directory exists or cannot be written.
+    #[doc(hidden)]
+    fn write_checkpoint(&self, directory: &std::path::Path) -> Result<(), StoreError> {
+        Err(StoreError::io("create", directory, &std::io::ErrorKind::Unsupported.into()))
     }
 
     /// Adapts the storage engine to its data and its disk. Call this method every few seconds.

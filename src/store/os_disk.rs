@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use rustix::io::ReadWriteFlags;
 use super::direct_io::DirectFile;
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
+use super::file_system::FileSystem;
 use super::page_cache::{self, DiskActivity};
 use super::scratch::Scratch;
 use quorate_base::env::note_disk_call;
@@ -34,7 +35,7 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 pub struct OsDisk {
     path: PathBuf,
     directory: File,
-    device: Option<u64>,
+    file_system: Option<FileSystem>,
     activity: Arc<DiskActivity>,
 }
 
@@ -54,8 +55,8 @@ impl OsDisk {
         rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)
             .map_err(|error| StoreError::io("write to the data directory", path, &error.into()))?;
         retry_while_locked(|| lock(&directory, path))?;
-        let device = directory.metadata().ok().map(|metadata| metadata.dev());
-        Ok(Self { path: path.to_owned(), directory, device, activity: Arc::default() })
+        let file_system = FileSystem::of(path);
+        Ok(Self { path: path.to_owned(), directory, file_system, activity: Arc::default() })
     }
 
     fn file_path(&self, name: &str) -> Result<PathBuf, StoreError> {
@@ -133,7 +134,11 @@ impl Disk for OsDisk {
     }
 
     fn file_system(&self) -> Option<u64> {
-        self.device
+        self.file_system.as_ref().map(FileSystem::id)
+    }
+
+    fn dataset(&self) -> Option<u64> {
+        self.file_system.as_ref()?.dataset()
     }
 
     fn space(&self) -> Result<DiskSpace, StoreError> {
@@ -162,6 +167,12 @@ impl Mounts for OsMounts {
         note_disk_call("open");
         Ok(Arc::new(OsDisk::open_existing(Path::new(name))?))
     }
+}
+
+/// Opens a file for reading only, so that it may be on a read-only mount.
+pub(super) fn open_read_only(path: PathBuf) -> Result<Arc<dyn DiskFile>, StoreError> {
+    let file = File::open(&path).map_err(|error| StoreError::io("open", &path, &error))?;
+    Ok(Arc::new(OsFile { file, path, activity: Arc::default() }))
 }
 
 struct OsFile {

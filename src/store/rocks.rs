@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, ErrorKind,
     ReadOptions, ReadTier, WriteBatch, WriteBufferManager, WriteOptions, properties,
@@ -50,8 +51,8 @@ const FRAMING_BYTES: usize = 34;
 /// The prefix of RocksDB's error messages for a bad checksum or format.
 const CORRUPTION_PREFIX: &str = "Corruption: ";
 /// The remedy that is appended to corruption errors.
-const REBUILD_ADVICE: &str = "To rebuild this node from its peers, empty its data directory and start it once with \
-     --rebuild";
+const REBUILD_ADVICE: &str = "Keep this node's directories, because 'quorate salvage' can export their data. \
+     Only if other nodes hold replicas, start it once with --rebuild on empty directories";
 
 /// A RocksDB database in its own directory. A synced write is on stable storage when it returns.
 pub struct RocksMeta {
@@ -406,6 +407,13 @@ impl MetaStore for RocksMeta {
         log_bytes_in(&self.path)
     }
 
+    fn write_checkpoint(&self, directory: &Path) -> Result<(), StoreError> {
+        self.check_running()?;
+        Checkpoint::new(&self.database)
+            .and_then(|checkpoint| checkpoint.create_checkpoint(directory))
+            .map_err(|error| StoreError::io("create", directory, &std::io::Error::other(error)))
+    }
+
     fn tune(&self) {
         if let (Ok(()), Ok(space)) = (self.check_running(), rustix::fs::statvfs(&self.path)) {
             self.tuner.lock().adjust(self, space.f_bavail.saturating_mul(space.f_frsize));
@@ -512,12 +520,12 @@ fn log_bytes_in(directory: &Path) -> u64 {
     logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
 }
 
-fn markers_of(database: &DB) -> Result<WalMarkers, rocksdb::Error> {
+pub(super) fn markers_of(database: &DB) -> Result<WalMarkers, rocksdb::Error> {
     database.get_db_identity().map(|identity| WalMarkers::new(&identity))
 }
 
 /// Returns the highest synced sequence number that the WAL files in `directory` record.
-fn synced_through(directory: &Path, markers: WalMarkers) -> Result<u64, StoreError> {
+pub(super) fn synced_through(directory: &Path, markers: WalMarkers) -> Result<u64, StoreError> {
     let unreadable =
         |error: std::io::Error| StoreError::io("read the write-ahead log in", directory, &error);
     let mut through = 0;

@@ -5,6 +5,10 @@
 //! distinguish such a record from corruption of a record that was acknowledged long ago. Markers
 //! make the distinction possible: every row that was synced before a marker was written must still
 //! be readable.
+//!
+//! A marker consists of `0xff`, `synced:`, the sequence number (`u64`), and a CRC-32C over the
+//! CRC-32C of the database identity and that number. The log is neither compressed nor recycled.
+//! Recycling would make syncs cheaper, but a torn tail would then look like corruption.
 
 use std::io::Read;
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use quorate_base::ring::Layout;
 
+use super::outlook::PlanPreview;
 use super::plan::{DangerPolicy, Plan};
 use super::proposal::TopologyError;
 use super::range_planner::is_placement_plan;
@@ -16,7 +17,7 @@ use super::service::Topology;
 
 impl Topology {
     fn cancellation(&self, layout: &Layout) -> Result<Plan, TopologyError> {
-        if layout.course().goal.is_none() {
+        if layout.rebalance().goal.is_none() {
             return Err(TopologyError::Refused("cannot cancel: no plan is in progress".to_owned()));
         }
         if is_placement_plan(layout) {
@@ -24,13 +25,13 @@ impl Topology {
                  voters and changes no member; 'quorate repair pause' stops its transfers";
             return Err(TopologyError::Refused(reason.to_owned()));
         }
-        let course = layout.course();
+        let rebalance = layout.rebalance();
         let plan = self.plan_for_members(
             layout,
-            course.origin.clone(),
-            course.healing.origin_out.clone(),
+            rebalance.origin.clone(),
+            rebalance.healing.origin_out.clone(),
         )?;
-        Ok(Plan { is_cancellation: true, is_automatic: course.automatic, ..plan })
+        Ok(Plan { is_cancellation: true, is_automatic: rebalance.automatic, ..plan })
     }
 
     /// Reports the effects of cancelling the running plan.
@@ -38,18 +39,25 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Refused`] if no plan is running.
     pub fn cancel_plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
+        Ok(self.preview_cancellation(layout)?.report)
+    }
+
+    /// Works like [`cancel_plan`](Self::cancel_plan), and adds the effect on space and redundancy.
+    #[doc(hidden)]
+    pub fn preview_cancellation(&self, layout: &Layout) -> Result<PlanPreview, TopologyError> {
         let plan = self.cancellation(layout)?;
         let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();
         let description = format!("cancel: restore the members {}", self.name_list(&members));
         let mut report = self.plan_report(layout, &plan);
-        if plan.is_automatic && plan.out != layout.course().healing.out {
+        if plan.is_automatic && plan.out != layout.rebalance().healing.out {
             report.warnings.push(
                 "the members that this plan marked out or took back in will be in maintenance for \
                  24 hours, so that the plan does not start again"
                     .to_owned(),
             );
         }
-        Ok(PlanReport { staged: vec![StagedInfo { what: description }], ..report })
+        report.staged = vec![StagedInfo { what: description }];
+        Ok(PlanPreview { report, outlook: self.plan_outlook(layout, &plan) })
     }
 
     /// Restores the members from before the running plan, unless that is dangerous.

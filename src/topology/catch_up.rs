@@ -46,20 +46,20 @@ impl Topology {
     /// Catches up all of this node's assignments in `layout`. Returns whether all of them are
     /// complete.
     async fn catch_up_all(&self, layout: &Arc<Layout>) -> Result<bool, ReplicationError> {
-        let status = Arc::clone(self.coordinator.replica().standings());
+        let status = Arc::clone(self.coordinator.replica().local_status());
         if status.rebuilt.is_under_way() {
             status.tenures.note_return(layout.version()).await?;
         }
         if self.membership.has_arrived_late() {
             // A fence makes a node reject writes that started too long ago. This node joined after
             // the other members raised their fences, so it must raise its own fence.
-            status.floors.begin_anew().await?;
+            status.floors.record_rejoin().await?;
             self.membership.forget_arrival();
         }
         self.commit_earlier_writes(layout).await?;
         let mut is_done = self.catch_up_as_voter(layout).await?;
         let me = self.me();
-        let reassignments = layout.course().shifts.iter();
+        let reassignments = layout.rebalance().shifts.iter();
         let reassigned = reassignments.filter(|(_, reassignment)| !reassignment.before.is_empty());
         let reassigned: Vec<(Partition, Epoch)> =
             reassigned.map(|(partition, reassignment)| (*partition, reassignment.epoch)).collect();
@@ -67,8 +67,9 @@ impl Topology {
         let assigned: Vec<(Partition, Epoch)> = reassigned
             .into_iter()
             .filter(|(partition, _)| {
-                let is_replica =
-                    |n: &usize| ReplicaAssignments::of(layout, *partition, *n).seat(me).is_some();
+                let is_replica = |n: &usize| {
+                    ReplicaAssignments::of(layout, *partition, *n).assignment(me).is_some()
+                };
                 replication_factors.iter().any(is_replica)
             })
             .collect();
@@ -86,7 +87,7 @@ impl Topology {
     /// Waits until writes accepted under earlier layouts are committed, so that joining replicas
     /// can fetch them.
     async fn commit_earlier_writes(&self, layout: &Layout) -> Result<(), ReplicationError> {
-        let status = self.coordinator.replica().standings();
+        let status = self.coordinator.replica().local_status();
         if status.tenures.has_settled(layout.version()) {
             return Ok(());
         }
@@ -104,7 +105,7 @@ impl Topology {
         (partition, epoch): (Partition, Epoch),
         replication_factors: &BTreeSet<usize>,
     ) -> Result<bool, ReplicationError> {
-        let status = Arc::clone(self.coordinator.replica().standings());
+        let status = Arc::clone(self.coordinator.replica().local_status());
         let local_assignments = &status.tenures;
         let since = local_assignments.joining(partition);
         let needs_settling = || {
@@ -144,16 +145,16 @@ impl Topology {
     #[doc(hidden)]
     #[must_use]
     pub fn destroyed_members(&self, layout: &Layout, partition: Partition) -> Vec<NodeId> {
-        let is_wiped = !self.coordinator.replica().standings().rebuilt.has(partition);
-        let abandoned = layout.course().lost.iter().copied().filter(|node| !self.is_up(*node));
+        let is_wiped = !self.coordinator.replica().local_status().rebuilt.has(partition);
+        let abandoned = layout.rebalance().lost.iter().copied().filter(|node| !self.is_up(*node));
         abandoned.chain(is_wiped.then(|| self.me())).collect()
     }
 
     /// Returns whether this node replaces replicas that were all abandoned, which means that their
     /// rows are lost.
     fn were_all_abandoned(&self, layout: &Layout, assignments: &ReplicaAssignments) -> bool {
-        let is_abandoned = |node| layout.course().lost.contains(&node) && !self.is_up(node);
-        assignments.seat(self.me()).is_some()
+        let is_abandoned = |node| layout.rebalance().lost.contains(&node) && !self.is_up(node);
+        assignments.assignment(self.me()).is_some()
             && !assignments.before.is_empty()
             && assignments.before.iter().all(|assignment| is_abandoned(assignment.node))
     }
@@ -162,10 +163,10 @@ impl Topology {
     /// voters. A voter that stays must do so if the set shrank to an even size, because a decided
     /// row may then be on only half of the voters.
     pub(super) fn is_voter_behind(&self, layout: &Layout) -> bool {
-        let voters = layout.deciders();
-        self.coordinator.replica().standings().tenures.joining(METADATA_PARTITION).is_some()
+        let voters = layout.voters();
+        self.coordinator.replica().local_status().tenures.joining(METADATA_PARTITION).is_some()
             || (voters.nodes.contains(&self.me())
-                && ReplicaAssignments::of_deciders(&voters).needs_settling()
+                && ReplicaAssignments::of_voters(&voters).needs_settling()
                 && self.state.lock().settled.get(&METADATA_PARTITION) != Some(&voters.shift.epoch))
     }
 
@@ -174,10 +175,10 @@ impl Topology {
         if !self.is_voter_behind(layout) {
             return Ok(true);
         }
-        let local_assignments = &self.coordinator.replica().standings().tenures;
+        let local_assignments = &self.coordinator.replica().local_status().tenures;
         let since = local_assignments.joining(METADATA_PARTITION);
-        let (voters, local) = (layout.deciders(), since.is_none().then(|| self.me()));
-        let (assignments, mut merged) = (ReplicaAssignments::of_deciders(&voters), BTreeSet::new());
+        let (voters, local) = (layout.voters(), since.is_none().then(|| self.me()));
+        let (assignments, mut merged) = (ReplicaAssignments::of_voters(&voters), BTreeSet::new());
         for source in voters.shift.before.iter().map(|assignment| assignment.node) {
             if source == self.me() || has_merged_enough(&assignments, &merged, local) {
                 continue;
@@ -203,8 +204,8 @@ impl Topology {
 /// Returns whether a rebalance or any reassignment is in progress. The handoff by a member
 /// that is marked out does not count, because that member may never return.
 pub(super) fn is_rebalancing(layout: &Layout) -> bool {
-    let rebalance = layout.course();
+    let rebalance = layout.rebalance();
     rebalance.goal.is_some()
         || rebalance.shifts.values().any(|reassignment| rebalance.waits_for(reassignment))
-        || !layout.deciders().shift.is_over()
+        || !layout.voters().shift.is_over()
 }

@@ -9,8 +9,9 @@ use std::borrow::Cow;
 
 use quorate_base::reconfiguration::{SplitBuilder, SplitError};
 use quorate_base::ring::{Layout, LayoutDraft, MemberChange, Splits};
-use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::membership::Feature;
 
+use super::outlook::PlanPreview;
 use super::plan::DangerPolicy;
 use super::proposal::TopologyError;
 use super::report::{LayoutInfo, PlanReport};
@@ -26,13 +27,13 @@ const PARTITIONS_PER_NODE_MIN: usize = 32;
 pub(super) fn staged_doubling(layout: &Layout) -> Option<String> {
     let size = layout.ring_size().get();
     let description = || format!("double the partitions from {size} to {}", 2 * size);
-    layout.course().is_doubling_staged.then(description)
+    layout.rebalance().is_doubling_staged.then(description)
 }
 
 /// Returns whether the staged doubling must wait for a plan that started after it was staged. It
 /// then stays staged, so that it does not block other changes.
 fn is_postponed(layout: &Layout) -> bool {
-    layout.course().is_doubling_staged && layout.course().goal.is_some()
+    layout.rebalance().is_doubling_staged && layout.rebalance().goal.is_some()
 }
 
 /// Returns the advice to double the ring if `target` has too few partitions for its nodes.
@@ -69,12 +70,13 @@ impl Topology {
     fn doubled(&self, layout: &Layout) -> Result<Layout, TopologyError> {
         let refuse =
             |cause| TopologyError::Refused(format!("cannot double the partitions: {cause}"));
-        let added = layout.course().staged.iter().map(MemberChange::node);
+        let added = layout.rebalance().staged.iter().map(MemberChange::node);
         // A member that is out runs a release that can double, even if this node has never seen it.
         let members = layout.members().iter().map(|member| member.node);
-        let mut nodes = members.filter(|node| !layout.course().is_out(*node)).chain(added);
-        let peers = self.coordinator.peers();
-        if let Some(node) = nodes.find(|node| peers.revision(*node) < SCALING_REVISION) {
+        let mut nodes = members.filter(|node| !layout.rebalance().is_out(*node)).chain(added);
+        if let Some(node) =
+            nodes.find(|node| !self.coordinator.peer_supports(*node, Feature::Splits))
+        {
             let name = self.name(node);
             return Err(refuse(format!("{name} runs an earlier release; upgrade it first")));
         }
@@ -93,7 +95,7 @@ impl Topology {
 
     /// Returns the layout from which the staged plan starts.
     fn plan_base<'a>(&self, layout: &'a Layout) -> Result<Cow<'a, Layout>, TopologyError> {
-        match layout.course().is_doubling_staged && !is_postponed(layout) {
+        match layout.rebalance().is_doubling_staged && !is_postponed(layout) {
             true => self.doubled(layout).map(Cow::Owned),
             false => Ok(Cow::Borrowed(layout)),
         }
@@ -104,15 +106,20 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Refused`] if the changes do not yield a valid layout.
     pub fn plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
+        Ok(self.preview(layout)?.report)
+    }
+
+    pub(super) fn preview(&self, layout: &Layout) -> Result<PlanPreview, TopologyError> {
         let base = self.plan_base(layout)?;
-        let mut report = self.plan_report(&base, &self.staged_plan(&base)?);
+        let plan = self.staged_plan(&base)?;
+        let mut report = self.plan_report(&base, &plan);
         if is_postponed(layout) {
             report.warnings.push(
                 "the doubling stays staged because a plan is in progress; commit it when 'quorate \
                  transfers' shows no rebalance"
                     .to_owned(),
             );
-        } else if layout.course().is_doubling_staged {
+        } else if layout.rebalance().is_doubling_staged {
             report.staged = self.staged(layout);
             report.members.iter_mut().for_each(|member| member.before /= 2);
             report.warnings.push(
@@ -121,7 +128,7 @@ impl Topology {
                     .to_owned(),
             );
         }
-        Ok(report)
+        Ok(PlanPreview { report, outlook: self.plan_outlook(&base, &plan) })
     }
 
     /// Returns the next layout, which applies the staged changes.
@@ -155,7 +162,7 @@ impl Topology {
         if let (Cow::Owned(doubled), Some(entry)) = (&base, next.course.history.last_mut()) {
             // The draft takes the place of the doubled layout, whose version and nonce the new
             // epochs contain (invariant 1).
-            (entry.version, next.course.word) = (doubled.version(), doubled.course().word);
+            (entry.version, next.course.word) = (doubled.version(), doubled.rebalance().word);
         }
         Ok(next)
     }

@@ -1,22 +1,25 @@
 //! The rebalance driver. One member at a time computes and proposes the steps toward the target
 //! layout.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use quorate_base::consensus::majority;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_base::reconfiguration::{
     MoveProgress, StepInput, StepLimits, VoterCandidates, advance_within,
 };
-use quorate_base::ring::Layout;
+use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::facts::GRAY_FAILURE_REVISION;
+use quorate_cluster::membership::Feature;
+use quorate_cluster::tables::ReplicaSet;
 
 use super::catch_up::is_rebalancing;
 use super::proposal::TopologyError;
-use super::service::Topology;
+use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
 /// The polling interval of the driving member during a rebalance.
 const STEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -25,6 +28,25 @@ const STEP_INTERVAL: Duration = Duration::from_millis(200);
 const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Returns whether `partition` has a bare majority because a replica that it keeps is down.
+///
+/// A joining replica does not count, so a join could cost that majority. The join might then never
+/// finish, because it needs a majority to resolve an interrupted write. The replacement of a member
+/// that is abandoned or out is never delayed.
+fn must_delay_join(layout: &Layout, partition: Partition, responding: &BTreeSet<NodeId>) -> bool {
+    let (rebalance, list) = (layout.rebalance(), ReplicaSet::of(layout, partition));
+    let replicas = list.owners(DEFAULT_REPLICATION_FACTOR);
+    let down = || replicas.iter().filter(|node| !responding.contains(*node));
+    let stays = |node: &NodeId| {
+        ReplicaSet::of(layout.target(), partition).owners(DEFAULT_REPLICATION_FACTOR).contains(node)
+    };
+    replicas.len() - down().count() == majority(replicas.len())
+        && down().any(stays)
+        && !down().any(|node| rebalance.lost.contains(node) || rebalance.is_out(*node))
+        && layout.absences().sole_holders_of(partition).next().is_none()
+        && !has_bug("join-costs-majority")
+}
 
 impl Topology {
     pub(super) fn driver_worker(&self) -> Worker {
@@ -62,7 +84,7 @@ impl Topology {
     /// Returns the member that drives the rebalance: the first metadata voter that is up and has a
     /// writable disk.
     pub(super) fn driving_member(&self, layout: &Layout) -> Option<NodeId> {
-        let mut voters = layout.deciders().nodes.into_iter();
+        let mut voters = layout.voters().nodes.into_iter();
         voters.find(|node| self.is_up(*node) && self.takes_writes(*node))
     }
 
@@ -76,12 +98,16 @@ impl Topology {
         }
         let length_min = self.list_length_min(layout, &responses);
         let is_layout_spreading = responses.values().any(|response| response.progress.is_none());
+        let responding: BTreeSet<NodeId> = responses.keys().copied().collect();
         let reports =
             responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
-        let reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
+        let mut reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
+        for report in reports.values_mut() {
+            report.learned.retain(|partition| !must_delay_join(layout, *partition, &responding));
+        }
         let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
         let input = StepInput { told: &reports, copies: &replication_factors, word: nonce };
-        let kept = if self.may_shrink_voters() { 0 } else { layout.deciders().nodes.len() };
+        let kept = if self.may_shrink_voters() { 0 } else { layout.voters().nodes.len() };
         let limits = StepLimits { length_min, voters_min: self.widest_bucket().max(kept) };
         let Some(next) = advance_within(layout, &input, limits) else {
             return Ok(false);
@@ -98,7 +124,7 @@ impl Topology {
     /// Returns false while a member runs a release that does not catch up when the voter set shrinks
     /// to an even size.
     pub(super) fn may_shrink_voters(&self) -> bool {
-        matches!(self.coordinator.member_below(GRAY_FAILURE_REVISION), Ok(None))
+        self.coordinator.supports(Feature::EvenVoterSets)
     }
 
     /// Returns the highest replication factor of a bucket.

@@ -49,7 +49,7 @@ type FirstSeenLayout = Option<(LayoutVersion, Monotonic)>;
 
 /// Returns the layout version of the most recently committed plan.
 fn last_plan(layout: &Layout) -> LayoutVersion {
-    layout.course().history.last().map_or(LayoutVersion(0), |commit| commit.version)
+    layout.rebalance().history.last().map_or(LayoutVersion(0), |commit| commit.version)
 }
 
 impl Topology {
@@ -91,7 +91,7 @@ impl Topology {
     /// Returns the partitions that this node has left and whose new replicas have all caught up.
     pub(super) fn partitions_to_hand_off(&self, layout: &Layout) -> Vec<(Partition, Epoch)> {
         let me = self.me();
-        let reassignments = layout.course().shifts.iter();
+        let reassignments = layout.rebalance().shifts.iter();
         let left = reassignments.filter(|(partition, reassignment)| {
             reassignment.leaving.contains(&me)
                 && reassignment.before.is_empty()
@@ -113,7 +113,7 @@ impl Topology {
         if self.repair.progress().paused {
             return Ok(false);
         }
-        let remaining = self.repair.hand_on(partition).await?;
+        let remaining = self.repair.hand_off(partition).await?;
         let now = self.coordinator.context().clock.monotonic();
         let mut state = self.state.lock();
         if remaining > 0 {
@@ -134,7 +134,7 @@ impl Topology {
     /// rows since the last plan.
     pub(super) fn is_swept(&self, layout: &Layout, swept: Option<CompletedSweep>) -> bool {
         let is_leaving =
-            layout.course().goal.as_ref().is_some_and(|it| it.member(self.me()).is_none());
+            layout.rebalance().goal.as_ref().is_some_and(|it| it.member(self.me()).is_none());
         !is_leaving || swept.is_some_and(|swept| swept.plan == last_plan(layout))
     }
 
@@ -188,23 +188,24 @@ impl Topology {
         Ok(self.hand_off_all(layout).await? == 0)
     }
 
-    /// Hands off all partitions that this node neither stores nor will gain. Returns the number of
+    /// Hands off the rows that this node neither owns nor will gain. Returns the number of
     /// remaining rows.
     async fn hand_off_all(&self, layout: &Layout) -> Result<usize, ReplicationError> {
         let mut remaining = 0;
-        for partition in
-            layout.all_partitions().filter(|it| !self.is_current_or_future_replica(layout, *it))
-        {
-            remaining += self.repair.hand_on(partition).await?;
+        for partition in layout.all_partitions().filter(|it| !self.keeps_all_rows(layout, *it)) {
+            remaining += self.repair.hand_off(partition).await?;
         }
         Ok(remaining)
     }
 
-    /// Returns whether this node is a replica of the partition in the current or the target layout.
-    fn is_current_or_future_replica(&self, layout: &Layout, partition: Partition) -> bool {
+    /// Returns whether this node owns all rows of the partition, or is a replica in the target
+    /// layout. A replica for only the higher replication factors may have copied the other rows for
+    /// a cancelled plan, and no deletion reaches those copies.
+    fn keeps_all_rows(&self, layout: &Layout, partition: Partition) -> bool {
         // A node that is written off must not carry any row into its next assignment.
-        let target = layout.course().goal.as_deref().filter(|_| !self.is_written_off(layout));
-        self.is_replica(layout, partition)
+        let target = layout.rebalance().goal.as_deref().filter(|_| !self.is_written_off(layout));
+        let replica_set = ReplicaSet::of(layout, partition);
+        self.replication_factors().iter().all(|n| replica_set.is_owner(self.me(), *n))
             || target.is_some_and(|target| self.is_replica(target, partition))
     }
 

@@ -35,6 +35,7 @@ mod driver;
 mod handoff;
 mod healing;
 mod loss;
+mod outlook;
 mod plan;
 mod precopy;
 mod proposal;
@@ -44,7 +45,9 @@ mod record;
 mod reencoding;
 mod report;
 mod review;
+mod server_changes;
 mod service;
+mod space;
 mod splitter;
 mod stall;
 mod uncounted;
@@ -55,6 +58,7 @@ pub use healing::{
     DEFAULT_REBUILD_AFTER, HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX,
     MemberSelector,
 };
+pub use outlook::{LayoutOutlook, PlanOutlook, PlanPreview, PlanTolerance};
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
 pub use quorate_base::reconfiguration::Reencoder;

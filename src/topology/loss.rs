@@ -112,7 +112,7 @@ impl UnavailableNodes<'_> {
         let written_off = self.abandoned.intersection(&layout.absences().written_off).count();
         let is_unfetched = matches!(scheme, Scheme::Replicas { level, .. } if level.is_sloppy() && level.writes(replicas.len()) <= written_off);
         let current = current.max(is_unfetched.then_some(Severity::RecentWrites));
-        let Some(reassignment) = layout.shift(partition) else { return current };
+        let Some(reassignment) = layout.reassignment(partition) else { return current };
         // During a reassignment, former replicas may store rows and bytes that the current replicas
         // have not fetched yet.
         let former = reassignment
@@ -148,7 +148,7 @@ impl UnavailableNodes<'_> {
                 replica_set.owners(scheme.width()).iter().any(|it| self.abandoned.contains(it));
             if !is_affected
                 && self.abandoned.is_disjoint(&layout.absences().written_off)
-                && layout.shift(partition).is_none_or(|reassignment| reassignment.is_over())
+                && layout.reassignment(partition).is_none_or(|reassignment| reassignment.is_over())
             {
                 continue;
             }

@@ -3,32 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::deadline_in;
 use quorate_base::ring::{
     Capacity, CommittedPlan, Layout, LayoutDraft, LayoutVersion, Member, MemberChange, OutMember,
     Rebalance,
 };
 use quorate_base::types::{ByteCount, NodeId, Zone};
-use quorate_cluster::membership::{Liveness, PeerState, facts, member_of};
+use quorate_cluster::membership::{Feature, Liveness, PeerState, facts};
 use quorate_cluster::tables::Outcome;
 
 use super::doubling::doubling_advice;
+use super::outlook::PlanPreview;
 use super::proposal::TopologyError;
 use super::range_planner::is_placement_plan;
 use super::report::{LayoutInfo, MemberPlan, PlanReport};
-use super::review::{check_size, may_store_data, range_moves, reduced_redundancy};
+use super::review::{check_nesting, check_size, may_store_data, range_moves, reduced_redundancy};
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
+use super::space::joining_member;
 
 /// The maximum number of plans in the layout's history.
 pub(super) const HISTORY_MAX: usize = 32;
-
-/// The maximum time to wait for a new node to appear in gossip.
-const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
-const NEW_NODE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A membership change to stage. Nodes are identified by name or by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,10 +114,10 @@ fn apply_changes(members: &[Member], changes: &[MemberChange]) -> Vec<Member> {
 impl Topology {
     /// Returns the members of the target layout, or the current members if no plan is running.
     fn target_members(layout: &Layout) -> &[Member] {
-        layout.course().goal.as_deref().unwrap_or(layout).members()
+        layout.rebalance().goal.as_deref().unwrap_or(layout).members()
     }
 
-    fn peer(&self, name: &str) -> Result<PeerState, TopologyError> {
+    pub(super) fn peer(&self, name: &str) -> Result<PeerState, TopologyError> {
         let reject = |reason: String| TopologyError::Refused(reason);
         let peers = self.membership.gossip().peers();
         let is_named = |peer: &&PeerState| {
@@ -164,7 +160,12 @@ impl Topology {
         }
     }
 
-    fn add_member(&self, layout: &Layout, name: &str) -> Result<MemberChange, TopologyError> {
+    fn add_member(
+        &self,
+        layout: &Layout,
+        members: &[Member],
+        name: &str,
+    ) -> Result<MemberChange, TopologyError> {
         let peer = self.peer(name)?;
         if layout.member(peer.node).is_some()
             && Self::target_members(layout).iter().any(|it| it.node == peer.node)
@@ -174,11 +175,11 @@ impl Topology {
         let cluster = peer.facts.get(facts::CLUSTER).filter(|cluster| !cluster.is_empty());
         if cluster.is_some_and(|cluster| *cluster != layout.cluster().to_string()) {
             return Err(TopologyError::Refused(format!(
-                "{name} belongs to another cluster; wipe its data directory and restart it"
+                "{name} belongs to another cluster; restart it with a new, empty data directory"
             )));
         }
         self.check_newcomer_revision(layout, &peer)?;
-        Ok(MemberChange::Put(member_of(&peer)))
+        Ok(MemberChange::Put(joining_member(&peer, members, &self.membership.gossip().peers())))
     }
 
     fn remove_member(
@@ -204,14 +205,17 @@ impl Topology {
     ) -> Result<Vec<MemberChange>, TopologyError> {
         let members = apply_changes(Self::target_members(layout), staged);
         Ok(match requested {
-            StagedChange::Add { node } => vec![self.add_member(layout, node)?],
+            StagedChange::Add { node } => vec![self.add_member(layout, &members, node)?],
             StagedChange::Remove { node } => vec![self.remove_member(layout, &members, node)?],
             StagedChange::Replace { node, by } => {
-                vec![self.add_member(layout, by)?, self.remove_member(layout, &members, node)?]
+                vec![
+                    self.add_member(layout, &members, by)?,
+                    self.remove_member(layout, &members, node)?,
+                ]
             }
             StagedChange::Set { node, capacity, zone } => {
                 let mut member = self.member(&members, node)?.clone();
-                if *capacity == Some(ByteCount(0)) && layout.course().is_out(member.node) {
+                if *capacity == Some(ByteCount(0)) && layout.rebalance().is_out(member.node) {
                     return Err(TopologyError::Refused(format!(
                         "cannot make {node} a gateway while it is marked out; wait until it is \
                          taken back in, or remove it"
@@ -219,25 +223,14 @@ impl Topology {
                 }
                 member.capacity = capacity.map_or(member.capacity, capacity_of);
                 member.zone = zone.clone().unwrap_or(member.zone);
+                if let Ok(peer) = self.peer(&member.node.to_string())
+                    && let Some(server) = peer.facts.get(facts::SERVER)
+                {
+                    member = member.with_server(server);
+                }
                 vec![MemberChange::Put(member)]
             }
         })
-    }
-
-    /// Waits briefly for the nodes to add, because a node that just started takes a moment to
-    /// appear in gossip.
-    pub async fn await_newcomers(&self, request: &StageRequest) {
-        let clock = Arc::clone(&self.coordinator.context().clock);
-        let until = deadline_in(&*clock, NEW_NODE_TIMEOUT);
-        let names = request.wishes.iter().filter_map(|requested| match requested {
-            StagedChange::Add { node } | StagedChange::Replace { by: node, .. } => Some(node),
-            StagedChange::Remove { .. } | StagedChange::Set { .. } => None,
-        });
-        for name in names {
-            while self.peer(name).is_err() && clock.monotonic() < until {
-                clock.sleep(NEW_NODE_POLL_INTERVAL).await;
-            }
-        }
     }
 
     /// Stages the requested changes. No data moves until they are committed.
@@ -245,7 +238,7 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Refused`] if a node is unknown or a change is invalid.
     pub async fn stage(&self, request: &StageRequest) -> Result<LayoutInfo, TopologyError> {
-        self.await_newcomers(request).await;
+        self.await_joining_nodes(request).await;
         let layout = self.change(|layout| self.with_staged(layout, request)).await?;
         Ok(self.info(&layout))
     }
@@ -259,8 +252,9 @@ impl Topology {
         let peers = self.membership.gossip().peers().into_iter();
         let mut members = peers.filter(|peer| layout.member(peer.node).is_some());
         members.try_for_each(|peer| self.check_release(&peer))?;
-        let mut staged = layout.course().staged.clone();
-        for requested in &request.wishes {
+        let mut staged = layout.rebalance().staged.clone();
+        let expanded = request.wishes.iter().map(|change| self.node_changes(layout, change));
+        for requested in &expanded.collect::<Result<Vec<_>, _>>()?.concat() {
             for change in self.changes(layout, &staged, requested)? {
                 staged.retain(|other| other.node() != change.node());
                 staged.push(change);
@@ -285,13 +279,16 @@ impl Topology {
     }
 
     pub(super) fn staged_plan(&self, layout: &Layout) -> Result<Plan, TopologyError> {
-        let members = apply_changes(Self::target_members(layout), &layout.course().staged);
+        let members = apply_changes(Self::target_members(layout), &layout.rebalance().staged);
         check_size(
             Self::target_members(layout).len(),
             members.len(),
             self.membership.members_max(),
         )?;
-        self.plan_for_members(layout, members, layout.course().healing.out.clone())
+        let plan =
+            self.plan_for_members(layout, members, layout.rebalance().healing.out.clone())?;
+        check_nesting(layout, &plan.target)?;
+        Ok(plan)
     }
 
     /// Builds the plan whose target has these members. Leaving members that are down are abandoned.
@@ -310,7 +307,8 @@ impl Topology {
         out.retain(|node, _| target.member(*node).is_some_and(|it| !it.capacity.owns()));
         // An earlier release rejects a layout with reserved slots.
         let has_reserved = out.keys().any(|node| layout.has_reserved_slot(*node));
-        let may_reserve = !out.is_empty() && (has_reserved || self.is_upgraded());
+        let may_reserve =
+            !out.is_empty() && (has_reserved || self.coordinator.supports(Feature::AbsentMembers));
         let buckets = if may_reserve { self.registry.buckets() } else { Vec::new() };
         let widths: BTreeSet<usize> =
             buckets.iter().flat_map(|it| &it.settings.codes).map(|it| it.fragments()).collect();
@@ -328,7 +326,17 @@ impl Topology {
         layout: &Layout,
         request: &StageRequest,
     ) -> Result<PlanReport, TopologyError> {
-        self.plan(&layout.succeeded(self.with_staged(layout, request)?)?)
+        Ok(self.preview_with(layout, request)?.report)
+    }
+
+    /// Works like [`plan_with`](Self::plan_with), and adds the effect on space and redundancy.
+    #[doc(hidden)]
+    pub fn preview_with(
+        &self,
+        layout: &Layout,
+        request: &StageRequest,
+    ) -> Result<PlanPreview, TopologyError> {
+        self.preview(&layout.succeeded(self.with_staged(layout, request)?)?)
     }
 
     pub(super) fn plan_report(&self, layout: &Layout, plan: &Plan) -> PlanReport {
@@ -385,7 +393,7 @@ impl Topology {
     }
 
     fn warnings(&self, layout: &Layout, plan: &Plan) -> Vec<String> {
-        let mut warnings = self.reencoding_notes(layout, &plan.target);
+        let mut warnings = self.all_reencoding_notes(layout, &plan.target);
         for node in &plan.abandoned {
             warnings.push(format!(
                 "{} is down; the plan will not wait for it, and data stored only on that node \
@@ -412,10 +420,10 @@ impl Topology {
         }
         if plan.is_cancellation {
             warnings.extend(reduced_redundancy(layout, &plan.target));
-        } else if layout.course().goal.is_some() && !is_placement_plan(layout) {
+        } else if layout.rebalance().goal.is_some() && !is_placement_plan(layout) {
             warnings.push("a plan is already in progress; this plan will replace it".to_owned());
         }
-        warnings.extend(self.overload_warnings(layout, &plan.target));
+        warnings.extend(self.imbalance_warnings(layout, &plan.target));
         warnings.extend(self.narrowing_warning(layout, &plan.target));
         warnings.extend(doubling_advice(&plan.target).filter(|_| !plan.is_cancellation));
         warnings
@@ -437,8 +445,10 @@ impl Topology {
         }
         let used: Option<u64> = self.used_by_members(layout);
         let usable_capacity = |layout: &Layout, nodes: usize| {
+            let gib = ByteCount::gib(1);
             layout.copies_report(DEFAULT_REPLICATION_FACTOR).usable_capacity
                 * DEFAULT_REPLICATION_FACTOR.min(nodes) as f64
+                * (self.actual_space(layout, gib).0 as f64 / gib.0 as f64)
         };
         let capacity = usable_capacity(&plan.target, after);
         // Never block a plan that adds capacity to a cluster that is already too full.
@@ -452,6 +462,8 @@ impl Topology {
                 ByteCount(used),
                 capacity
             ));
+        } else {
+            dangers.extend(used.and_then(|used| self.coded_space_danger(layout, plan, used)));
         }
         dangers
     }
@@ -528,7 +540,7 @@ impl Topology {
         for node in nodes {
             let peer = peers.iter().find(|peer| peer.node == node);
             let is_known = |peer: &&PeerState| {
-                has_startup_facts(peer) || peer.facts.contains_key(facts::SUPPORTS_RECONFIGURATION)
+                has_startup_facts(peer) || Feature::MembershipChanges.is_announced_by(peer)
             };
             let peer = peer.filter(is_known).ok_or_else(|| {
                 let name = self.name(node);
@@ -544,7 +556,7 @@ impl Topology {
     }
 
     fn check_release(&self, peer: &PeerState) -> Result<(), TopologyError> {
-        if !has_startup_facts(peer) || peer.facts.contains_key(facts::SUPPORTS_RECONFIGURATION) {
+        if !has_startup_facts(peer) || Feature::MembershipChanges.is_announced_by(peer) {
             return Ok(());
         }
         let name = self.name(peer.node);

@@ -120,7 +120,7 @@ impl Topology {
                 current.range(*it).is_some_and(|range| !range.replica_nodes().contains(&self.me()))
             };
             let may_continue = clock.monotonic().since(started_at) < WIDENING_SLICE
-                && current.course().history == layout.course().history
+                && current.rebalance().history == layout.rebalance().history
                 && current.absences() == layout.absences()
                 && batch.iter().all(is_unassigned);
             if !may_continue && !Arc::ptr_eq(&current, layout) {
@@ -149,7 +149,10 @@ impl Topology {
     fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
         // The second join cannot start until a first replica that is out has been replaced.
         let is_replacing = || {
-            ReplicaSet::of(layout, partition).owners(1).iter().all(|it| layout.course().is_out(*it))
+            ReplicaSet::of(layout, partition)
+                .owners(1)
+                .iter()
+                .all(|it| layout.rebalance().is_out(*it))
         };
         !self.is_written_off(layout)
             && (!layout.absences().is_sole_holder(partition, self.me()) || is_replacing())
@@ -181,7 +184,7 @@ impl Topology {
         layout: &'a Layout,
     ) -> impl Iterator<Item = (Partition, Option<NodeId>)> + 'a {
         let (me, replication_factors) = (self.me(), self.replication_factors());
-        let target = layout.course().goal.as_deref();
+        let target = layout.rebalance().goal.as_deref();
         target
             .into_iter()
             .flat_map(|target| target.all_partitions().map(move |it| (target, it)))
@@ -190,9 +193,10 @@ impl Topology {
                     (ReplicaSet::of(layout, partition), ReplicaSet::of(target, partition));
                 let gains = |n: &&usize| future.is_owner(me, **n) && !current.is_owner(me, **n);
                 // Rows whose replicas were all abandoned or are out have no source.
-                let course = layout.course();
+                let rebalance = layout.rebalance();
                 let is_available = |node: &&NodeId| {
-                    self.is_up(**node) || !(course.lost.contains(node) || course.is_out(**node))
+                    self.is_up(**node)
+                        || !(rebalance.lost.contains(node) || rebalance.is_out(**node))
                 };
                 let available =
                     |n: &usize| current.owners(*n).iter().filter(is_available).copied().collect();
@@ -205,8 +209,8 @@ impl Topology {
                 };
                 sources.retain(|node| self.is_up(*node));
                 // A member that is out may appear to be up without ever finishing its startup.
-                if sources.iter().any(|node| !layout.course().is_out(*node)) {
-                    sources.retain(|node| !layout.course().is_out(*node));
+                if sources.iter().any(|node| !layout.rebalance().is_out(*node)) {
+                    sources.retain(|node| !layout.rebalance().is_out(*node));
                 }
                 // Vary the source by partition to spread the load over the replicas.
                 let index = partition.as_u32() as usize % sources.len().max(1);
@@ -229,7 +233,7 @@ impl Topology {
         if has_extents && self.blobs.fetcher().has_untried_fetches(partition).await? {
             return waiting_for_bytes();
         }
-        let status = Arc::clone(self.coordinator.replica().standings());
+        let status = Arc::clone(self.coordinator.replica().local_status());
         status.floors.forget_purged(partition).await?;
         let Some(exchange) = self.repair.meet(partition, from).await? else {
             return Ok(PrecopyResult::Incomplete("some rows could not be copied yet".to_owned()));

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorate_base::types::NodeId;
+use quorate_cluster::membership::Feature;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, probe};
 use quorate_base::ring::{
@@ -41,13 +42,14 @@ const RETRY_DELAY: Duration = Duration::from_secs(20);
 /// Returns whether the plan in progress only places ranges.
 #[must_use]
 pub fn is_range_plan(layout: &Layout) -> bool {
-    layout.course().goal.is_some() && layout.course().history.last().is_some_and(is_range_entry)
+    layout.rebalance().goal.is_some()
+        && layout.rebalance().history.last().is_some_and(is_range_entry)
 }
 
 /// Returns whether the plan in progress is a [placement](is_placement).
 pub(super) fn is_placement_plan(layout: &Layout) -> bool {
-    let course = layout.course();
-    course.goal.is_some() && course.history.last().is_some_and(|it| is_placement(&it.what))
+    let rebalance = layout.rebalance();
+    rebalance.goal.is_some() && rebalance.history.last().is_some_and(|it| is_placement(&it.what))
 }
 
 /// Returns whether a plan with this description only places ranges or voters. Such a plan starts
@@ -116,7 +118,7 @@ impl Topology {
     /// Returns whether a plan would now let the voters survive the loss of more zones, or restore
     /// voters that the zones had cost and that a new bucket needs.
     pub(super) fn can_improve_voters(&self, layout: &Layout) -> bool {
-        let (candidates, voters) = (self.voter_candidates(layout), layout.deciders().nodes);
+        let (candidates, voters) = (self.voter_candidates(layout), layout.voters().nodes);
         self.may_shrink_voters()
             && candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
     }
@@ -130,7 +132,7 @@ impl Topology {
         let (layout, deferred) = (self.layout()?, &mut state.deferred);
         let now = self.coordinator.context().clock.monotonic();
         let is_due = deferred.is_none_or(|since| now.since(since) >= RETRY_DELAY);
-        if layout.course().goal.is_some() {
+        if layout.rebalance().goal.is_some() {
             if is_due && has_narrow_target(&layout) {
                 Box::pin(self.propose_with_target(&layout, layout.successor())).await?;
                 *deferred = Some(now);
@@ -177,7 +179,7 @@ impl Topology {
         state: &mut PlannerState,
     ) -> Result<(), TopologyError> {
         let configured = self.state.lock().sharing_threshold;
-        let threshold = match self.is_upgraded() {
+        let threshold = match self.coordinator.supports(Feature::SharedRanges) {
             true => configured.unwrap_or_else(|| default_sharing_threshold(layout)),
             false => usize::MAX,
         };
@@ -251,8 +253,8 @@ impl Topology {
         placed: Splits,
         description: &str,
     ) -> Result<(), TopologyError> {
-        let course = Rebalance { splits: placed, ..Rebalance::default() };
-        let target = layout.succeeded(LayoutDraft { course, ..layout.successor() })?;
+        let rebalance = Rebalance { splits: placed, ..Rebalance::default() };
+        let target = layout.succeeded(LayoutDraft { course: rebalance, ..layout.successor() })?;
         let rebalance = &mut next.course;
         rebalance.goal = Some(Box::new(target));
         // Self-healing must be able to replace this plan if one of its nodes stays down.

@@ -1,13 +1,13 @@
-//! Measurement of the local rows of a shard segment, and the choice of the keys at which to split
+//! Measurement of the local rows of a scan range, and the choice of the keys at which to split
 //! it. The functions that read rows block.
 
 use bytes::Bytes;
 
-use quorate_base::ring::{Partition, ShardSegment, is_valid_boundary};
+use quorate_base::ring::{Partition, ScanRange, is_valid_boundary};
 use quorate_cluster::tables::{KeyIntervals, TableId, scan_ranges};
 use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit};
 
-/// The column families that make up the size of a segment, with the table whose keys they use.
+/// The column families that make up the size of a scan range, with the table whose keys they use.
 /// Uploads are omitted, because their rows are temporary.
 const MEASURED: [(Family, TableId); 5] = [
     (Family::Objects, TableId::Objects),
@@ -20,13 +20,13 @@ const MEASURED: [(Family, TableId); 5] = [
 /// The number of samples per column family at which neighboring samples are merged.
 const SAMPLES_MAX: usize = 1_024;
 
-/// The maximum number of parts into which one split divides a segment.
+/// The maximum number of parts into which one split divides a scan range.
 const PARTS_MAX: u64 = 64;
 
-/// Returns the store's estimate of a segment's size in bytes, without reading its rows.
-pub(super) fn estimate(meta: &dyn MetaStore, segment: &ShardSegment) -> u64 {
+/// Returns the store's estimate of a scan range's size in bytes, without reading its rows.
+pub(super) fn estimate(meta: &dyn MetaStore, scan_range: &ScanRange) -> u64 {
     let of_family = |(family, table): &(Family, TableId)| -> u64 {
-        let ranges = KeyIntervals::of_segment(segment, *table).stored_ranges(b"");
+        let ranges = KeyIntervals::of_scan_range(scan_range, *table).stored_ranges(b"");
         ranges.iter().map(|range| meta.approximate_bytes(*family, range)).sum()
     };
     MEASURED.iter().map(of_family).sum()
@@ -38,11 +38,11 @@ pub(super) fn estimate_home(meta: &dyn MetaStore, home: Partition) -> u64 {
     MEASURED.iter().map(|(family, _)| meta.approximate_bytes(*family, &range)).sum()
 }
 
-/// Returns whether this node stores no row of a segment, not even a tombstone.
-pub(super) fn is_empty(meta: &dyn MetaStore, segment: &ShardSegment) -> Result<bool, StoreError> {
+/// Returns whether this node stores no row of a scan range, not even a tombstone.
+pub(super) fn is_empty(meta: &dyn MetaStore, scan_range: &ScanRange) -> Result<bool, StoreError> {
     let mut is_empty = true;
     for table in TableId::SHARDED {
-        let ranges = KeyIntervals::of_segment(segment, table).stored_ranges(b"");
+        let ranges = KeyIntervals::of_scan_range(scan_range, table).stored_ranges(b"");
         scan_ranges(meta, table.family(), &ranges, &mut |_, _| {
             is_empty = false;
             Visit::Stop
@@ -51,15 +51,15 @@ pub(super) fn is_empty(meta: &dyn MetaStore, segment: &ShardSegment) -> Result<b
     Ok(is_empty)
 }
 
-/// Reads all rows of a segment and returns how their bytes are distributed over the keys.
+/// Reads all rows of a scan range and returns how their bytes are distributed over the keys.
 pub(super) fn measure(
     meta: &dyn MetaStore,
-    segment: &ShardSegment,
+    scan_range: &ScanRange,
 ) -> Result<KeyDistribution, StoreError> {
-    let sort_offset = size_of::<u32>() + segment.routing.len();
+    let sort_offset = size_of::<u32>() + scan_range.routing.len();
     let mut samples = Vec::new();
     for (family, table) in MEASURED {
-        let ranges = KeyIntervals::of_segment(segment, table).stored_ranges(b"");
+        let ranges = KeyIntervals::of_scan_range(scan_range, table).stored_ranges(b"");
         let mut sampler = Sampler::default();
         scan_ranges(meta, family, &ranges, &mut |key, value| {
             let sort = key.get(sort_offset..).unwrap_or_default();
@@ -108,20 +108,20 @@ impl Sampler {
     }
 }
 
-/// The distribution of a segment's bytes over its object keys.
+/// The distribution of a scan range's bytes over its object keys.
 pub(super) struct KeyDistribution {
     /// The samples in key order.
     samples: Vec<Sample>,
 }
 
 impl KeyDistribution {
-    /// Returns the size of the segment in bytes.
+    /// Returns the size of the scan range in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.samples.iter().map(|sample| sample.bytes).sum()
     }
 
-    /// Returns the keys that divide the segment into equal parts of at least `part_bytes`. There are
-    /// fewer parts if many rows share one object key.
+    /// Returns the keys that divide the scan range into equal parts of at least `part_bytes`. There
+    /// are fewer parts if many rows share one object key.
     pub(super) fn boundaries(&self, part_bytes: u64) -> Vec<Bytes> {
         let total = self.bytes();
         let parts = (total / part_bytes.max(1)).clamp(1, PARTS_MAX);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_below_two_parts_is_not_split() {
+    fn scan_range_below_two_parts_is_not_split() {
         let keys: Vec<Vec<u8>> = (0..19).map(|n| format!("{n:02}").into()).collect();
 
         assert!(distribution(&keys).boundaries(1_000).is_empty());

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Code, NodeId, ReencodingProgress};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 
 use super::service::{MemberProgress, Topology};
 
@@ -36,10 +36,10 @@ impl Topology {
     /// hinted write may reference a wide extent that no replica has seen yet.
     pub(super) fn own_reencoding(&self, layout: &Layout) -> Option<ReencodingProgress> {
         let mut progress = self.reencoder.get()?.progress(layout);
-        let is_awaited =
-            |node: &NodeId| layout.member(*node).is_some() && !layout.course().lost.contains(node);
-        let has_hints =
-            self.hints.figures().iter().any(|(node, it)| it.rows > 0 && is_awaited(node));
+        let is_awaited = |node: &NodeId| {
+            layout.member(*node).is_some() && !layout.rebalance().lost.contains(node)
+        };
+        let has_hints = self.hints.stats().iter().any(|(node, it)| it.rows > 0 && is_awaited(node));
         if has_hints && layout.is_shrinking() && self.code_too_wide_for(layout.target()).is_some() {
             progress.blocks_plan = true;
             progress
@@ -61,7 +61,7 @@ impl Topology {
             Some(MemberProgress { progress: Some(_), transfer }) => {
                 transfer.reencoding.as_ref().is_some_and(|progress| !progress.blocks_plan)
             }
-            _ => layout.course().lost.contains(&node) || layout.course().is_out(node),
+            _ => layout.rebalance().lost.contains(&node) || layout.rebalance().is_out(node),
         };
         let may_shrink = layout.members().iter().all(|member| is_finished(member.node));
         if may_shrink { 0 } else { code.fragments() }
@@ -100,7 +100,7 @@ impl Topology {
             (layout.member(peer.node).is_some() || target.member(peer.node).is_some())
                 && !abandoned.contains(&peer.node)
                 && peer.facts.contains_key(facts::ZONE)
-                && !peer.facts.contains_key(facts::ZONE_UNSAFE)
+                && !Feature::Reencoding.is_announced_by(peer)
         })?;
         Some(format!(
             "objects stored as {code} need {} storage nodes, but only {} would remain, and node \

@@ -212,12 +212,12 @@ impl Topology {
     ) -> TransferProgress {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let me = self.me();
-        let assignments = &self.coordinator.replica().standings().tenures;
+        let assignments = &self.coordinator.replica().local_status().tenures;
         let is_replica = |partition| {
             let replica_set = ReplicaSet::of(layout, partition);
             replication_factors.iter().any(|n| replica_set.is_owner(me, *n))
         };
-        let reassignments = layout.course().shifts.keys();
+        let reassignments = layout.rebalance().shifts.keys();
         let joining = reassignments
             .filter(|it| is_replica(**it) && assignments.joining(**it).is_some())
             .count();
@@ -259,13 +259,15 @@ impl Topology {
     /// Returns the partitions whose replicas differ from the target layout, or whose reassignment
     /// is unfinished.
     fn unfinished_partitions(&self, layout: &Layout) -> BTreeSet<Partition> {
-        let target = layout.course().goal.as_deref().unwrap_or(layout);
+        let target = layout.rebalance().goal.as_deref().unwrap_or(layout);
         let max_replication_factor = self.replication_factors().last().copied().unwrap_or(1);
         let is_unfinished = |partition: &Partition| {
             let replicas =
                 |layout| ReplicaSet::of(layout, *partition).owners(max_replication_factor).to_vec();
             replicas(layout) != replicas(target)
-                || layout.shift(*partition).is_some_and(|it| layout.course().waits_for(it))
+                || layout
+                    .reassignment(*partition)
+                    .is_some_and(|it| layout.rebalance().waits_for(it))
         };
         layout.all_partitions().filter(is_unfinished).collect()
     }
@@ -279,7 +281,7 @@ impl Topology {
     /// Returns the progress of the running plan, if there is one.
     #[must_use]
     pub fn progress(&self, layout: &Layout) -> Option<PlanProgress> {
-        let rebalance = layout.course();
+        let rebalance = layout.rebalance();
         let commit = rebalance.history.last().filter(|_| is_rebalancing(layout))?;
         let remaining = self.unfinished_partitions(layout);
         // The version that starts a plan moves nothing, although a doubling starts epochs in it.
@@ -308,7 +310,7 @@ impl Topology {
     /// Describes the layout, its staged changes and its plan history.
     #[must_use]
     pub fn info(&self, layout: &Layout) -> LayoutInfo {
-        let (rebalance, voters) = (layout.course(), layout.deciders().nodes);
+        let (rebalance, voters) = (layout.rebalance(), layout.voters().nodes);
         let report = layout.report();
         let members = report.nodes.iter().map(|node| MemberInfo {
             name: self.name(node.node),
@@ -344,7 +346,7 @@ impl Topology {
     }
 
     pub(super) fn staged(&self, layout: &Layout) -> Vec<StagedInfo> {
-        let staged = layout.course().staged.iter();
+        let staged = layout.rebalance().staged.iter();
         let changes = staged.map(|change| self.describe(layout, change));
         staged_doubling(layout).into_iter().chain(changes).map(|what| StagedInfo { what }).collect()
     }
@@ -365,8 +367,8 @@ impl Topology {
                     name: self.name(member.node),
                     transfer: response.transfer,
                 }),
-                None if layout.course().lost.contains(&member.node) => {}
-                None if layout.course().is_out(member.node) => {}
+                None if layout.rebalance().lost.contains(&member.node) => {}
+                None if layout.rebalance().is_out(member.node) => {}
                 None => silent.push(self.name(member.node)),
             }
         }

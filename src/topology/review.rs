@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_base::ring::{Layout, NodeReport};
+use quorate_base::ring::{DomainLevel, Layout, NodeReport};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::{PeerState, facts};
+use quorate_cluster::membership::{Feature, PeerState, facts};
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::bucket_of;
 
@@ -35,6 +35,27 @@ impl Topology {
         )
     }
 
+    /// Describes the acknowledged data that is lost if `node` is rebuilt from an empty disk and the
+    /// members in `down` do not return.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rebuild_losses(
+        &self,
+        layout: &Layout,
+        node: NodeId,
+        down: &BTreeSet<NodeId>,
+    ) -> Vec<String> {
+        let mut absent = self.rebuilding_nodes();
+        // Self-healing has already replaced the replicas of a member that is out and has no capacity.
+        absent.extend(down.iter().filter(|other| {
+            layout.member(**other).is_some_and(|it| it.capacity.owns())
+                || layout.has_reserved_slot(**other)
+        }));
+        let (buckets, abandoned) = (self.registry.buckets(), BTreeSet::from([node]));
+        let unavailable = UnavailableNodes { abandoned: &abandoned, rebuilding: &absent };
+        unavailable.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name(node))
+    }
+
     /// Rejects a new member whose release may be unable to read the cluster's layout or data.
     ///
     /// The layout does not show whether packs or per-table purge watermarks exist, and they may
@@ -45,20 +66,20 @@ impl Topology {
         layout: &Layout,
         newcomer: &PeerState,
     ) -> Result<(), TopologyError> {
-        let is_earlier = |peer: &PeerState| facts::revision(&peer.facts) < facts::SCALING_REVISION;
-        let course = layout.course();
-        let has_newer_layout = course.automatic
-            || course.is_doubling_staged
-            || !course.healing.is_empty()
-            || !course.splits.is_default();
+        let is_earlier = |peer: &PeerState| !Feature::Splits.is_announced_by(peer);
+        let rebalance = layout.rebalance();
+        let has_newer_layout = rebalance.automatic
+            || rebalance.is_doubling_staged
+            || !rebalance.healing.is_empty()
+            || !rebalance.splits.is_default();
         let has_earlier_member = self.membership.gossip().peers().iter().any(|peer| {
             layout.member(peer.node).is_some() && has_startup_facts(peer) && is_earlier(peer)
         });
         let has_reserved_slots =
             layout.members().iter().any(|it| layout.has_reserved_slot(it.node));
-        let lacks_layout_features = facts::revision(&newcomer.facts) < facts::LARGE_NODE_REVISION
+        let lacks_layout_features = !Feature::AbsentMembers.is_announced_by(newcomer)
             && (has_reserved_slots
-                || !(layout.absences().is_empty() && course.splits.shared().is_empty()));
+                || !(layout.absences().is_empty() && rebalance.splits.shared().is_empty()));
         // Any format that all members allow may already be stored.
         let next_revision = facts::revision(&newcomer.facts).saturating_add(1);
         let is_below_all = matches!(self.coordinator.member_below(next_revision), Ok(None));
@@ -167,7 +188,7 @@ fn overloads(layout: &Layout, target: &Layout) -> Vec<Overload> {
     target.into_iter().filter_map(overload).collect()
 }
 
-/// Describes each way in which the target layout has fewer replicas or zones than the current one.
+/// Describes each way in which the target layout has fewer replicas, servers or zones.
 pub(super) fn reduced_redundancy(layout: &Layout, target: &Layout) -> Vec<String> {
     let mut reductions = Vec::new();
     let (before, after) = (layout.storage_nodes(), target.storage_nodes());
@@ -184,7 +205,27 @@ pub(super) fn reduced_redundancy(layout: &Layout, target: &Layout) -> Vec<String
             "the minimum number of zones per partition would drop from {current_spread} to {target_spread}"
         ));
     }
+    // A member that only now names its server has always been on it.
+    let storage = layout.members().iter().filter(|it| it.capacity.owns());
+    let servers = DomainLevel::Server.loads(storage.map(|it| target.member(it.node).unwrap_or(it)));
+    let (before, after) = (servers.len(), target.storage_servers());
+    if target.has_servers() && after < before.min(DEFAULT_REPLICATION_FACTOR) {
+        reductions.push(format!(
+            "the number of servers would drop from {before} to {after}, so requests would fail \
+             while one server is down"
+        ));
+    }
     reductions
+}
+
+/// Rejects a target that newly puts the nodes of one server into different zones.
+pub(super) fn check_nesting(layout: &Layout, target: &Layout) -> Result<(), TopologyError> {
+    let divided = &target.servers_across_zones() - &layout.servers_across_zones();
+    let Some(server) = divided.first() else { return Ok(()) };
+    Err(TopologyError::Refused(format!(
+        "the nodes of server {server} would be in different zones; give all of them the same zone, \
+         or give different machines different names in node.server"
+    )))
 }
 
 /// Returns whether a node may hold acknowledged data. A gateway does not, nor does a new node
@@ -192,7 +233,7 @@ pub(super) fn reduced_redundancy(layout: &Layout, target: &Layout) -> Vec<String
 pub(super) fn may_store_data(layout: &Layout, node: NodeId) -> bool {
     layout.all_partitions().any(|partition| {
         ReplicaSet::of(layout, partition).may_hold(node)
-            || layout.shift(partition).is_some_and(|shift| shift.leaving.contains(&node))
+            || layout.reassignment(partition).is_some_and(|shift| shift.leaving.contains(&node))
     })
 }
 

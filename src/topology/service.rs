@@ -18,7 +18,7 @@ use quorate_base::reconfiguration::{MoveProgress, ReplicaAssignments};
 use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
 use quorate_blob::Blobs;
-use quorate_cluster::membership::{Membership, facts};
+use quorate_cluster::membership::Membership;
 use quorate_cluster::tables::{Coordinator, Hints, Repair};
 use quorate_network::net::{HandlerError, Message, ServiceId};
 use quorate_registry::Registry;
@@ -186,21 +186,10 @@ impl Topology {
         }
     }
 
-    /// Returns whether every member can decode shared ranges and the state of absent members. A member
-    /// that was out before this node first saw it has no known revision, and is no obstacle: at worst,
-    /// it must be upgraded before it can read the layout and return.
-    pub(super) fn is_upgraded(&self) -> bool {
-        let Ok(layout) = self.coordinator.layout() else { return false };
-        layout.members().iter().all(|member| match self.coordinator.peers().revision(member.node) {
-            0 => layout.course().is_out(member.node),
-            revision => revision >= facts::LARGE_NODE_REVISION,
-        })
-    }
-
     /// Synchronizes the registry with a majority of the metadata voters. Returns whether this node
     /// then knows every bucket that was created before the call.
     pub(super) async fn knows_all_buckets(&self, layout: &Layout) -> bool {
-        let voters = layout.deciders().nodes;
+        let voters = layout.voters().nodes;
         let mut missing = majority(voters.len());
         for voter in voters {
             if missing > 0
@@ -333,20 +322,20 @@ impl Topology {
     /// Returns this node's progress, for the rebalance driver and for operators.
     pub(super) fn local_progress(&self, layout: &Layout) -> (MoveProgress, TransferProgress) {
         let (me, replication_factors) = (self.me(), self.replication_factors());
-        let assignments = &self.coordinator.replica().standings().tenures;
+        let assignments = &self.coordinator.replica().local_status().tenures;
         // A rebuild may need an abandoned replica, so a plan that abandons nodes cannot wait for it.
-        let rebuilt = &self.coordinator.replica().standings().rebuilt;
-        let is_intact = |partition| rebuilt.has(partition) || !layout.course().lost.is_empty();
-        let decides = layout.deciders().nodes.contains(&me) && !self.is_voter_behind(layout);
+        let rebuilt = &self.coordinator.replica().local_status().rebuilt;
+        let is_intact = |partition| rebuilt.has(partition) || !layout.rebalance().lost.is_empty();
+        let decides = layout.voters().nodes.contains(&me) && !self.is_voter_behind(layout);
         let state = self.state.lock();
         let mut progress = MoveProgress {
             learned: state.precopied.keys().copied().collect(),
             decides,
-            is_idle: self.hints.figures().values().all(|stats| stats.rows == 0)
+            is_idle: self.hints.stats().values().all(|stats| stats.rows == 0)
                 && self.is_swept(layout, state.swept),
             ..MoveProgress::default()
         };
-        let reassignments = layout.course().shifts.iter();
+        let reassignments = layout.rebalance().shifts.iter();
         for (&partition, reassignment) in
             reassignments.filter(|(_, reassignment)| !Reassignment::is_over(reassignment))
         {

@@ -1,16 +1,16 @@
 //! The splitter, a worker that divides large index shards into ranges and returns the ranges of
 //! deleted buckets to the ring.
 //!
-//! The first live replica of each shard segment measures that segment and proposes its split to the
+//! The first live replica of each scan range measures that scan range and proposes its split to the
 //! metadata voters. The [range planner](super::range_planner) then spreads the new ranges over the
 //! cluster.
 //!
 //! # Failure handling
-//! - *Two nodes measure the same segment.* The second proposal finds that the segment has changed,
-//!   and is dropped.
+//! - *Two nodes measure the same scan range.* The second proposal finds that the scan range has
+//!   changed, and is dropped.
 //! - *A plan is in progress, or a replica is joining.* The split waits, without a new measurement.
-//! - *All rows of a large segment belong to one object key.* The segment cannot be split. It is not
-//!   read again until it has grown by a quarter.
+//! - *All rows of a large scan range belong to one object key.* The scan range cannot be split. It
+//!   is not read again until it has grown by a quarter.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,9 +23,9 @@ use tokio::sync::Notify;
 
 use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::reconfiguration::{SplitBuilder, SplitError};
-use quorate_base::ring::{Layout, LayoutVersion, Partition, ShardSegment};
+use quorate_base::ring::{Layout, LayoutVersion, Partition, ScanRange};
 use quorate_base::types::{ByteCount, NodeId};
-use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError};
 use quorate_registry::{Registry, bucket_of, shards};
 
@@ -41,7 +41,7 @@ pub const DEFAULT_SPLIT_SIZE: ByteCount = ByteCount(1 << 30);
 /// which may amount to this many bytes.
 const EXACT_BELOW: u64 = 64 << 20;
 
-/// A segment is split only if it holds more than one in this many of the bytes that its node
+/// A scan range is split only if it holds more than one in this many of the bytes that its node
 /// measures. Ranges therefore grow beyond the split size instead of becoming ever more numerous.
 const RANGES_PER_NODE: u64 = 32;
 
@@ -64,7 +64,7 @@ static SPLITS: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     )
 });
 
-/// The size at which segments are split, which may change while the node runs.
+/// The size at which scan ranges are split, which may change while the node runs.
 pub(super) struct SplitSize {
     bytes: AtomicU64,
     changed: Arc<Notify>,
@@ -76,11 +76,11 @@ impl Default for SplitSize {
     }
 }
 
-/// A shard segment that this node examines, usually because it is the first live replica.
+/// A scan range that this node examines, usually because it is the first live replica.
 #[derive(Clone)]
-struct LedSegment {
-    segment: ShardSegment,
-    /// The replication factor of the segment's bucket.
+struct LedRange {
+    scan_range: ScanRange,
+    /// The replication factor of the scan range's bucket.
     n: u8,
     /// The number of metadata replicas that the bucket needs.
     wanted: u8,
@@ -88,22 +88,22 @@ struct LedSegment {
 
 /// A change of bounds that this node has chosen and not yet proposed successfully.
 enum PendingChange {
-    Split { led: LedSegment, boundaries: Vec<Bytes> },
+    Split { led: LedRange, boundaries: Vec<Bytes> },
     DropDeletedShard { routing: Bytes },
-    LeaveSharedRange { led: LedSegment },
+    LeaveSharedRange { led: LedRange },
 }
 
 /// The state of the splitter between surveys.
 #[derive(Default)]
 struct SplitterState {
     pending: Vec<PendingChange>,
-    /// The large segments that had no boundary, with their estimated size at that time.
-    unsplittable: BTreeMap<ShardSegment, u64>,
+    /// The large scan ranges that had no boundary, with their estimated size at that time.
+    unsplittable: BTreeMap<ScanRange, u64>,
     /// The inputs of the last survey, if that survey found nothing to change.
     unchanged: Option<SurveyInputs>,
 }
 
-/// The facts that determine whether a segment must be split.
+/// The facts that determine whether a scan range must be split.
 #[derive(PartialEq)]
 struct SurveyInputs {
     version: LayoutVersion,
@@ -131,8 +131,8 @@ impl Topology {
 
     /// Returns the active layout if every member can decode a layout with splits.
     pub(super) fn layout_for_splits(&self) -> Option<Arc<Layout>> {
-        let older = self.coordinator.member_below(SCALING_REVISION).ok()?;
-        let is_ready = older.is_none() && self.registry.unready().is_none();
+        let is_ready =
+            self.coordinator.supports(Feature::Splits) && self.registry.unready().is_none();
         self.coordinator.layout().ok().filter(|_| is_ready)
     }
 
@@ -157,7 +157,7 @@ impl Topology {
             .with_error_of(&proposed)
     }
 
-    /// Finds the ranges to remove and the segments to split.
+    /// Finds the ranges to remove and the scan ranges to split.
     async fn survey(
         &self,
         layout: &Layout,
@@ -166,7 +166,7 @@ impl Topology {
     ) -> Result<(), ReplicationError> {
         let rows = self.coordinator.replica().rows();
         for shard in &layout.splits().shards {
-            let first = layout.segment_of_key(&shard.routing, b"");
+            let first = layout.scan_range_of_key(&shard.routing, b"");
             // Wait for the purge, because remaining tombstones would have to move to the ring.
             if bucket_of(&shard.routing).is_some_and(|bucket| self.registry.is_deleted(bucket))
                 && self.leads(layout, &first, shard.wanted_replicas)
@@ -185,7 +185,7 @@ impl Topology {
         if inputs.homes.is_empty() || state.unchanged.as_ref() == Some(&inputs) {
             return Ok(());
         }
-        let sized = self.estimate_led_segments(layout, split_size, &inputs).await?;
+        let sized = self.estimate_led_scan_ranges(layout, split_size, &inputs).await?;
         let outgrown = sized.iter().filter(|(led, bytes)| {
             *bytes >= split_size / SMALL_DIVISOR && led.has_surplus_replicas(layout)
         });
@@ -197,16 +197,16 @@ impl Topology {
         let limit = split_size.max(large.sum::<u64>() / RANGES_PER_NODE);
         let known = std::mem::take(&mut state.unsplittable);
         for (led, bytes) in sized.into_iter().filter(|(_, bytes)| *bytes >= limit) {
-            if let Some(&then) = known.get(&led.segment).filter(|then| bytes < **then / 4 * 5) {
-                state.unsplittable.insert(led.segment, then);
+            if let Some(&then) = known.get(&led.scan_range).filter(|then| bytes < **then / 4 * 5) {
+                state.unsplittable.insert(led.scan_range, then);
                 continue;
             }
-            let segment = led.segment.clone();
-            let distribution = rows.scan_with(move |meta| range_size::measure(meta, &segment));
+            let scan_range = led.scan_range.clone();
+            let distribution = rows.scan_with(move |meta| range_size::measure(meta, &scan_range));
             let mut boundaries = distribution.await?.boundaries(limit / 2);
-            boundaries.retain(|key| led.segment.contains(key) && *key != led.segment.start);
+            boundaries.retain(|key| led.scan_range.contains(key) && *key != led.scan_range.start);
             match boundaries.is_empty() {
-                true => drop(state.unsplittable.insert(led.segment, bytes)),
+                true => drop(state.unsplittable.insert(led.scan_range, bytes)),
                 false => state.pending.push(PendingChange::Split { led, boundaries }),
             }
         }
@@ -219,14 +219,14 @@ impl Topology {
     fn busy_plain_shards(&self, layout: &Layout) -> Vec<PendingChange> {
         let mut plain = self.registry.take_busy_buckets();
         plain.retain(|bucket| metadata_replicas_wanted(bucket) == bucket.n);
-        let segments = plain.iter().flat_map(|bucket| {
-            shards(bucket).into_iter().map(|routing| LedSegment {
-                segment: layout.segment_of_key(&routing, b""),
+        let scan_ranges = plain.iter().flat_map(|bucket| {
+            shards(bucket).into_iter().map(|routing| LedRange {
+                scan_range: layout.scan_range_of_key(&routing, b""),
                 n: bucket.n,
                 wanted: bucket.n,
             })
         });
-        let wide = segments.filter(|led| led.has_surplus_replicas(layout));
+        let wide = scan_ranges.filter(|led| led.has_surplus_replicas(layout));
         wide.take(spare_small_ranges(layout))
             .map(|led| PendingChange::LeaveSharedRange { led })
             .collect()
@@ -253,37 +253,38 @@ impl Topology {
         Ok(SurveyInputs { version: layout.version(), live: live.collect(), homes })
     }
 
-    /// Returns whether this node is the first live replica of a segment.
-    fn leads(&self, layout: &Layout, segment: &ShardSegment, n: u8) -> bool {
-        let replica_set = ReplicaSet::of(layout, segment.partition);
+    /// Returns whether this node is the first live replica of a scan range.
+    fn leads(&self, layout: &Layout, scan_range: &ScanRange, n: u8) -> bool {
+        let replica_set = ReplicaSet::of(layout, scan_range.partition);
         self.coordinator.first_live(replica_set.owners(usize::from(n))) == Some(self.me())
     }
 
-    /// Returns the segments that this node leads, with their sizes in bytes.
-    async fn estimate_led_segments(
+    /// Returns the scan ranges that this node leads, with their sizes in bytes.
+    async fn estimate_led_scan_ranges(
         &self,
         layout: &Layout,
         split_size: u64,
         inputs: &SurveyInputs,
-    ) -> Result<Vec<(LedSegment, u64)>, ReplicationError> {
+    ) -> Result<Vec<(LedRange, u64)>, ReplicationError> {
         let mut led = Vec::new();
         for bucket in self.registry.buckets() {
-            let segments = shards(&bucket).into_iter().flat_map(|it| layout.segments_of_shard(&it));
-            let segments = segments.filter(|segment| {
-                inputs.homes.contains_key(&segment.partition.home())
-                    && self.leads(layout, segment, bucket.n)
+            let scan_ranges =
+                shards(&bucket).into_iter().flat_map(|it| layout.scan_ranges_of_shard(&it));
+            let scan_ranges = scan_ranges.filter(|scan_range| {
+                inputs.homes.contains_key(&scan_range.partition.home())
+                    && self.leads(layout, scan_range, bucket.n)
             });
             let wanted = metadata_replicas_wanted(&bucket);
-            led.extend(segments.map(|segment| LedSegment { segment, n: bucket.n, wanted }));
+            led.extend(scan_ranges.map(|scan_range| LedRange { scan_range, n: bucket.n, wanted }));
         }
         if led.is_empty() {
             return Ok(Vec::new());
         }
         let sized = self.coordinator.replica().rows().scan_with(move |meta| {
-            let with_size = |led: LedSegment| {
+            let with_size = |led: LedRange| {
                 let bytes = match split_size < EXACT_BELOW {
-                    true => range_size::measure(meta, &led.segment)?.bytes(),
-                    false => range_size::estimate(meta, &led.segment),
+                    true => range_size::measure(meta, &led.scan_range)?.bytes(),
+                    false => range_size::estimate(meta, &led.scan_range),
                 };
                 Ok((led, bytes))
             };
@@ -307,11 +308,11 @@ impl Topology {
         pending.retain(|change| {
             let result = match change {
                 PendingChange::Split { led, boundaries } => {
-                    builder.split(&led.segment.routing, led.n, boundaries).map(|()| splits += 1)
+                    builder.split(&led.scan_range.routing, led.n, boundaries).map(|()| splits += 1)
                 }
                 PendingChange::DropDeletedShard { routing } => builder.drop_deleted_shard(routing),
                 PendingChange::LeaveSharedRange { led } => {
-                    builder.set_replicas(&led.segment.routing, led.n, led.wanted)
+                    builder.set_replicas(&led.scan_range.routing, led.n, led.wanted)
                 }
             };
             if let Err(error) = &result {
@@ -337,12 +338,13 @@ impl Topology {
     }
 }
 
-impl LedSegment {
-    /// Returns whether the segment is in a shared range with more replicas than its bucket needs.
+impl LedRange {
+    /// Returns whether the scan range is in a shared range with more replicas than its bucket
+    /// needs.
     fn has_surplus_replicas(&self, layout: &Layout) -> bool {
-        let ranges = layout.ranges_of_shard(&self.segment.routing);
+        let ranges = layout.ranges_of_shard(&self.scan_range.routing);
         ranges.is_some_and(|it| {
-            it.routing != self.segment.routing && it.wanted_replicas > self.wanted
+            it.routing != self.scan_range.routing && it.wanted_replicas > self.wanted
         })
     }
 }
@@ -350,15 +352,15 @@ impl LedSegment {
 impl PendingChange {
     fn applies_to(&self, layout: &Layout, registry: &Registry) -> bool {
         match self {
-            Self::Split { led: LedSegment { segment, .. }, .. } => {
-                let current = layout.segment_of_key(&segment.routing, &segment.start);
-                (&current.start, &current.end) == (&segment.start, &segment.end)
+            Self::Split { led: LedRange { scan_range, .. }, .. } => {
+                let current = layout.scan_range_of_key(&scan_range.routing, &scan_range.start);
+                (&current.start, &current.end) == (&scan_range.start, &scan_range.end)
             }
             Self::DropDeletedShard { routing } => layout.splits().shard(routing).is_some(),
             // The change may have waited for a plan while the bucket got an erasure code.
             Self::LeaveSharedRange { led } => {
                 let bucket =
-                    bucket_of(&led.segment.routing).and_then(|id| registry.bucket_by_id(id));
+                    bucket_of(&led.scan_range.routing).and_then(|id| registry.bucket_by_id(id));
                 bucket.is_some_and(|bucket| metadata_replicas_wanted(&bucket) == led.wanted)
                     && led.has_surplus_replicas(layout)
                     && spare_narrow_ranges(layout) > 0

@@ -41,7 +41,7 @@ impl Topology {
         done: u64,
     ) -> Option<String> {
         let members = layout.members().iter().map(|member| member.node);
-        let rebalance = layout.course();
+        let rebalance = layout.rebalance();
         let is_awaited = |node: &NodeId| {
             !self.is_up(*node) && !rebalance.lost.contains(node) && !rebalance.is_out(*node)
         };
@@ -80,10 +80,11 @@ impl Topology {
     /// buckets have different replication factors, removing that node would change two replicas in
     /// one step, which is not allowed.
     fn abandoned_joiner(&self, layout: &Layout) -> Option<NodeId> {
-        let target_layout = layout.course().goal.as_deref()?;
+        let target_layout = layout.rebalance().goal.as_deref()?;
         let widest =
             self.replication_factors().last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
-        let mut abandoned = joins(layout).filter(|(.., node)| layout.course().lost.contains(node));
+        let mut abandoned =
+            joins(layout).filter(|(.., node)| layout.rebalance().lost.contains(node));
         abandoned.find_map(|(partition, _, node)| {
             let (current, target) =
                 (ReplicaSet::of(layout, partition), ReplicaSet::of(target_layout, partition));

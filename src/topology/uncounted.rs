@@ -25,8 +25,11 @@ pub type UncountedReplicas = BTreeMap<NodeId, BTreeSet<Partition>>;
 /// Iterates over the unfinished joins, yielding the partition, its reassignment and the joining
 /// node.
 pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Reassignment, NodeId)> {
-    let open =
-        layout.course().shifts.iter().filter(|(_, reassignment)| !reassignment.before.is_empty());
+    let open = layout
+        .rebalance()
+        .shifts
+        .iter()
+        .filter(|(_, reassignment)| !reassignment.before.is_empty());
     open.flat_map(|(partition, reassignment)| {
         let joining =
             reassignment.tenures.iter().filter(|assignment| assignment.since == reassignment.epoch);
@@ -43,7 +46,7 @@ impl Topology {
     /// about to finish.
     pub(super) fn own_uncounted(&self, layout: &Layout) -> BTreeSet<Partition> {
         let (me, now) = (self.me(), self.coordinator.context().clock.monotonic());
-        let status = self.coordinator.replica().standings();
+        let status = self.coordinator.replica().local_status();
         let mut uncounted: BTreeSet<Partition> =
             layout.all_partitions().filter(|it| !status.rebuilt.has(*it)).collect();
         let mut state = self.state.lock();

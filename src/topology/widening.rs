@@ -8,6 +8,10 @@
 //! A bucket ID cannot keep plain buckets out of the shared ranges, because any bucket may store an
 //! erasure-coded object later. The oldest plain buckets therefore get their own ranges before the
 //! pool is shared, and the [splitter](super::splitter) moves other ones out when they become busy.
+//!
+//! A shard also has its own range if it is large, if its level has fixed quorums, or if it needs
+//! more replicas than the shared ranges have. It never returns to a shared range. Shared ranges are
+//! never removed, but they shrink to the replication factor when no bucket needs more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,5 +2,7 @@
 
 #[rustfmt::skip]
 mod api_0e08512;
+#[rustfmt::skip]
+mod api_e010cb8;
 mod exported_paths;
 mod formats;

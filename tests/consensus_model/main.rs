@@ -5,7 +5,7 @@
 //! In every state, the history of client results must be linearizable, even if a new read from any
 //! majority is appended to it. The tests then break each rule of `quorate_base::consensus::rules` in
 //! turn. They also break each obligation of the code that drives the acceptor and proposer. The
-//! search must find a violation in every case. `docs/internals/paxos.md` describes the coverage.
+//! search must find a violation in every case. `docs/internals/testing.md` describes the coverage.
 
 mod history;
 mod plan;

@@ -344,7 +344,7 @@ impl Plan {
         if replica.vote_state.memory == VoteMemory::Lost {
             return;
         }
-        held.insert(from, replica.acceptor.standing(&replica.vote_state).cloned());
+        held.insert(from, replica.acceptor.current_value(&replica.vote_state).cloned());
         let quorum = majority(NODES.len());
         let needed = if self.has_fault(Mutation::FastReadOfTheGreatest) { 1 } else { quorum };
         let ballot = |held: &Option<Accepted<Content>>| held.as_ref().map(|held| held.ballot);
@@ -562,7 +562,7 @@ impl Plan {
             Action::Rebuild => self.rebuild(state),
             Action::Copy(name) => {
                 let node = &state.nodes[at(name)];
-                let current = node.acceptor.standing(&node.vote_state).cloned();
+                let current = node.acceptor.current_value(&node.vote_state).cloned();
                 state.copied.insert(name, current);
             }
             Action::Begin { .. }
@@ -600,7 +600,7 @@ impl Plan {
             node.vote_state.fence = node.vote_state.fence.max(watermark);
         }
         node.vote_state.purged = watermark;
-        if node.acceptor.standing(&node.vote_state).is_none() {
+        if node.acceptor.current_value(&node.vote_state).is_none() {
             node.acceptor.lose();
             if node.acceptor.promised().time <= watermark {
                 node.acceptor = Acceptor::default();

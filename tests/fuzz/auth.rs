@@ -7,8 +7,11 @@ use super::verify::Authenticator;
 use super::{RequestParts, dates, percent};
 use quorate_fuzz::{Target, parse_request_headers};
 
-/// AWS's example requests for header and query signatures, including one for Signature Version 2.
-const REQUESTS: [&str; 4] = [
+/// AWS's example requests for header and query signatures, and requests with Signature Version 2.
+const REQUESTS: [&str; 5] = [
+    "GET /%c3%a9(1)?acl=\nhost: examplebucket.s3.amazonaws.com\n\
+     date: Fri, 24 May 2013 00:00:00 +0000\n\
+     authorization: AWS AKIAIOSFODNN7EXAMPLE:uJr+EXky9InizFGJE8sOS2P2ed8=",
     "GET /test.txt\nhost: examplebucket.s3.amazonaws.com\nrange: bytes=0-9\n\
      x-amz-content-sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\n\
      x-amz-date: 20130524T000000Z\nauthorization: AWS4-HMAC-SHA256 \
@@ -59,6 +62,7 @@ const DICTIONARY: [&str; 22] = [
 fn signed_requests() {
     let now = dates::parse_basic("20130524T000000Z").unwrap();
     let signatures = Authenticator::new(Some("us-east-1"));
+    signatures.accept_version_2_headers();
     Target::text("signed requests", REQUESTS.map(str::to_owned), DICTIONARY).run(|input| {
         let Some(parts) = parse_request_headers(input) else { return "invalid request".to_owned() };
         let request = match RequestParts::parse(parts, |_| Some("examplebucket".to_owned())) {

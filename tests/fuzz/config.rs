@@ -97,3 +97,20 @@ fn byte_counts() {
         }
     });
 }
+
+/// A MinIO setting is either applied or reported, and never prevents a start.
+#[test]
+fn minio_settings() {
+    let corpus = ["https://*.example.org:*, http://[::1]:80/", "*", "1h30m"].map(str::to_owned);
+    Target::text("MinIO settings", corpus, DICTIONARY).run(|input| {
+        let value = String::from_utf8_lossy(input);
+        let names = ["MINIO_API_CORS_ALLOW_ORIGIN", "MINIO_API_STALE_UPLOADS_EXPIRY"];
+        let variables = names.map(|name| (name.to_owned(), value.to_string()));
+        let minio = crate::config::MinioVariables::new(variables.into_iter());
+        let (applied, reported) = (minio.all_defaults(), minio.ignored_by_remedy());
+        assert!(value.trim().is_empty() || applied.len() + reported.len() == names.len());
+        let config = Config::load(None, applied.into_iter()).unwrap();
+        assert!(!format!("{:?}", config.check()).contains("s3.cors_origins"));
+        format!("{reported:?}")
+    });
+}

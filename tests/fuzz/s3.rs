@@ -118,7 +118,12 @@ fn request_headers() {
     });
 }
 
-const DOCUMENTS: [&str; 14] = [
+const DOCUMENTS: [&str; 16] = [
+    "<CompletedMultipartUpload><Part><PartNumber>1</PartNumber><ETag>b</ETag></Part>\
+     </CompletedMultipartUpload>",
+    "<LifecycleConfiguration><Rule><Filter><Prefix/></Filter><Prefix>a</Prefix><Status>Enabled\
+     </Status><NoncurrentVersionExpiration><NewerNoncurrentVersions>3</NewerNoncurrentVersions>\
+     </NoncurrentVersionExpiration></Rule></LifecycleConfiguration>",
     "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms\
      </SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>",
     "<?xml version=\"1.0\"?><CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\

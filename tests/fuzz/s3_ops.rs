@@ -11,11 +11,13 @@ use super::{
 };
 use crate::s3::error::S3Error;
 use crate::s3::features::acl::RequestedAcl;
+use crate::s3::features::event_filters;
 use crate::s3::features::lifecycle;
 use crate::s3::features::tagging;
 use quorate_base::codec::Crc32c;
 use quorate_fuzz::Target;
 use quorate_registry::OwnerId;
+use quorate_registry::settings::NotificationRule;
 
 /// Parses `input` with each operation's XML parser. Returns the error codes, with an empty string
 /// for success.
@@ -83,5 +85,23 @@ pub(in crate::s3) fn websites() {
             }
             Err(error) => error.code.text().to_owned(),
         }
+    });
+}
+
+/// An accepted pattern leaves no wildcard in the stored filter, and reads back unchanged.
+#[test]
+fn event_filter_patterns() {
+    let corpus = ["in/*\n*.jpg", "a\nb"].map(str::to_owned);
+    Target::text("event filters", corpus, ["*", "?", "\n", "é"]).run(|input| {
+        let text = String::from_utf8_lossy(input);
+        let (prefix, suffix) = text.split_once('\n').unwrap_or_default();
+        let rule =
+            NotificationRule { prefix: prefix.into(), suffix: suffix.into(), ..<_>::default() };
+        let Ok(stored) = event_filters::to_stored(rule.clone(), &[], "MinIO ") else {
+            return "rejected".to_owned();
+        };
+        assert!(!stored.prefix.contains('*') && !stored.suffix.contains('*'), "{stored:?}");
+        assert_eq!(event_filters::as_written(&stored), rule);
+        stored.position.to_string()
     });
 }

@@ -36,7 +36,10 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("HTTP listeners", &["http_"]),
     (
         "Node and background workers",
-        &["started_", "time_", "draining", "config_", "log_", "memory_", "worker_", "job_"],
+        &[
+            "build_", "started_", "time_", "draining", "config_", "log_", "memory_", "worker_",
+            "job_",
+        ],
     ),
     (
         "Membership and rebalancing",
@@ -68,6 +71,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         "Data integrity",
         &["scrub", "inline_", "objects_at_risk", "lost_", "possible_loss_", "damage_"],
     ),
+    ("Compression", &["compression_"]),
     ("Packing", &["pack"]),
     ("Re-encoding", &["reencod", "zone_unsafe_"]),
     (

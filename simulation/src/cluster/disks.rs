@@ -39,9 +39,19 @@ impl Cluster {
     /// Makes bay 0 of `node` a fast disk and assigns `STANDARD` to `medium`, from its next start on.
     pub fn set_media(&self, node: NodeId, medium: Medium) {
         let classes = ClassMedia([(StorageClass::Standard, medium)].into());
-        self.media
-            .lock()
-            .insert(node, MediaSettings { fast_disks: vec![SimMounts::name(0)], classes });
+        self.media.lock().insert(
+            node,
+            MediaSettings { fast_disks: vec![SimMounts::name(0)], classes, ..<_>::default() },
+        );
+    }
+
+    /// Makes `node` a disk of `server` with an automatic code for `STANDARD`, from its next start on.
+    #[doc(hidden)]
+    pub fn set_server(&self, node: NodeId, server: &str) {
+        let mut media = self.media.lock();
+        let settings = media.entry(node).or_default();
+        settings.server = Some(server.to_owned());
+        settings.automatic.0.insert(StorageClass::Standard);
     }
 
     /// Returns the disk in a bay of `node`, as of the current boot.
@@ -66,8 +76,9 @@ impl Cluster {
             for disk in disks.facts() {
                 let (Some(id), medium) = (disk.id, disks.medium_in(&disk.folder)) else { continue };
                 let stored = disks.held_on(id, None, usize::MAX).await?;
+                // An empty extent has no data that could be moved.
                 let wrong =
-                    stored.iter().find(|it| it.length.is_some() && Medium::of(it.extent) != medium);
+                    stored.iter().find(|it| it.length > Some(0) && Medium::of(it.extent) != medium);
                 ensure!(wrong.is_none(), "{name} stores {wrong:?} on a {medium} disk");
             }
             let reported = Medium::ALL.map(|medium| disks.misplaced_bytes(medium));

@@ -48,6 +48,18 @@ impl Cluster {
         });
     }
 
+    /// Puts the segments and the metadata of a running node on one hard disk. Writers acknowledge
+    /// before their seeks end, so every operation also waits for one rotation of the same duration.
+    pub fn use_hard_disk(&self, node: NodeId, seek_time: std::time::Duration) {
+        self.with_machine(node, |machine| {
+            machine.segments.set_seek_time(seek_time);
+            machine.meta.share_head_with(&machine.segments);
+        });
+        for volume in [Volume::Metadata, Volume::Segments] {
+            self.set_speed(node, volume, Speed::Slow(seek_time));
+        }
+    }
+
     /// Copies all storage of a machine atomically. A running node continues to run.
     #[must_use]
     pub fn snapshot(&self, node: NodeId) -> Option<Snapshot> {

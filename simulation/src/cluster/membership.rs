@@ -116,17 +116,17 @@ impl Cluster {
             let node = self.members().into_iter().find_map(|member| self.node(member));
             let topology = node.context("no member is running")?.topology.clone();
             let layout = topology.layout()?;
-            if layout.course().healing.out.is_empty() {
+            if layout.rebalance().healing.out.is_empty() {
                 return Ok(());
             }
             if self.world.time().elapsed() >= until {
                 let report = serde_json::to_string(&topology.healing_report(&layout))?;
                 bail!("a member is still out {timeout:?} after healing: {report}");
             }
-            if !layout.course().staged.is_empty() {
+            if !layout.rebalance().staged.is_empty() {
                 topology.clear_staged().await?;
             }
-            for member in layout.course().healing.maintenance.keys() {
+            for member in layout.rebalance().healing.maintenance.keys() {
                 topology.set_maintenance(&member.to_string(), Duration::ZERO).await?;
             }
         }
@@ -138,7 +138,7 @@ impl Cluster {
             return;
         }
         for layout in self.layouts() {
-            self.member_tracker.abandoned.lock().extend(&layout.course().lost);
+            self.member_tracker.abandoned.lock().extend(&layout.rebalance().lost);
             let mut latest = self.member_tracker.latest.lock();
             if latest.as_ref().is_none_or(|latest| latest.version() < layout.version()) {
                 *latest = Some(layout);

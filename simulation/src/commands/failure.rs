@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-use quorate_base::env::mutation::Mutation;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::mutations;
 use quorate_simulation::recording::Recording;
@@ -30,7 +29,7 @@ pub(super) struct Arguments {
 pub(super) fn report_failure(
     scenario: Scenario,
     seed: Seed,
-    mutation: Option<Mutation>,
+    mutation: Option<&'static str>,
     options: RunOptions,
 ) -> anyhow::Result<()> {
     let seconds = options.span.as_secs();
@@ -42,7 +41,7 @@ pub(super) fn report_failure(
     let plan = (scenario.draw)(seed, options.span);
     let quiet = RunOptions { text: TextLog::Off, ..options };
     let small = shrink(&plan, SHRINK_RUNS_MAX, |plan| {
-        let result = mutations::run_plan(mutation, scenario, (seed, plan), quiet);
+        let result = mutations::run_plan_with_bug(mutation, scenario, (seed, plan), quiet);
         result.map_or(true, |report| !report.violations.is_empty())
     });
     println!("faults remaining after shrinking: {} of {}", small.faults.len(), plan.faults.len());
@@ -59,7 +58,8 @@ pub(super) fn report_failure(
         );
     }
     let file = format!("simulation-{name}-{number}.json");
-    let recording = Recording::of(scenario, seed, options.span, mutation, small);
+    let mut recording = Recording::of(scenario, seed, options.span, None, small);
+    recording.mutation = mutation.map(str::to_owned);
     fs::write(&file, serde_json::to_vec_pretty(&recording)?)?;
     println!("to replay: quorate-simulation replay {file} --verbose");
     Ok(())

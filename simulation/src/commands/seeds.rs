@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use quorate_base::env::mutation::Mutation;
 use quorate_simulation::entropy::Seed;
-use quorate_simulation::mutations;
 use quorate_simulation::scenario::sites::{FIXED_SEEDS, topics_of};
 use quorate_simulation::scenario::{self, Report, RunOptions, Scenario};
 use quorate_simulation::trace::TextLog;
+use quorate_simulation::{bugs, mutations};
 
 use super::failure;
 use super::sweep::{self, Totals};
@@ -72,7 +71,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         }
         return Ok(true);
     }
-    let mutation = arguments.mutation.as_deref().map(mutations::find).transpose()?;
+    let mutation = arguments.mutation.as_deref().map(bugs::known_name).transpose()?;
     let mut totals = Totals::default();
     let is_selective = arguments.fixed || !arguments.having.is_empty();
     let name = if is_selective { Some("sites") } else { arguments.scenario.as_deref() };
@@ -89,7 +88,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
 /// Runs one scenario over all seeds.
 fn run_seeds(
     scenario: Scenario,
-    mutation: Option<Mutation>,
+    mutation: Option<&'static str>,
     arguments: &Arguments,
     within: Duration,
 ) -> anyhow::Result<Totals> {
@@ -101,7 +100,8 @@ fn run_seeds(
     let listed = listed_seeds(arguments)?;
     let run_one = |number: u64| {
         let seed = Seed(if listed.is_empty() { number } else { listed[usize::try_from(number)?] });
-        let report = mutations::run_with(mutation, scenario, seed, options)?;
+        let plan = (scenario.draw)(seed, options.span);
+        let report = mutations::run_plan_with_bug(mutation, scenario, (seed, &plan), options)?;
         if arguments.twice {
             check_determinism(mutation, scenario, options, &report)?;
         }
@@ -135,13 +135,14 @@ fn listed_seeds(arguments: &Arguments) -> anyhow::Result<Vec<u64>> {
 }
 
 fn check_determinism(
-    mutation: Option<Mutation>,
+    mutation: Option<&'static str>,
     scenario: Scenario,
     options: RunOptions,
     first: &Report,
 ) -> anyhow::Result<()> {
     let quiet = RunOptions { text: TextLog::Off, ..options };
-    let second = mutations::run_with(mutation, scenario, first.seed, quiet)?;
+    let plan = (scenario.draw)(first.seed, quiet.span);
+    let second = mutations::run_plan_with_bug(mutation, scenario, (first.seed, &plan), quiet)?;
     if second.trace != first.trace {
         let checkpoints = first.trace.checkpoints.iter().zip(&second.trace.checkpoints);
         let matching = checkpoints.take_while(|(one, other)| one == other).count();

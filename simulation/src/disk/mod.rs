@@ -138,6 +138,11 @@ impl SimDisk {
         self.state.lock().head.seek_time = seek_time;
     }
 
+    /// Moves the head to data that this disk does not model.
+    pub(crate) fn seek(&self) {
+        self.state.lock().head.seek();
+    }
+
     /// Drops all files from the page cache.
     pub fn drop_cache(&self) {
         for file in self.state.lock().files.values_mut() {

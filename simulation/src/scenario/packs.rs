@@ -356,7 +356,7 @@ async fn run_phases(
 }
 
 fn live_bytes(node: &Node) -> u64 {
-    node.blobs.segments().figures().live_bytes
+    node.blobs.segments().stats().live_bytes
 }
 
 /// Repeats `check` through the first member until it succeeds.

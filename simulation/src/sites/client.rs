@@ -24,8 +24,8 @@ pub const REGION: &str = "us-east-1";
 #[derive(Clone)]
 pub struct Client {
     pub(super) uplink: Uplink,
-    pub(super) clock: Arc<dyn Clock>,
-    pub(super) host: String,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) host: String,
     pub(super) access_key: String,
 }
 
@@ -84,7 +84,7 @@ impl Client {
             .uri(format!("https://{}:{ADMIN_PORT}{path}", self.host))
             .header("authorization", format!("Bearer {SECRET_KEY}"))
             .header("content-type", "application/json");
-        buffered(self.uplink.send(request.body(full_body(json.to_owned()))?).await?).await
+        self.send(request.body(full_body(json.to_owned()))?).await
     }
 
     /// Sends a key-value request. `path` starts with the bucket name.
@@ -104,7 +104,15 @@ impl Client {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        buffered(self.uplink.send(request.body(full_body(body.to_owned()))?).await?).await
+        self.send(request.body(full_body(body.to_owned()))?).await
+    }
+
+    /// Sends a request as it is.
+    pub(crate) async fn send(
+        &self,
+        request: Request<OutboundBody>,
+    ) -> anyhow::Result<HttpResponse> {
+        buffered(self.uplink.send(request).await?).await
     }
 }
 

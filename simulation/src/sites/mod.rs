@@ -15,6 +15,7 @@ use quorate_base::env::Clock;
 use quorate_base::types::NodeId;
 use quorate_node::config::{Config, Secret};
 use quorate_node::{Node, Services};
+use quorate_registry::{BucketName, CompressionMode};
 use quorate_sync::sites::{AddSite, SiteAddress};
 
 use crate::clock::{SimClock, WallClock, WorldTime};
@@ -111,6 +112,15 @@ impl Site {
         )
         .await
         .map(drop)
+    }
+
+    /// Sets the compression mode of a bucket.
+    ///
+    /// # Errors
+    /// Returns an error if the registry rejects the change.
+    pub async fn set_compression(&self, bucket: &str, mode: CompressionMode) -> anyhow::Result<()> {
+        let name: BucketName = bucket.parse()?;
+        self.command(|node| async move { node.registry().set_compression(&name, mode).await }).await
     }
 
     /// Crashes all nodes.

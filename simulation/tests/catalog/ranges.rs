@@ -61,7 +61,7 @@ async fn split(harness: &TestCluster, ranges: usize, meanwhile: impl AsyncFn()) 
         let layout = harness.node(1).topology.layout().unwrap();
         if layout.splits().shards.iter().any(|shard| shard.ranges.len() >= ranges) {
             set_size(0);
-            if !layout.splits().needs_placement && layout.course().goal.is_none() {
+            if !layout.splits().needs_placement && layout.rebalance().goal.is_none() {
                 break;
             }
         }
@@ -228,7 +228,7 @@ fn a_shrinking_plan_waits_for_the_reencoding_of_every_range() {
         let (bucket, node) = (filled_bucket(&harness, 16, BYTES).await, harness.node(1));
         split(&harness, 3, async || ()).await;
         let is_coded = async |number| {
-            let body = node.catalog.kept_body(&bucket, &key(number)).await.unwrap();
+            let body = node.catalog.current_body_placement(&bucket, &key(number)).await.unwrap();
             body.extents.iter().any(|placed| placed.extent.code.is_some())
         };
         assert!(is_coded(0).await && is_coded(15).await);

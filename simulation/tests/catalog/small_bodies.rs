@@ -14,7 +14,7 @@ use super::{ReadyBody, TestCluster, assert_object_size, put, with_options};
 const BODY_BYTES: usize = 2_000;
 
 fn stored_bytes(harness: &TestCluster, number: u8) -> u64 {
-    harness.node(number).blobs.segments().figures().live_bytes
+    harness.node(number).blobs.segments().stats().live_bytes
 }
 
 #[test]

@@ -72,7 +72,7 @@ async fn widened_bucket(harness: &TestCluster, code: Code) -> Arc<BucketRecord> 
         let layout = node.topology.layout().unwrap();
         let wide =
             layout.splits().ranges().filter(|it| usize::from(it.replicas) > 2 * code.parity());
-        if wide.count() == 16 && layout.course().goal.is_none() {
+        if wide.count() == 16 && layout.rebalance().goal.is_none() {
             break;
         }
         assert!(second < 900, "the bucket is not widened");
@@ -98,7 +98,7 @@ fn serves_with_parity_many_nodes_down(code: &str) {
     let code: Code = code.parse().unwrap();
     with_options(options(code), 1, |harness| async move {
         let bucket = widened_bucket(&harness, code).await;
-        let voters = harness.node(1).topology.layout().unwrap().deciders().nodes;
+        let voters = harness.node(1).topology.layout().unwrap().voters().nodes;
         let mut numbers: Vec<u8> = (1..=code.fragments() as u8).collect();
         numbers.sort_by_key(|number| !voters.contains(&World::node_id(*number)));
         let (down, up) = numbers.split_at(code.parity());
@@ -108,11 +108,16 @@ fn serves_with_parity_many_nodes_down(code: &str) {
             node.catalog.uploads().complete(&bucket, &key(name), id, parts.into()).await.unwrap();
         };
         complete("earlier parts").await;
-        let placed = node.catalog.kept_body(&bucket, &key("earlier parts")).await.unwrap().extents;
+        let placed = node
+            .catalog
+            .current_body_placement(&bucket, &key("earlier parts"))
+            .await
+            .unwrap()
+            .extents;
         assert_eq!(placed.iter().map(|it| it.extent.code).collect::<Vec<_>>(), [Some(code); 2]);
         for (size, extents) in [(4 << 10, 0), ((4 << 10) + 1, 1)] {
             put(&node, &bucket, "limit", size).await.unwrap();
-            let body = node.catalog.kept_body(&bucket, &key("limit")).await.unwrap();
+            let body = node.catalog.current_body_placement(&bucket, &key("limit")).await.unwrap();
             assert_eq!(body.extents_count, extents, "{size} bytes");
         }
         harness.sleep(2).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_base::types::{ByteCount, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_node::config::Config;
 use quorate_registry::routing_of;
@@ -20,7 +20,7 @@ const CHUNK: u64 = 256 << 10;
 /// time from the first to the last restored extent.
 async fn restore_disk(harness: &TestCluster) -> (u64, Duration) {
     let (time, node) = (harness.cluster.world().time(), harness.node(1));
-    let stored = || node.blobs.segments().figures().live_bytes;
+    let stored = || node.blobs.segments().stats().live_bytes;
     let (complete, deadline) = (stored(), time.elapsed() + Duration::from_secs(300));
     harness.cluster.strike(Fault::at(Kind::BayLost, harness.cluster.founders()[1]));
     let (mut least, mut started) = (complete, time.elapsed());
@@ -76,7 +76,7 @@ fn fragments_of_a_failed_disk_are_restored_at_the_full_fetch_rate() {
 fn node_with_older_peers_decodes_locally_within_its_fetch_rate() {
     with_fragments((3, 1), (24, 3 * CHUNK), Some(2 * CHUNK), async |harness, objects| {
         for node in [0, 2, 3] {
-            let older = facts::LARGE_NODE_REVISION - 1;
+            let older = Feature::DelegatedRebuilds.revision() - 1;
             harness.node(node).membership.gossip().publish(facts::REVISION, older.to_string());
         }
         harness.sleep(3).await;

@@ -8,7 +8,7 @@ use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use quorate_base::types::ByteCount;
 use quorate_catalog::{NewObject, ObjectReader, WriteCondition};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::ClusterOptions;
@@ -105,7 +105,7 @@ fn download_opens_one_stream_per_fragment_and_seeks_once_per_two_mebibytes() {
 #[test]
 fn each_window_has_its_own_streams_while_a_member_runs_an_earlier_release() {
     with_objects(1, async |harness, objects| {
-        let older = facts::SUSTAINED_LOAD_REVISION - 1;
+        let older = Feature::FragmentStreams.revision() - 1;
         harness.node(0).membership.gossip().publish(facts::REVISION, older.to_string());
         harness.sleep(3).await;
 

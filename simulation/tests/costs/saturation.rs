@@ -214,7 +214,7 @@ impl Run {
             add(figure, 1);
         }
         let used: u64 = cluster.segment_disks(id).iter().map(SimDisk::used).sum();
-        let live = node.blobs.segments().figures().live_bytes;
+        let live = node.blobs.segments().stats().live_bytes;
         add(Figure::Stored(Backlog::Compaction), used.saturating_sub(live));
         add(Figure::LiveBytes, live);
         for status in node.catalog.pacer().backlogs() {

@@ -48,19 +48,19 @@ async fn startup_and_compaction(extents: u32) -> (Costs, Costs) {
     let mut batch = Batch::new();
     (0..150).filter(|it| it % 10 > 0).for_each(|it| disks.forget(extent(it), 0, &mut batch));
     meta.write(&[batch], Durability::Synced).unwrap();
-    let before = disks.figures();
+    let before = disks.stats();
     let mounts = mounts.after(|_, disk| disk.crash(1, Power::steady()));
     let meta = meta.crash(1, Power::steady());
 
     let startup = cost_of(async { disks = open(&mounts, &meta).await }).await;
-    assert_eq!(disks.figures(), before);
+    assert_eq!(disks.stats(), before);
     let compaction = cost_of(async {
         for log in disks.logs() {
             while log.compact(<_>::default()).await.unwrap().step != CompactionStep::Idle {}
         }
     })
     .await;
-    assert!(disks.figures().bytes < before.bytes - 200_000, "{before:?} {:?}", disks.figures());
+    assert!(disks.stats().bytes < before.bytes - 200_000, "{before:?} {:?}", disks.stats());
     (startup, compaction)
 }
 
@@ -85,7 +85,7 @@ fn with_scrubbed_node(test: impl AsyncFnOnce(&TestCluster, u64)) {
         harness.put(&bucket, 0..600, 2000).await;
         while cost_of(harness.sleep(1)).await.of("scrubber").file_bytes_read == 0 {}
         harness.sleep(SCRUB_SECONDS - 2).await;
-        let bytes = harness.node(0).blobs.segments().figures().bytes;
+        let bytes = harness.node(0).blobs.segments().stats().bytes;
         Box::pin(test(harness, bytes)).await;
     });
 }

@@ -54,7 +54,7 @@ fn no_put_fails_while_its_bucket_is_widened() {
             let layout = harness.node(0).topology.layout().unwrap();
             layout.range_count() > 0
                 && !layout.splits().needs_placement
-                && layout.course().goal.is_none()
+                && layout.rebalance().goal.is_none()
         };
         let write = async |writer: u32| {
             let (node, mut failures) = (harness.node(5), Vec::new());

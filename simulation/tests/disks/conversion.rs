@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::power::Power;
@@ -46,7 +46,7 @@ fn index_keeps_its_old_format_until_all_members_are_upgraded() {
             nodes[2].membership.gossip().publish(facts::REVISION, revision.to_string());
             world.time().sleep(Duration::from_secs(5)).await;
         };
-        announce(facts::SUSTAINED_LOAD_REVISION - 1).await;
+        announce(Feature::ChunkIndex.revision() - 1).await;
         cluster.init().await.unwrap();
         let (disks, id) = (nodes[0].blobs.segments(), World::node_id(1));
         put_all(disks, 0..20).await;
@@ -97,11 +97,7 @@ async fn conversion_beside_moves_and_compaction_survives_a_power_failure_at_ever
         let disks = machine.open(&named).await.unwrap();
         for _ in 0..2 {
             let found = (count_intact(&disks, 12).await, machine.index_row_count());
-            assert_eq!(
-                (found, disks.figures().live_bytes),
-                ((12, 12), 12 * 2 * 940),
-                "step {steps}"
-            );
+            assert_eq!((found, disks.stats().live_bytes), ((12, 12), 12 * 2 * 940), "step {steps}");
             convert(&disks).await.unwrap();
         }
         if !was_cut {
@@ -125,7 +121,7 @@ async fn disk_that_is_missing_during_the_conversion_returns_with_its_extents() {
     let disks = machine.restart(&[A, B]).await;
 
     assert!(disks.is_index_converted());
-    assert_eq!((count_intact(&disks, 20).await, disks.figures().live_bytes), (20, 20 * 2 * 940));
+    assert_eq!((count_intact(&disks, 20).await, disks.stats().live_bytes), (20, 20 * 2 * 940));
 }
 
 #[tokio::test]

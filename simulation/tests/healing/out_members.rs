@@ -2,7 +2,7 @@
 
 use quorate_base::types::{Code, Zone};
 use quorate_catalog::{NewObject, WriteCondition};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_registry::settings::StorageClass;
 use quorate_simulation::body::ReadyBody;
 use quorate_topology::StagedChange;
@@ -13,14 +13,19 @@ const COLD: &str = "cold";
 
 /// Returns the code of the first object in the bucket [`COLD`].
 async fn stored_code(harness: &TestCluster) -> Option<Code> {
-    let body = harness.node(1).catalog.kept_body(&harness.named(COLD), &key(0)).await.unwrap();
+    let body = harness
+        .node(1)
+        .catalog
+        .current_body_placement(&harness.named(COLD), &key(0))
+        .await
+        .unwrap();
     body.extents[0].extent.code
 }
 
 #[test]
 fn new_node_learns_the_revision_of_an_out_member_that_it_never_saw() {
     with_cluster(4, None, async |harness| {
-        let revision = facts::CURRENT_REVISION - 1;
+        let revision = Feature::DataChecks.revision();
         harness.node(4).membership.gossip().publish(facts::REVISION, revision.to_string());
         harness.sleep(20).await;
         harness.lose(4).await;
@@ -38,6 +43,8 @@ fn new_node_learns_the_revision_of_an_out_member_that_it_never_saw() {
         assert!(node.membership.gossip().peers().iter().all(|peer| peer.node != id(4)));
         assert_eq!(node.coordinator.member_below(revision).unwrap(), None);
         assert!(node.coordinator.member_below(revision + 1).unwrap().is_some());
+        assert!(node.coordinator.supports(Feature::DataChecks));
+        assert!(!node.coordinator.supports(Feature::Compression));
     });
 }
 

@@ -33,7 +33,7 @@ impl TestCluster {
     /// Returns the first extent of a bucket's first object, and its number of reachable fragments.
     async fn fragments(&self, name: &str) -> (ExtentRef, usize) {
         let node = self.node(1);
-        let body = node.catalog.kept_body(&self.named(name), &key(0)).await.unwrap();
+        let body = node.catalog.current_body_placement(&self.named(name), &key(0)).await.unwrap();
         let extent = body.extents[0].extent;
         let routing = bytes::Bytes::copy_from_slice(extent.id.as_bytes());
         let shares = node.blobs.prober().shares(extent, &routing, 3).await.unwrap();
@@ -72,7 +72,7 @@ fn other_buckets_heal_and_the_member_returns_with_its_fragments() {
 
         harness.start(5).await;
         harness.start(6).await;
-        let is_healed = || harness.layout().course().healing.is_empty() && !harness.is_moving();
+        let is_healed = || harness.layout().rebalance().healing.is_empty() && !harness.is_moving();
         harness.until("the members are in", is_healed).await;
         assert_eq!(harness.fragments(COLD).await, (extent, 6));
         assert_eq!(harness.fragments("later").await.1, 6);

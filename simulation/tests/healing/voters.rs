@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorate_base::types::Zone;
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
+use quorate_cluster::tables::Level;
+use quorate_registry::{CreateBucket, OwnerId};
 use quorate_topology::StagedChange;
 
 use super::{KEYS, TestCluster, id, with_cluster};
@@ -45,7 +47,31 @@ fn voters_survive_the_larger_zone_of_four_nodes() {
 fn seven_voters_shrink_to_three_if_two_zones_have_one_node() {
     with_cluster(7, None, async |harness| {
         lose_largest_zone(harness, "bcaaaaa").await;
-        assert_eq!(harness.layout().deciders().nodes.len(), 3);
+        assert_eq!(harness.layout().voters().nodes.len(), 3);
+    });
+}
+
+#[test]
+fn bucket_created_during_a_voter_change_is_on_every_member() {
+    with_cluster(7, None, async |harness| {
+        let has_changed =
+            |number| harness.node(number).topology.layout().unwrap().voters().nodes.len() == 3;
+        let create_buckets = async {
+            let mut created = 0;
+            while !(1..=7).all(has_changed) {
+                let name = format!("new-{created}");
+                let request =
+                    CreateBucket::new(name.parse().unwrap(), OwnerId("o".into()), Level::Strong);
+                created += 1;
+                assert!(created < 5_000, "the voters never changed");
+                // A round that spans the change may have an unknown outcome.
+                if harness.node(1).registry().create_bucket(request).await.is_ok() {
+                    let has_it = |number| harness.node(number).registry().bucket(&name).is_some();
+                    assert!((1..=7).all(has_it), "a member lacks the acknowledged bucket {name}");
+                }
+            }
+        };
+        futures_util::future::join(set_zones(harness, "bcaaaaa"), create_buckets).await;
     });
 }
 
@@ -53,7 +79,7 @@ fn seven_voters_shrink_to_three_if_two_zones_have_one_node() {
 fn voter_moves_to_a_zone_that_has_too_few() {
     with_cluster(8, None, async |harness| {
         lose_largest_zone(harness, "bbaaaacc").await;
-        assert_eq!(harness.layout().deciders().nodes.len(), 7);
+        assert_eq!(harness.layout().voters().nodes.len(), 7);
     });
 }
 
@@ -64,10 +90,10 @@ fn voters_shrink_only_after_an_upgrade_and_grow_for_a_wide_bucket() {
             harness.node(2).membership.gossip().publish(facts::REVISION, revision.to_string());
         };
         let has_voters =
-            |count| harness.layout().deciders().nodes.len() == count && !harness.is_moving();
+            |count| harness.layout().voters().nodes.len() == count && !harness.is_moving();
         let warns =
             async || harness.health_codes().await.iter().any(|it| it == "VOTERS_ZONE_UNSAFE");
-        announce(facts::SMALL_REQUEST_REVISION);
+        announce(Feature::EvenVoterSets.revision() - 1);
         harness.sleep(5).await;
         set_zones(harness, "bcaaa").await;
         harness.sleep(10).await;
@@ -75,7 +101,7 @@ fn voters_shrink_only_after_an_upgrade_and_grow_for_a_wide_bucket() {
 
         announce(facts::CURRENT_REVISION);
         for _ in 0..2_000 {
-            if harness.layout().course().goal.is_none() {
+            if harness.layout().rebalance().goal.is_none() {
                 harness.cluster.world().time().sleep(Duration::from_millis(5)).await;
             }
         }

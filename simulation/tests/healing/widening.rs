@@ -44,7 +44,7 @@ fn bucket_is_widened_while_a_plan_runs_and_is_reported_until_then() {
         harness.until("the bucket is wide", || harness.has_replicas(BUCKET, 5)).await;
         harness.sleep(10).await;
 
-        assert!(harness.layout().course().goal.is_some() && !is_range_plan(&harness.layout()));
+        assert!(harness.layout().rebalance().goal.is_some() && !is_range_plan(&harness.layout()));
         assert!(!harness.is_reported_narrow().await);
         harness.start(6).await;
         harness.until("the plan has finished", || !harness.is_moving()).await;
@@ -208,7 +208,31 @@ fn staged_doubling_does_not_block_a_removal_during_an_automatic_plan() {
         topology.commit(DangerPolicy::Accepted).await.unwrap();
 
         harness.until("the node has left", || harness.layout().member(id(6)).is_none()).await;
-        assert!(harness.layout().course().is_doubling_staged);
+        assert!(harness.layout().rebalance().is_doubling_staged);
         harness.assert_readable(KEYS).await;
+    });
+}
+
+#[test]
+fn range_with_a_bare_majority_is_not_widened() {
+    with_cluster(5, None, async |harness| {
+        let narrow = || {
+            let layout = harness.layout();
+            let sets: Vec<_> =
+                layout.splits().ranges().map(|it| it.replica_nodes().to_vec()).collect();
+            sets.iter().filter(|it| it.len() == 3 && it.contains(&id(5))).count()
+        };
+        harness.register_code(BUCKET).await;
+        harness.until("ranges are being placed", || is_range_plan(&harness.layout())).await;
+
+        harness.cluster.crash(id(5));
+        harness.sleep(1).await;
+        let before = narrow();
+        harness.sleep(14).await;
+
+        assert!(before > 0 && narrow() == before, "a join has cost the majority");
+        harness.put(KEYS).await;
+        harness.start(5).await;
+        harness.until("the bucket is wide", || harness.has_replicas(BUCKET, 5)).await;
     });
 }

@@ -37,7 +37,7 @@ fn split_and_placed(layout: &Layout, positions: impl Iterator<Item = u32>) -> La
 /// Returns the ranges with the number of key intervals in each.
 fn range_sizes(layout: &Layout) -> impl Iterator<Item = (Partition, u32)> {
     let position = |key: &Bytes| str::from_utf8(key).unwrap().parse().unwrap_or(0_u32);
-    let segments = (0..SHARDS).flat_map(|shard| layout.segments_of_shard(&routing(shard)));
+    let segments = (0..SHARDS).flat_map(|shard| layout.scan_ranges_of_shard(&routing(shard)));
     segments.map(move |it| {
         (it.partition, it.end.as_ref().map_or(POSITIONS, position) - position(&it.start))
     })

@@ -143,7 +143,7 @@ impl TestCluster {
         }
         topology.commit(DangerPolicy::Accepted).await.unwrap();
         for second in 0..300 {
-            if !topology.layout().is_ok_and(|layout| layout.course().goal.is_some()) {
+            if !topology.layout().is_ok_and(|layout| layout.rebalance().goal.is_some()) {
                 return second;
             }
             self.sleep(1_000).await;
@@ -307,6 +307,45 @@ fn joining_replica_drops_its_data_when_the_rebalance_is_cancelled() {
         })
         .unwrap();
     }
+}
+
+#[test]
+fn replica_of_a_wide_bucket_drops_the_other_rows_when_the_rebalance_is_cancelled() {
+    simulate(Box::pin(async {
+        // The rate limit keeps the copies incomplete until the plan is cancelled.
+        let upkeep = BlobRepairSettings { fetch_rate: Some(ByteCount::kib(4)), ..<_>::default() };
+        let options = ClusterOptions { nodes: 4, upkeep, ..<_>::default() };
+        let harness = TestCluster::with_options(8, options, 4).await;
+        let first = harness.node(1);
+        // This bucket makes every node a replica of every partition.
+        let wide = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
+        first.registry().create_bucket(CreateBucket { n: Some(4), ..wide }).await.unwrap();
+        for number in 0..20 {
+            harness.put(1, 5 * number).await;
+        }
+        harness.sleep(10_000).await;
+        let count = |table| (1..=4).map(|node| harness.rows_in(node, table)).sum::<usize>();
+        let (tables, owned) = ([Family::Objects, Family::ExtentRows, Family::Extents], 3 * 40);
+        assert_eq!(tables.map(count), [owned; 3]);
+        let request = StageRequest { wishes: vec![StagedChange::Remove { node: id(4) }] };
+        first.topology.stage(&request).await.unwrap();
+        first.topology.commit(DangerPolicy::Accepted).await.unwrap();
+        let mut polls = 0..500;
+        while count(Family::ExtentRows) == owned {
+            assert!(polls.next().is_some(), "no extent row was copied");
+            harness.sleep(20).await;
+        }
+
+        first.topology.cancel_with(DangerPolicy::Accepted).await.unwrap();
+
+        harness.sleep(5_000).await;
+        assert!(count(Family::ExtentRows) > owned, "no copy is left for the sweep");
+        harness.cluster.settle(Duration::from_secs(300)).await.unwrap();
+        harness.sleep(60_000).await;
+        assert_eq!(tables.map(count), [owned; 3]);
+        harness.shut_down();
+    }))
+    .unwrap();
 }
 
 #[test]

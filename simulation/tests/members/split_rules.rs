@@ -135,7 +135,7 @@ fn range_gains_and_loses_one_replica_per_epoch() {
             layout = next;
         }
 
-        assert!(layout.course().goal.is_none());
+        assert!(layout.rebalance().goal.is_none());
         assert!(layout.splits().ranges().all(|range| range.replicas == wanted));
     }
 }

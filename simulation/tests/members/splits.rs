@@ -82,7 +82,7 @@ impl TestCluster {
     }
 
     fn counts(&self, number: u8, partition: Partition) -> bool {
-        let status = self.node(number).coordinator.replica().standings().of(partition);
+        let status = self.node(number).coordinator.replica().local_status().of(partition);
         status.counts == QuorumStatus::Counted
     }
 
@@ -106,7 +106,7 @@ impl TestCluster {
             let layout = self.layout(1);
             if layout.range_count() >= 8 {
                 self.cluster.set_split_size(ByteCount(0));
-                if !layout.splits().needs_placement && layout.course().goal.is_none() {
+                if !layout.splits().needs_placement && layout.rebalance().goal.is_none() {
                     return self.cluster.settle(Duration::from_secs(60)).await.unwrap();
                 }
             }
@@ -146,7 +146,7 @@ impl TestCluster {
 fn new_partitions_inherit_the_watermarks_even_if_a_node_skips_layouts() {
     run(3, 3, async |harness| {
         let (first, status) =
-            (harness.layout(1), || harness.node(1).coordinator.replica().standings().clone());
+            (harness.layout(1), || harness.node(1).coordinator.replica().local_status().clone());
         let now = harness.node(1).coordinator.context().now();
         for partition in first.all_partitions() {
             // Each partition has its own times, so that a wrong parent is detected.
@@ -198,7 +198,7 @@ fn wiped_node_counts_only_for_the_parts_of_rebuilt_partitions() {
         harness.cluster.wipe(World::node_id(3)).unwrap();
         harness.start(3).await;
         harness.install(3, &first).await;
-        harness.node(3).coordinator.replica().standings().rebuilt.note(rebuilt).await.unwrap();
+        harness.node(3).coordinator.replica().local_status().rebuilt.note(rebuilt).await.unwrap();
         let counted = || -> Vec<Partition> {
             next.all_partitions().filter(|partition| harness.counts(3, *partition)).collect()
         };

@@ -50,7 +50,7 @@ async fn partly_dead_segments_are_compacted_after_an_hour_even_if_active() {
 
         compact_at(&log, 1).await.unwrap();
 
-        assert!(bytes_on(&disk) < before - 1000, "{deleted:?}: {:?}", log.figures());
+        assert!(bytes_on(&disk) < before - 1000, "{deleted:?}: {:?}", log.stats());
         verify(&log, &expected, "compacted").await;
     }
 }
@@ -89,6 +89,49 @@ async fn deleted_bytes_are_zeroed_in_time_despite_a_power_failure_at_any_step() 
             break;
         }
     }
+}
+
+#[tokio::test]
+async fn extent_that_is_deleted_while_compaction_copies_it_is_erased() {
+    for delay in 0..40 {
+        let (disk, meta) = machine(&Power::steady());
+        let (log, _) = open(&disk, &meta).await.unwrap();
+        let mut expected = super::Expectations::new();
+        for number in 1..=12 {
+            put(&log, number, 1).await.unwrap();
+            expected.insert(number, Expected::Present(1));
+        }
+        super::forget_some(&log, &meta, &[1, 2, 4, 5, 6, 7], &mut expected).await;
+        let deletion = async {
+            super::yields(delay).await;
+            super::forget_some(&log, &meta, &[3], &mut expected).await;
+        };
+        let (compacted, ()) = tokio::join!(super::compact_all(&log), deletion);
+        assert!(compacted.unwrap().freed_bytes > 0, "nothing was compacted");
+
+        compact_at(&log, 0).await.unwrap();
+        compact_at(&log, 24).await.unwrap();
+
+        assert!(!is_on_disk(&disk, 3), "deleted after {delay} yields");
+        verify(&log, &expected, "erased").await;
+    }
+}
+
+#[tokio::test]
+async fn chunk_that_was_sent_twice_is_erased() {
+    let (disk, meta) = machine(&Power::steady());
+    let (log, _) = open(&disk, &meta).await.unwrap();
+    for (crc, bytes) in [chunk(21, 0), chunk(20, 0)] {
+        log.append(extent(20), 0, 0, crc, bytes).await.unwrap();
+    }
+    log.seal(extent(20), 0, 1, record(20)).await.unwrap();
+    assert!(is_on_disk(&disk, 21));
+
+    compact_at(&log, 0).await.unwrap();
+    compact_at(&log, 24).await.unwrap();
+
+    assert!(!is_on_disk(&disk, 21));
+    verify(&log, &[(20, Expected::Present(1))].into(), "erased").await;
 }
 
 #[tokio::test]

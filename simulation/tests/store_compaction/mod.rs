@@ -241,7 +241,7 @@ async fn with_forgotten(numbers: &[u8]) -> (SimDisk, MemMeta, SegmentLog, Expect
 #[tokio::test]
 async fn space_of_deleted_extents_is_reclaimed() {
     let (disk, _meta, log, expected) = with_forgotten(&[1, 2, 3, 5, 6, 8]).await;
-    let (before, metrics) = (bytes_on(&disk), log.figures());
+    let (before, metrics) = (bytes_on(&disk), log.stats());
     assert_eq!(metrics.bytes, before);
 
     let report = compact_all(&log).await.unwrap();
@@ -249,14 +249,14 @@ async fn space_of_deleted_extents_is_reclaimed() {
     assert_eq!(bytes_on(&disk), before - report.freed_bytes + growth(&metrics, &log, &report));
     assert!(bytes_on(&disk) < before * 2 / 3, "{before} {}", bytes_on(&disk));
     assert!(!disk.list().unwrap().contains(&"0000000001.seg".to_owned()));
-    assert_eq!(log.figures().live_bytes, 4 * (600 + 613 + 2 * HEADER));
-    assert_eq!(log.figures().bytes, bytes_on(&disk));
+    assert_eq!(log.stats().live_bytes, 4 * (600 + 613 + 2 * HEADER));
+    assert_eq!(log.stats().bytes, bytes_on(&disk));
     verify(&log, &expected, "compacted").await;
 }
 
 /// Returns the number of bytes that the compaction wrote.
 fn growth(before: &SegmentStats, log: &SegmentLog, report: &CompactionReport) -> u64 {
-    log.figures().bytes + report.freed_bytes - before.bytes
+    log.stats().bytes + report.freed_bytes - before.bytes
 }
 
 #[tokio::test]
@@ -317,12 +317,12 @@ async fn live_byte_accounting_matches_recovery() {
                 _ => drop(log.compact(limits()).await),
             }
         }
-        let metrics = log.figures();
+        let metrics = log.stats();
 
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
 
-        assert_eq!(log.figures(), metrics, "seed {seed}");
+        assert_eq!(log.stats(), metrics, "seed {seed}");
         assert_eq!(metrics.bytes, bytes_on(&disk));
     }
 }
@@ -394,7 +394,7 @@ async fn run_until(steps: u64) -> (SimDisk, MemMeta, Expectations, Option<&'stat
 async fn compact_and_verify(log: &SegmentLog, expected: &Expectations, context: &str) {
     let report = compact_all(log).await.unwrap_or_else(|error| panic!("{error}: {context}"));
     verify(log, expected, context).await;
-    let metrics = log.figures();
+    let metrics = log.stats();
     let pinned = u64::try_from(report.damaged.len()).unwrap();
     let bytes_max = 2 * metrics.live_bytes + (3 + pinned) * SEGMENT_BYTES;
     assert!(metrics.bytes <= bytes_max, "space was not reclaimed: {metrics:?} {context}");
@@ -420,7 +420,7 @@ async fn power_failure_at_any_step_loses_and_resurrects_nothing() {
             let (disk, meta) = crash(&disk, &meta, seed + 100, &Power::steady());
             let (log, _) = open(&disk, &meta).await.unwrap();
             verify(&log, &expected, &format!("{context}, after a second crash")).await;
-            assert_eq!(log.figures().bytes, bytes_on(&disk), "{context}");
+            assert_eq!(log.stats().bytes, bytes_on(&disk), "{context}");
         }
         let Some(cut) = cut else { break };
         points.insert(cut);
@@ -721,11 +721,11 @@ async fn an_extent_that_is_sealed_again_while_it_is_moved_keeps_the_newer_row() 
 
         let context = format!("rewritten after {start_yields} yields");
         verify(&log, &expected, &context).await;
-        let metrics = log.figures();
+        let metrics = log.stats();
         let (disk, meta) = crash(&disk, &meta, start_yields, &Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
         verify(&log, &expected, &format!("{context}, after a crash")).await;
-        assert_eq!(log.figures(), metrics, "{context}");
+        assert_eq!(log.stats(), metrics, "{context}");
     }
 }
 

@@ -18,11 +18,7 @@ async fn assert_exact(log: &SegmentLog, disk: &SimDisk, context: &str) {
     let held = log.held(None, usize::MAX).await.unwrap();
     let sealed = held.iter().filter_map(|it| log.find(it.extent, 0).ok().flatten());
     let live: u64 = sealed.map(|it| it.length + HEADER * u64::from(it.chunks)).sum();
-    assert_eq!(
-        (log.figures().live_bytes, log.figures().bytes),
-        (live, bytes_on(disk)),
-        "{context}"
-    );
+    assert_eq!((log.stats().live_bytes, log.stats().bytes), (live, bytes_on(disk)), "{context}");
 }
 
 /// Returns the rows of `now` with the totals of `then`, as an older release would leave them.
@@ -99,7 +95,7 @@ async fn segment_with_a_false_total_of_zero_is_retained_and_recounted() {
         forget_some(&log, &meta, &[1, 2, 3, 4, 5], &mut expected.clone()).await;
         log.checkpoint().await.unwrap();
         let (log, _) = open(&disk, &with_totals_of(&intact, &meta)).await.unwrap();
-        assert!(log.figures().live_bytes < 7000, "the totals must be wrong");
+        assert!(log.stats().live_bytes < 7000, "the totals must be wrong");
         disk.make_unreadable("0000000001.seg", 0..corrupt_headers * 1000);
 
         compact_all(&log).await.unwrap();
@@ -124,7 +120,7 @@ async fn recount_resumes_after_crashes_and_follows_concurrent_changes() {
 
     for boot in 0..2 {
         let (log, _) = open(&disk, &meta).await.unwrap();
-        assert_eq!(log.figures().live_bytes, log.figures().bytes, "startup must not count all");
+        assert_eq!(log.stats().live_bytes, log.stats().bytes, "startup must not count all");
         for number in boot * 100..boot * 100 + 50 {
             let mut batch = Batch::new();
             log.forget(id(number), 0, &mut batch);

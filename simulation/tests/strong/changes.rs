@@ -196,7 +196,7 @@ fn wiped_node_votes_again_despite_concurrent_bucket_changes() {
             );
         }
         harness.start(3).await;
-        let has_vote = || harness.node(3).coordinator.replica().electorates().has_vote();
+        let has_vote = || harness.node(3).coordinator.replica().voter_state().has_vote();
         assert!(!has_vote());
         let registry = harness.node(1).registry().clone();
         for number in 0..5 {
@@ -492,7 +492,7 @@ fn wiped_node_has_no_vote_whichever_startup_step_is_slow() {
             harness.cluster.these_up(&[three], REQUEST_TIME_MAX).await.unwrap();
 
             let replica = Arc::clone(harness.node(3).coordinator.replica());
-            assert!(!replica.electorates().has_vote(), "step {step}");
+            assert!(!replica.voter_state().has_vote(), "step {step}");
         }
     });
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_catalog::{DeletionRequest, KvBase, ListVersions, WriteCondition};
+use quorate_catalog::{DeletionRequest, KvBase, ListVersions, VersionEntry, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
@@ -25,14 +25,14 @@ fn rows(harness: &TestCluster, number: u8, of: Family) -> BTreeMap<(Family, Byte
     rows
 }
 
-/// Flips one bit of `TEXT` in each row of a family, and restarts the node.
+/// Flips one bit of `TEXT` in each row of a family, and restarts the node. The bit depends on the node.
 async fn corrupt_rows(harness: &TestCluster, number: u8, of: Family) {
     let mut rows = harness.cluster.rows(id(number));
     let mut corrupted = 0;
     for (_, row) in rows.iter_mut().filter(|((family, _), _)| *family == of) {
         let offset = row.windows(TEXT.len()).position(|bytes| bytes == TEXT.as_bytes());
         let mut corrupt = row.to_vec();
-        corrupt[offset.unwrap()] ^= 1;
+        corrupt[offset.unwrap()] ^= 1 << (number - 1);
         *row = corrupt.into();
         corrupted += 1;
     }
@@ -190,5 +190,34 @@ fn versions_without_an_intact_copy_are_lost_and_the_current_one_can_be_deleted()
         catalog.delete_object(&harness.bucket, &name, request).await.unwrap();
 
         assert_eq!(lost_objects(&harness).await, 1);
+    });
+}
+
+#[test]
+fn noncurrent_version_without_an_intact_copy_can_only_be_listed_and_deleted() {
+    with_cluster(47, Level::Strong, |harness| async move {
+        let harness = with_an_old_version(&harness).await;
+        (1..=3).for_each(|number| harness.cluster.crash(id(number)));
+        for number in 1..=3 {
+            corrupt_rows(&harness, number, Family::Versions).await;
+        }
+        assert_eq!(lost_objects(&harness).await, 1);
+        harness.sleep(15).await;
+
+        let (catalog, bucket, name) = (harness.node(1).catalog.clone(), &harness.bucket, key("k"));
+        let all = ListVersions { max: 10, ..ListVersions::default() };
+        let listed = catalog.list_versions(bucket, &all).await.unwrap().entries;
+        let [_, VersionEntry::Version(lost)] = &listed[..] else { panic!("a version is missing") };
+        assert!(catalog.get_object(bucket, &name, Some(lost.id)).await.is_err());
+        let (coordinator, before) = (catalog.coordinator(), rows(&harness, 1, Family::Versions));
+        let (row, _) = coordinator.replica().corrupt_rows().all().into_iter().next().unwrap();
+        drop(Box::pin(coordinator.rewrite_latest(&row, 3, Bytes::new())).await);
+        assert_eq!(rows(&harness, 1, Family::Versions), before, "I11: a rewrite hides the loss");
+
+        let request = DeletionRequest { version: Some(lost.id), ..DeletionRequest::default() };
+        catalog.delete_object(bucket, &name, request).await.unwrap();
+
+        assert_eq!(lost_objects(&harness).await, 0);
+        assert_eq!(catalog.list_versions(bucket, &all).await.unwrap().entries.len(), 1);
     });
 }

@@ -3,6 +3,9 @@
 //! Every partition has the preference list 1, 2, 3, 4 and so on. Nodes 1 to 3 are therefore the
 //! replicas of every key, and the other nodes are fallback nodes.
 
+mod slow_writes;
+mod voter_changes;
+
 use std::cell::Cell;
 use std::future::Future;
 use std::rc::Rc;
@@ -379,7 +382,14 @@ fn replica_whose_join_was_passed_over_needs_two_sources() {
             next.epoch = epoch;
         });
         let is_joining = || {
-            harness.node(4).coordinator.replica().standings().tenures.joining(PARTITION).is_some()
+            harness
+                .node(4)
+                .coordinator
+                .replica()
+                .local_status()
+                .tenures
+                .joining(PARTITION)
+                .is_some()
         };
 
         harness.sleep(DETECTION).await;
@@ -388,7 +398,14 @@ fn replica_whose_join_was_passed_over_needs_two_sources() {
         harness.start(2).await;
         harness.sleep(DETECTION).await;
         assert!(
-            harness.node(5).coordinator.replica().standings().tenures.joining(PARTITION).is_none()
+            harness
+                .node(5)
+                .coordinator
+                .replica()
+                .local_status()
+                .tenures
+                .joining(PARTITION)
+                .is_none()
         );
     });
 }
@@ -459,7 +476,7 @@ fn joining_replica_has_the_bucket_epoch_before_it_counts() {
         harness.sleep(DETECTION).await;
         let joining = harness.node(4);
         let is_joining =
-            || joining.coordinator.replica().standings().tenures.joining(PARTITION).is_some();
+            || joining.coordinator.replica().local_status().tenures.joining(PARTITION).is_some();
         assert!(is_joining());
 
         harness.reconnect();

@@ -12,7 +12,7 @@ use quorate_catalog::{
     BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
     ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
 };
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
     EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
@@ -302,7 +302,7 @@ fn interrupted_offer_has_an_event_only_if_it_took_effect() {
 fn write_that_only_an_isolated_replica_accepted_has_no_event() {
     with_cluster(84, Level::Strong, |harness| async move {
         // With an offer, a gateway never accepts before its peers. An older peer prevents offers.
-        let older = (facts::SMALL_REQUEST_REVISION - 1).to_string();
+        let older = (Feature::PaxosOffers.revision() - 1).to_string();
         harness.sleep(5).await;
         harness.node(3).membership.gossip().publish(facts::REVISION, older);
         harness.sleep(10).await;

@@ -176,7 +176,7 @@ fn contended_writes_rarely_have_unknown_outcomes_during_a_rebuild() {
         let uncertain = join_all(clients).await.concat();
 
         assert!(
-            !harness.node(3).coordinator.replica().electorates().has_vote(),
+            !harness.node(3).coordinator.replica().voter_state().has_vote(),
             "the node regained its vote too early for this test"
         );
         assert!(uncertain.len() <= 2, "{} of 540: {uncertain:#?}", uncertain.len());

@@ -109,6 +109,20 @@ fn restarted_node_is_not_ready_before_it_knows_of_a_revocation() {
 }
 
 #[test]
+fn default_key_is_created_although_the_change_coordinator_has_just_died() {
+    with_cluster(55, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        assert!(harness.node(1).registry().is_change_coordinator());
+        let registry = harness.node(2).registry().clone();
+        harness.isolate(1);
+
+        let key = Box::pin(registry.default_key()).await;
+
+        assert_eq!(key.map(|it| it.generation), Ok(1), "the first encrypted write fails");
+    });
+}
+
+#[test]
 fn restarted_node_without_peers_becomes_ready() {
     with_cluster(54, Level::Strong, |harness| async move {
         harness.sleep(5).await;

@@ -40,6 +40,8 @@ pub enum Api {
 pub enum Authentication {
     /// A signature in the `Authorization` header.
     Header,
+    /// A Version 2 signature in the `Authorization` header.
+    HeaderV2,
     /// A presigned URL with Signature Version 4.
     Presigned,
     /// A presigned URL with Signature Version 2.

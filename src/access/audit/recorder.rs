@@ -167,6 +167,9 @@ fn header_text(headers: &HeaderMap, name: &str, convert: fn(&str) -> String) -> 
 
 fn authentication(request: &Request<Body>) -> Option<Authentication> {
     if let Some(value) = request.headers().get(header::AUTHORIZATION) {
+        if value.as_bytes().starts_with(b"AWS ") {
+            return Some(Authentication::HeaderV2);
+        }
         let scheme = value.as_bytes().get(..7);
         let is_bearer = scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "));
         return Some(if is_bearer { Authentication::Bearer } else { Authentication::Header });

@@ -1,5 +1,8 @@
 //! Pacing of transfers. A transfer reserves tokens for one small piece at a time and waits until
 //! they have accrued, so the transfers of a tenant take turns and none is silent for long.
+//!
+//! A transfer that the available tokens cover runs at full speed, and is not slowed down later. The
+//! pauses of a paced transfer do not count toward the timeouts for slow clients.
 
 use std::future::poll_fn;
 use std::pin::Pin;

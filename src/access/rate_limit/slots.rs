@@ -1,4 +1,8 @@
 //! The bound on the node resources that paced transfers hold while they wait.
+//!
+//! A paced transfer holds one of the `limits.requests` request slots. An upload, a copy or a
+//! key-value response above 64 KiB also counts as a body buffer, of which a node has one per 2 MiB
+//! of `limits.body_bytes`.
 
 use std::collections::BTreeMap;
 

@@ -8,7 +8,9 @@ use quorate_base::env::UnixMillis;
 use quorate_registry::Registry;
 use quorate_registry::settings::{AccessLogging, Website};
 use quorate_sync::bucket_replication::Replicator;
-use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
+use quorate_topology::{
+    HealingReport, LayoutInfo, PlanPreview, PlanReport, StageRequest, Transfers,
+};
 
 use super::api::{
     BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, GrantRequest, HistoryQuery,
@@ -130,6 +132,17 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Previews the cancellation of the running plan.
     async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this node cannot preview a cancellation"))
+    }
+
+    /// Previews a commit with `more` changes, or without them a cancellation, including the effect
+    /// on space and redundancy.
+    #[doc(hidden)]
+    async fn preview_plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
+        let report = match more {
+            Some(more) => self.plan(more).await?,
+            None => self.cancel_plan().await?,
+        };
+        Ok(PlanPreview { report, outlook: None })
     }
 
     /// Changes the maintenance period of the named member, if one is given, and returns the members

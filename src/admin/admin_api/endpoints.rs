@@ -20,7 +20,7 @@ use quorate_sync::sites::{
     AddSite, BucketPlacement, ConflictReport, CopiesReport, FailoverReport, FailoverRequest,
     SetPlacementRequest, SitesReport, SwitchReport, SwitchRequest, VerifyCopiesRequest,
 };
-use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
+use quorate_topology::{HealingReport, LayoutInfo, PlanPreview, StageRequest, Transfers};
 
 use super::api::{
     BucketCreation, BucketInfo, BytesReport, CreateKeyRequest, GrantRequest, HistoryQuery,
@@ -29,6 +29,7 @@ use super::api::{
 };
 use super::bucket_owner::{OwnerReport, SetOwnerRequest};
 use super::charts::TrafficReport;
+use super::compression::{CompressionReport, SetCompressionRequest};
 use super::disks::{DiskChange, DisksOverview, UsageReport};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
@@ -54,11 +55,13 @@ use super::nodes::{MaintenanceRequest, StopReport, StopRequest};
 use super::object_health::{Losses, ObjectList, ObjectListQuery};
 use super::ranges::{BucketOverview, PartitionMap};
 use super::rate_limits::{BucketSummary, KeyReport};
-use super::rebuild::RebuildApproval;
+use super::rebuild::{RebuildApproval, RebuildState};
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
+use super::server::{ServerDiskChange, ServerReport};
 use super::settings::{NodeDiagnostics, ReloadReport, SettingsReport};
 use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
+use super::storage::{BucketSurvival, StorageReport};
 use super::targets::{TargetChange, TargetReport, TargetTest};
 use super::time::{ConfirmTimeRequest, TimeReport};
 use super::upgrade::{FinalizeRequest, UpgradeReport};
@@ -100,6 +103,8 @@ endpoints! {
         CONFIRM_TIME: POST "/v1/cluster/confirm-time", Body<ConfirmTimeRequest> => OK TimeReport;
         /// Get the health of the cluster and the status of its nodes.
         STATUS: GET "/v1/status", () => OK ClusterStatus;
+        /// Get the servers and disks of the cluster, its usable space and the failures it survives.
+        STORAGE: GET "/v1/storage", () => OK StorageReport;
         /// Get each node's share of the ring.
         RING: GET "/v1/ring", () => OK RingReport;
         /// List each partition's replicas and latest verification.
@@ -119,6 +124,11 @@ endpoints! {
         HOLD_UPGRADE: POST "/v1/upgrade/hold", () => OK UpgradeReport;
         /// End the hold and start the new formats. The cluster cannot be rolled back afterwards.
         FINALIZE_UPGRADE: POST "/v1/upgrade/finalize", OptionalBody<FinalizeRequest> => OK UpgradeReport;
+        /// List the disks of this server and the states of their nodes. A node that was not started
+        /// as a server with several disks returns 404.
+        SERVER: GET "/v1/server", () => OK ServerReport;
+        /// Start or stop using a disk of this server. The members of the cluster do not change.
+        CHANGE_SERVER_DISK: POST "/v1/server/disks", Body<ServerDiskChange> => OK ServerReport;
         /// List the disks of this node.
         DISKS: GET "/v1/disks", () => OK DisksOverview;
         /// Retire or replace a disk of this node, or cancel a retirement.
@@ -201,21 +211,23 @@ endpoints! {
         /// Discard the staged changes.
         CLEAR: POST "/v1/layout/clear", () => OK LayoutInfo;
         /// Preview a commit of the staged changes.
-        PLAN: GET "/v1/layout/plan", () => OK PlanReport;
+        PLAN: GET "/v1/layout/plan", () => OK PlanPreview;
         /// Preview a commit with additional changes. The additional changes are not staged.
-        PLAN_WITH: POST "/v1/layout/plan", Body<StageRequest> => OK PlanReport;
+        PLAN_WITH: POST "/v1/layout/plan", Body<StageRequest> => OK PlanPreview;
         /// Commit the staged changes.
         COMMIT: POST "/v1/layout/commit", Body<CommitRequest> => OK LayoutInfo;
         /// Cancel the running plan and restore the previous membership. Without `force`, a
         /// dangerous cancellation is rejected with `DANGEROUS`.
         CANCEL: POST "/v1/layout/cancel", OptionalBody<CommitRequest> => OK LayoutInfo;
         /// Preview the cancellation of the running plan. The request changes nothing.
-        CANCEL_PLAN: POST "/v1/layout/cancel/plan", () => OK PlanReport;
+        CANCEL_PLAN: POST "/v1/layout/cancel/plan", () => OK PlanPreview;
         /// Get each node's progress on the running plan.
         TRANSFERS: GET "/v1/transfers", () => OK Transfers;
         /// Approve the rebuild of a member that is down. The member is rebuilt if it next starts
         /// with an empty data directory.
         APPROVE_REBUILD: POST "/v1/nodes/{name}/rebuild", () => OK RebuildApproval;
+        /// Get the risks of rebuilding a member, and the progress of its rebuild.
+        REBUILD_STATE: GET "/v1/nodes/{name}/rebuild", () => OK RebuildState;
         /// List the members with their self-healing state.
         LIST_NODES: GET "/v1/nodes", () => OK HealingReport;
         /// Start, change or end a member's maintenance period, during which the member is neither
@@ -256,6 +268,13 @@ endpoints! {
         /// Change a bucket's rate limits.
         SET_BUCKET_RATE_LIMITS: PATCH "/v1/buckets/{name}/rate-limits",
             Body<RateLimitsChange> => OK BucketSummary;
+        /// Get a bucket's compression mode and the space that compression saves.
+        GET_COMPRESSION: GET "/v1/buckets/{name}/compression", () => OK CompressionReport;
+        /// Get the failures of disks, servers and zones that a bucket survives now.
+        BUCKET_SURVIVAL: GET "/v1/buckets/{name}/survival", () => OK BucketSurvival;
+        /// Change a bucket's compression mode.
+        SET_COMPRESSION: PATCH "/v1/buckets/{name}/compression",
+            Body<SetCompressionRequest> => OK CompressionReport;
         /// Change a bucket's owner.
         SET_BUCKET_OWNER: POST "/v1/buckets/{name}/owner", Body<SetOwnerRequest> => OK OwnerReport;
         /// List the running and ended imports.

@@ -14,6 +14,7 @@
 mod api;
 mod bucket_owner;
 mod charts;
+mod compression;
 mod control;
 mod disks;
 mod dispatch;
@@ -39,8 +40,10 @@ mod redaction;
 mod repair;
 mod router;
 mod secret;
+mod server;
 mod settings;
 mod sites;
+mod storage;
 mod targets;
 mod time;
 mod upgrade;
@@ -57,6 +60,7 @@ pub use api::{
 };
 pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
+pub use compression::{CompressionReport, SetCompressionRequest};
 pub use control::ClusterControl;
 pub use disks::{
     ClassUsage, DiskChange, DiskInfo, DiskOverview, DisksOverview, DisksReport, MediumUsage,
@@ -101,7 +105,7 @@ pub use ranges::{
     RangeInfo, Survival, Tolerance,
 };
 pub use rate_limits::{BucketSummary, KeyReport, RateLimitControl};
-pub use rebuild::RebuildApproval;
+pub use rebuild::{RebuildApproval, RebuildState};
 pub use redaction::{HIDDEN, redact_urls};
 pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,
@@ -109,11 +113,16 @@ pub use repair::{
 };
 pub use router::{AdminToken, misrouted_endpoints, routes, routes_with};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
+pub use server::{ServerDisk, ServerDiskChange, ServerDiskState, ServerReport};
 pub use settings::{
     MissingResponse, NodeDiagnostics, NodeReload, ReloadReport, ReloadState, SettingInfo,
     SettingValue, SettingsReport,
 };
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
+pub use storage::{
+    BucketSurvival, PartSurvival, StorageDisk, StorageReport, StorageServer, StorageSummary,
+    ToleratedFailures,
+};
 pub use targets::{
     TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,
 };

@@ -12,11 +12,11 @@ pub struct MaintenanceRequest {
 }
 
 /// The members that would stop together. Without `nodes` and `zone`, the request refers to the node
-/// that receives it.
+/// that receives it, with all other disks of its server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StopRequest {
-    /// The names or IDs of members.
+    /// The names or IDs of members, or the names of servers.
     #[serde(default)]
     pub nodes: Vec<String>,
     /// A zone whose members would all stop.

@@ -19,8 +19,10 @@ use super::redaction::redact_urls;
 /// The operations that the read-only token may call.
 pub(super) const ALLOWED: &[&Operation] = &[
     endpoints::STATUS.operation,
+    endpoints::STORAGE.operation,
     endpoints::RING.operation,
     endpoints::TRAFFIC.operation,
+    endpoints::SERVER.operation,
     endpoints::WORKERS.operation,
     endpoints::BACKLOGS.operation,
     endpoints::DISKS.operation,

@@ -17,3 +17,20 @@ pub struct RebuildApproval {
     /// The time within which the member must start, in seconds.
     pub valid_seconds: u64,
 }
+
+/// The risks of rebuilding a member, and the progress of its rebuild. Redundancy is restored once
+/// `boot` has risen, and both `waits_for` and `obstacle` are `null`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RebuildState {
+    /// The member's boot counter, which rises with each start; `null` if the member is down.
+    pub boot: Option<u32>,
+    /// Whether the member is running and has not finished a rebuild.
+    pub is_in_progress: bool,
+    /// The acknowledged data that may be lost if the member's disk is given up now. Other members
+    /// that are down count as lost.
+    pub dangers: Vec<String>,
+    /// The work that is still in progress.
+    pub waits_for: Option<String>,
+    /// The reason why redundancy cannot be restored without an operator.
+    pub obstacle: Option<String>,
+}

@@ -19,7 +19,7 @@ const LIST_KEYS_ACTION: &str = "kv:ListKeys";
 /// Returns the permissions that an account has on `bucket`, as its owner or through a grant.
 pub(super) fn account_rights(bucket: &BucketRecord, account: &OwnerId) -> Vec<Right> {
     let all_rights = Rights::all().list().into_iter();
-    all_rights.filter(|right| bucket.lets(account, *right)).collect()
+    all_rights.filter(|right| bucket.allows(account, *right)).collect()
 }
 
 /// The permissions of one principal.
@@ -88,7 +88,7 @@ impl Permissions {
 
     /// Works like [`Self::may_see_usage`] for the key-value entries of `bucket`.
     pub(super) fn may_see_value_usage(&self, bucket: &BucketRecord) -> bool {
-        bucket.lets(self.principal.account(), Right::Read)
+        bucket.allows(self.principal.account(), Right::Read)
             && self.allows_values(LIST_KEYS_ACTION, bucket.name.as_str(), EvaluationStage::Final)
     }
 
@@ -102,7 +102,7 @@ impl Permissions {
     /// Returns whether the principal may list all of `bucket`. A bucket's usage reveals what other
     /// clients wrote, so no other principal sees it.
     pub(super) fn may_see_usage(&self, bucket: &BucketRecord) -> bool {
-        bucket.lets(self.principal.account(), Right::Read)
+        bucket.allows(self.principal.account(), Right::Read)
             && (self.principal.has_all_rights()
                 || self.allows(bucket, LIST_ACTION, bucket.name.as_str(), EvaluationStage::Final))
     }

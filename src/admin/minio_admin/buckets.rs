@@ -60,7 +60,7 @@ fn require(call: &Call<'_>, action: &str) -> Result<(), ApiError> {
 fn bucket(call: &Call<'_>, right: Right) -> Result<Arc<BucketRecord>, ApiError> {
     let missing = || ApiError::new(Code::NoSuchBucket, "The specified bucket does not exist");
     let bucket = call.registry.bucket(call.subject("bucket")?).ok_or_else(missing)?;
-    if !bucket.lets(call.principal.account(), right) {
+    if !bucket.allows(call.principal.account(), right) {
         let message = "Access Denied: the bucket belongs to another account";
         return Err(ApiError::new(Code::AccessDenied, message));
     }
@@ -75,7 +75,7 @@ pub(super) async fn usage(
 ) -> Result<Value, ApiError> {
     require(call, "GetDataUsage")?;
     let mut buckets = call.registry.buckets();
-    buckets.retain(|bucket| bucket.lets(call.principal.account(), Right::Read));
+    buckets.retain(|bucket| bucket.allows(call.principal.account(), Right::Read));
     // An incomplete count is not an error, because `mc stat` would then show every bucket as empty.
     let (amounts, is_complete) = count_objects(catalog, &buckets).await;
     let (mut details, mut sizes) = (Map::new(), Map::new());
@@ -127,6 +127,7 @@ pub(super) async fn set_quota(call: &Call<'_>) -> Result<(), ApiError> {
         ));
     }
     let bytes = [request.size, request.quota].into_iter().find(|bytes| *bytes != 0);
+    let bucket = call.registry.bucket_at_principal(&bucket).await.map_err(IamError::from)?;
     let change = SettingsChange::Quota(Quota { bytes, ..bucket.settings.quota });
     Box::pin(call.registry.change_settings(&bucket, change)).await.map_err(IamError::from)?;
     Ok(())

@@ -177,7 +177,10 @@ impl Call<'_> {
                 })
             })
             .await;
-        result.map_err(|error| failure.unwrap_or_else(|| error.into()))
+        result.map_err(|error| match (error, failure) {
+            (IamError::ValidationError(_), Some(failure)) => failure,
+            (error, _) => error.into(),
+        })
     }
 }
 

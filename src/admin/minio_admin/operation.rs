@@ -133,6 +133,21 @@ operations! {
     PUT "set-bucket-quota" SetQuota ["bucket"] Neither ["SetBucketQuota"];
 }
 
+/// Returns the error for an unknown operation, with the alternative if it changes a setting.
+fn unsupported(name: &str) -> ApiError {
+    let remedy = match name {
+        "set-remote-target" | "list-remote-targets" | "remove-remote-target" => {
+            "replicate with 'quorate target add' and 'aws s3api put-bucket-replication'; "
+        }
+        "tier" => "transition objects to a storage class such as GLACIER instead of a tier; ",
+        "config" | "set-config-kv" | "get-config-kv" | "del-config-kv" => {
+            "change settings in quorate.toml, and add event targets with 'quorate target add'; "
+        }
+        _ => "",
+    };
+    ApiError::new(Code::NotImplemented, format!("{remedy}{UNSUPPORTED}"))
+}
+
 impl Operation {
     /// Returns the operation that a request names.
     ///
@@ -146,8 +161,7 @@ impl Operation {
             return Err(ApiError::new(Code::VersionMismatch, message));
         };
         let operation = OPERATIONS.iter().find(|it| it.name == name && request.method == it.method);
-        let operation =
-            operation.ok_or_else(|| ApiError::new(Code::NotImplemented, UNSUPPORTED))?;
+        let operation = operation.ok_or_else(|| unsupported(name))?;
         let mut given = request.query.pairs.iter().map(|(parameter, _)| parameter.as_str());
         match given.find(|parameter| !operation.parameters.contains(parameter)) {
             None => Ok(operation),

@@ -1,8 +1,8 @@
-//! One count of the objects in the segments that this node leads.
+//! One count of the objects in the scan ranges that this node leads.
 //!
-//! A segment is normally counted from its stored total and the liveness of its replicas. Its objects
-//! are read only if some of them may be unreadable, or if the node has so few objects that a status
-//! request can wait for them.
+//! A scan range is normally counted from its stored total and the liveness of its replicas. Its
+//! objects are read only if some of them may be unreadable, or if the node has so few objects that
+//! a status request can wait for them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use quorate_base::env::{Monotonic, log};
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_blob::Availability;
 use quorate_catalog::{Assignment, InspectError, InspectedPage, Pace, ShardCursor, WeakestPart};
 use quorate_registry::{BucketRecord, ShardId, bucket_of};
@@ -25,7 +25,7 @@ use super::tally::ShardTally;
 /// The number of object versions up to which a node examines all of them for a status request.
 const ON_DEMAND_MAX: u64 = 500;
 
-/// The result of a search that found no missing or unreadable data in a segment.
+/// The result of a search that found no missing or unreadable data in a scan range.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Searched {
     examined: u64,
@@ -44,12 +44,12 @@ pub(super) struct Count {
     pub(super) is_unresolved: bool,
 }
 
-/// A segment with its bucket and shard.
+/// A scan range with its bucket and shard.
 #[derive(Clone, Copy)]
 struct Target<'a> {
     bucket: &'a BucketRecord,
     shard: ShardId,
-    segment: &'a ShardSegment,
+    scan_range: &'a ScanRange,
 }
 
 fn has_unreadable_data(page: &InspectedPage) -> bool {
@@ -58,13 +58,13 @@ fn has_unreadable_data(page: &InspectedPage) -> bool {
 }
 
 impl Scanner {
-    /// Counts all segments. Returns `None` if a node went down or returned in the meantime.
+    /// Counts all scan ranges. Returns `None` if a node went down or returned in the meantime.
     pub(super) async fn count_all(&mut self, count: &mut Count) -> Option<()> {
         let (catalog, assignment) = (self.monitor.catalog.clone(), Arc::clone(&count.assignment));
         self.report_unreadable(count);
         let stored = catalog.stored_shards().await.ok().flatten();
         let filled: Option<BTreeSet<_>> = stored.as_ref().map(|all| {
-            let suspects = self.suspects.iter().map(|segment| &segment.routing);
+            let suspects = self.suspects.iter().map(|scan_range| &scan_range.routing);
             all.iter().chain(suspects).filter_map(|shard| bucket_of(shard)).collect()
         });
         let is_on_demand = count.is_requested && self.has_few_objects(count, stored.as_ref()).await;
@@ -81,18 +81,18 @@ impl Scanner {
                 continue;
             }
             let is_doubtful = worst != Availability::Complete || count.evidence != Evidence::None;
-            let segments = ShardId::all_of(&bucket).flat_map(|(shard, routing)| {
-                assignment.led_segments(&routing).into_iter().map(move |it| (shard, it))
+            let scan_ranges = ShardId::all_of(&bucket).flat_map(|(shard, routing)| {
+                assignment.led_scan_ranges(&routing).into_iter().map(move |it| (shard, it))
             });
-            let segments: Vec<(ShardId, ShardSegment)> = segments.collect();
-            for (shard, segment) in &segments {
-                let target = Target { bucket: &bucket, shard: *shard, segment };
-                let is_stored = stored.as_ref().is_none_or(|all| all.contains(&segment.routing));
+            let scan_ranges: Vec<(ShardId, ScanRange)> = scan_ranges.collect();
+            for (shard, scan_range) in &scan_ranges {
+                let target = Target { bucket: &bucket, shard: *shard, scan_range };
+                let is_stored = stored.as_ref().is_none_or(|all| all.contains(&scan_range.routing));
                 let is_wanted = is_exposed
                     || self.conditions.is_search_owed
                     || (is_on_demand && is_doubtful && is_stored);
-                if self.suspects.contains(segment)
-                    || (is_wanted && !self.searched.contains_key(segment))
+                if self.suspects.contains(scan_range)
+                    || (is_wanted && !self.searched.contains_key(scan_range))
                 {
                     self.search(count, target).await?;
                 } else if is_stored {
@@ -103,18 +103,18 @@ impl Scanner {
         self.add(count, |tally| tally.base.is_partial |= count.missing.is_partial)
     }
 
-    /// Shows the reported objects that are unreadable at once, and has their segments searched.
+    /// Shows the reported objects that are unreadable at once, and has their scan ranges searched.
     fn report_unreadable(&mut self, count: &Count) {
         let mut found = RangeTally::default();
-        for (segment, page) in &count.missing.by_segment {
-            let bucket = bucket_of(&segment.routing).filter(|_| has_unreadable_data(page));
+        for (scan_range, page) in &count.missing.by_scan_range {
+            let bucket = bucket_of(&scan_range.routing).filter(|_| has_unreadable_data(page));
             let bucket = bucket.and_then(|id| self.monitor.catalog.registry().bucket_by_id(id));
             let Some(bucket) = bucket else { continue };
-            for (shard, _) in ShardId::all_of(&bucket).filter(|(_, it)| *it == segment.routing) {
+            for (shard, _) in ShardId::all_of(&bucket).filter(|(_, it)| *it == scan_range.routing) {
                 let counts = found.base.add_page(page);
-                found.add(shard, segment, counts);
+                found.add(shard, scan_range, counts);
             }
-            self.suspects.insert(segment.clone());
+            self.suspects.insert(scan_range.clone());
         }
         self.monitor.state.lock().raise_result(&found);
     }
@@ -122,8 +122,8 @@ impl Scanner {
     async fn has_few_objects(&self, count: &Count, stored: Option<&BTreeSet<Bytes>>) -> bool {
         let (Some(stored), mut sum) = (stored, 0_u64) else { return false };
         for shard in stored {
-            for segment in count.assignment.led_segments(shard) {
-                let versions = self.monitor.catalog.stored_versions(&segment).await;
+            for scan_range in count.assignment.led_scan_ranges(shard) {
+                let versions = self.monitor.catalog.stored_versions(&scan_range).await;
                 sum = sum.saturating_add(versions.unwrap_or(u64::MAX));
             }
             if sum > ON_DEMAND_MAX {
@@ -139,21 +139,22 @@ impl Scanner {
         self.monitor.state.lock().running_tally(assignment.down(), count.generation).map(change)
     }
 
-    /// Counts a segment without reading its objects. `worst` is the worst possible state of its data.
+    /// Counts a scan range without reading its objects. `worst` is the worst possible state of its
+    /// data.
     async fn count_from_total(
         &self,
         count: &Count,
         target: Target<'_>,
         worst: Availability,
     ) -> Option<()> {
-        let (Target { bucket, shard, segment }, catalog) = (target, &self.monitor.catalog);
-        let total = catalog.stored_versions(segment).await;
-        let (Ok(total), Ok(metadata)) = (total, catalog.metadata_availability(bucket, segment))
+        let (Target { bucket, shard, scan_range }, catalog) = (target, &self.monitor.catalog);
+        let total = catalog.stored_versions(scan_range).await;
+        let (Ok(total), Ok(metadata)) = (total, catalog.metadata_availability(bucket, scan_range))
         else {
             return self.add(count, |tally| tally.base.is_partial = true);
         };
-        let reported = count.missing.by_segment.get(segment);
-        let searched = self.searched.get(segment).filter(|it| it.examined == total);
+        let reported = count.missing.by_scan_range.get(scan_range);
+        let searched = self.searched.get(scan_range).filter(|it| it.examined == total);
         let is_exact = metadata != Availability::Complete
             || (count.evidence == Evidence::None
                 && (worst == Availability::Complete || searched.is_some()));
@@ -165,34 +166,35 @@ impl Scanner {
             Availability::Degraded => (total, 0),
             Availability::Unreadable | Availability::Lost => (0, total),
         };
-        let is_rebuilding = catalog.coordinator().is_rebuilding(segment.partition);
+        let is_rebuilding = catalog.coordinator().is_rebuilding(scan_range.partition);
         self.add(count, |tally| {
             tally.base.examined = tally.base.examined.saturating_add(total);
             tally.base.degraded = tally.base.degraded.saturating_add(degraded);
             tally.base.is_partial |= !is_exact || is_rebuilding;
             let incomplete = reported.iter().flat_map(|page| &page.incomplete_partitions);
             tally.base.incomplete_partitions.extend(incomplete);
-            tally.add(shard, segment, ShardTally { unreadable, ..ShardTally::default() });
+            tally.add(shard, scan_range, ShardTally { unreadable, ..ShardTally::default() });
         })
     }
 
-    /// Examines every object of a segment. A segment with missing or unreadable data is searched
-    /// again by the next count that still has a reason to.
+    /// Examines every object of a scan range. A scan range with missing or unreadable data is
+    /// searched again by the next count that still has a reason to.
     async fn search(&mut self, count: &mut Count, target: Target<'_>) -> Option<()> {
-        let (Target { bucket, shard, segment }, monitor) = (target, Arc::clone(&self.monitor));
+        let (Target { bucket, shard, scan_range }, monitor) = (target, Arc::clone(&self.monitor));
         let (mut cursor, causes) =
             (Some(ShardCursor::default()), Arc::clone(&self.conditions.causes));
         let (mut found, mut affected, mut is_intact) = (Searched::default(), 0, true);
-        self.searched.remove(segment);
+        self.searched.remove(scan_range);
         while let Some(position) = cursor {
             let page_started = monitor.clock().monotonic();
-            let page = match monitor.catalog.inspect_segment(bucket, segment, &position).await {
+            let page = match monitor.catalog.inspect_scan_range(bucket, scan_range, &position).await
+            {
                 Ok(page) => page,
                 Err(error) => return self.add_failure(count, target, &error),
             };
             let counts = self.add(count, |tally| {
                 let counts = tally.base.add_page(&page);
-                tally.add(shard, segment, counts);
+                tally.add(shard, scan_range, counts);
                 counts
             })?;
             let lacks_bytes = !page.incomplete_partitions.is_empty();
@@ -208,12 +210,12 @@ impl Scanner {
         }
         // With every node up, only an offline disk or a failed probe leaves an object degraded.
         if is_intact && (found.degraded == 0 || !count.assignment.down().is_empty()) {
-            self.suspects.remove(segment);
+            self.suspects.remove(scan_range);
             self.searched
-                .extend((causes == self.conditions.causes).then(|| (segment.clone(), found)));
+                .extend((causes == self.conditions.causes).then(|| (scan_range.clone(), found)));
         }
         // The count of a split shard is known only after the results of all nodes are gathered.
-        if segment.is_whole_shard() {
+        if scan_range.is_whole_shard() {
             monitor.lower_acknowledged(shard, affected).await;
         }
         Some(())
@@ -229,7 +231,7 @@ impl Scanner {
         let is_offline = matches!(error, InspectError::NoReplica);
         count.is_unresolved = true;
         self.add(count, |tally| {
-            tally.add(target.shard, target.segment, ShardTally { is_offline, ..<_>::default() });
+            tally.add(target.shard, target.scan_range, ShardTally { is_offline, ..<_>::default() });
             tally.base.is_partial = true;
         })
     }

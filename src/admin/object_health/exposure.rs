@@ -43,7 +43,7 @@ impl Exposure {
         let count = |partition: Partition| {
             let replicas = ReplicaSet::of(layout, partition);
             let mut holders: BTreeSet<NodeId> = replicas.owners(width).iter().copied().collect();
-            if let Some(moving) = layout.shift(partition).filter(|it| !it.is_over()) {
+            if let Some(moving) = layout.reassignment(partition).filter(|it| !it.is_over()) {
                 holders.extend(moving.before.iter().take(width).map(|it| it.node));
                 holders.extend(&moving.leaving);
             }

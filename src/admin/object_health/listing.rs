@@ -127,8 +127,8 @@ impl ObjectMonitor {
                         page.skip(name, shard.index, error);
                         // The other ranges of the shard have different replicas.
                         let layout = self.catalog.coordinator().layout().ok();
-                        let failed = layout.map(|it| it.segment_of_key(&routing, &at.from));
-                        position = failed.and_then(|segment| at.after(bucket, &segment));
+                        let failed = layout.map(|it| it.scan_range_of_key(&routing, &at.from));
+                        position = failed.and_then(|scan_range| at.after(bucket, &scan_range));
                     }
                 }
             }

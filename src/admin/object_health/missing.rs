@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use quorate_base::env::{Monotonic, log};
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_base::types::NodeId;
 use quorate_blob::ObjectName;
 use quorate_catalog::{Assignment, InspectedPage, WeakestPart};
@@ -47,7 +47,7 @@ impl MissingReports {
 /// The reported objects whose data is incomplete.
 #[derive(Default)]
 pub(super) struct MissingObjects {
-    pub(super) by_segment: BTreeMap<ShardSegment, InspectedPage>,
+    pub(super) by_scan_range: BTreeMap<ScanRange, InspectedPage>,
     /// Whether some reported objects or versions were not examined.
     pub(super) is_partial: bool,
 }
@@ -82,12 +82,12 @@ impl ObjectMonitor {
     ) -> MissingObjects {
         let (mut missing, mut seen) = (MissingObjects::default(), BTreeSet::new());
         for object in objects {
-            let segment = assignment.layout().segment_of_key(&object.routing, &object.sort);
-            let id = bucket_of(&object.routing).filter(|_| assignment.leads(segment.partition));
+            let scan_range = assignment.layout().scan_range_of_key(&object.routing, &object.sort);
+            let id = bucket_of(&object.routing).filter(|_| assignment.leads(scan_range.partition));
             let Some(bucket) = id.and_then(|id| self.catalog.registry().bucket_by_id(id)) else {
                 continue;
             };
-            let mut page = match self.catalog.inspect_object(&bucket, &segment, &object).await {
+            let mut page = match self.catalog.inspect_object(&bucket, &scan_range, &object).await {
                 Ok(page) => page,
                 Err(error) => {
                     log::debug!(bucket = %bucket.name, %error, "failed to examine an object");
@@ -102,7 +102,7 @@ impl ObjectMonitor {
                     && seen.insert((bucket.id, it.key.clone(), version))
             });
             missing.is_partial |= page.next.is_some();
-            let found = missing.by_segment.entry(segment).or_default();
+            let found = missing.by_scan_range.entry(scan_range).or_default();
             found.at_risk.append(&mut page.at_risk);
             found.incomplete_partitions.append(&mut page.incomplete_partitions);
         }

@@ -152,7 +152,7 @@ impl ObjectMonitor {
     async fn lower_acknowledged_of_split_shards(&self, layout: &Layout, tally: &Tally) {
         for bucket in self.catalog.registry().buckets() {
             for (shard, routing) in ShardId::all_of(&bucket) {
-                if !layout.segment_of_key(&routing, b"").is_whole_shard() {
+                if !layout.scan_range_of_key(&routing, b"").is_whole_shard() {
                     let affected = tally.shards.get(&shard).map_or(0, |it| it.affected());
                     self.lower_acknowledged(shard, affected).await;
                 }

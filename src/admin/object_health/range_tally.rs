@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_registry::ShardId;
 
 use super::tally::{ShardTally, Tally};
@@ -48,13 +48,14 @@ impl RangeTally {
         self.base.is_clean() && self.ranges.is_empty()
     }
 
-    /// Adds `counts` to a segment of `shard`.
-    pub(super) fn add(&mut self, shard: ShardId, segment: &ShardSegment, counts: ShardTally) {
+    /// Adds `counts` to a scan range of `shard`.
+    pub(super) fn add(&mut self, shard: ShardId, scan_range: &ScanRange, counts: ShardTally) {
         if counts == ShardTally::default() {
             return;
         }
-        let range = ScannedRange { shard, start: segment.start.clone(), end: segment.end.clone() };
-        match segment.is_whole_shard() {
+        let range =
+            ScannedRange { shard, start: scan_range.start.clone(), end: scan_range.end.clone() };
+        match scan_range.is_whole_shard() {
             true => self.base.shards.entry(shard).or_default().add(counts),
             false => self.ranges.entry(range).or_default().add(counts),
         }
@@ -112,7 +113,7 @@ impl RangeTally {
 mod tests {
     use bytes::Bytes;
 
-    use super::{RangeTally, ShardId, ShardSegment, ShardTally};
+    use super::{RangeTally, ScanRange, ShardId, ShardTally};
     use quorate_base::ring::Partition;
     use quorate_base::types::BucketId;
 
@@ -122,10 +123,10 @@ mod tests {
         let mut total = RangeTally::default();
         for &(start, end, lost) in reports {
             let (start, end) = (Bytes::from(start), end.map(Bytes::from));
-            let segment =
-                ShardSegment { partition: Partition(0), routing: Bytes::new(), start, end };
+            let scan_range =
+                ScanRange { partition: Partition(0), routing: Bytes::new(), start, end };
             let mut node = RangeTally::default();
-            node.add(shard, &segment, ShardTally { lost, ..ShardTally::default() });
+            node.add(shard, &scan_range, ShardTally { lost, ..ShardTally::default() });
             total.add_node(&node);
         }
         total.total().lost()

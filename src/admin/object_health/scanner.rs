@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics};
-use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
+use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_catalog::{Assignment, KnownDamage};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
@@ -100,7 +100,7 @@ pub(super) struct Causes {
 pub(super) struct Conditions {
     pub(super) causes: Arc<Causes>,
     layout: Option<LayoutVersion>,
-    /// Whether data may be lost, so that every segment must be searched.
+    /// Whether data may be lost, so that every scan range must be searched.
     pub(super) is_search_owed: bool,
 }
 
@@ -214,8 +214,8 @@ impl ScanState {
         self.result.raise_to(found);
     }
 
-    /// Returns whether a count should start. `suspects` is the number of objects and segments that
-    /// are reported to lack data.
+    /// Returns whether a count should start. `suspects` is the number of objects and scan ranges
+    /// that are reported to lack data.
     fn is_due(
         &self,
         conditions: &Conditions,
@@ -247,10 +247,10 @@ pub(super) struct Scanner {
     pub(super) durable: DurableState,
     /// The value of `durable` on disk.
     stored: DurableState,
-    /// The segments that need no further search under the current [`Causes`].
-    pub(super) searched: BTreeMap<ShardSegment, Searched>,
-    /// The segments that every count searches until their data is complete.
-    pub(super) suspects: BTreeSet<ShardSegment>,
+    /// The scan ranges that need no further search under the current [`Causes`].
+    pub(super) searched: BTreeMap<ScanRange, Searched>,
+    /// The scan ranges that every count searches until their data is complete.
+    pub(super) suspects: BTreeSet<ScanRange>,
     verification: Verification,
     sloppy: SloppyWrites,
     /// The earliest time at which the fetch queue is read again.
@@ -329,7 +329,7 @@ impl Scanner {
         }
         let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
         self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
-        let (mut peers, rebalance) = (monitor.gossip.peers(), layout.course());
+        let (mut peers, rebalance) = (monitor.gossip.peers(), layout.rebalance());
         self.observe_damage(&peers);
         // A returned member stores fragments in its reserved slots even while it is out.
         let stores = |node| {
@@ -409,17 +409,19 @@ impl Scanner {
         }
     }
 
-    /// Replaces each suspect segment with the segments that now contain its keys on this node.
+    /// Replaces each suspect scan range with the scan ranges that now contain its keys on this
+    /// node.
     fn update_suspects(&mut self, assignment: &Assignment) {
         let registry = self.monitor.catalog.registry();
         for old in std::mem::take(&mut self.suspects) {
             let exists = bucket_of(&old.routing).is_some_and(|id| !registry.is_deleted(id));
-            let is_part = |it: &ShardSegment| {
+            let is_part = |it: &ScanRange| {
                 exists
                     && it.start >= old.start
                     && old.end.as_ref().is_none_or(|end| it.start < *end)
             };
-            self.suspects.extend(assignment.led_segments(&old.routing).into_iter().filter(is_part));
+            self.suspects
+                .extend(assignment.led_scan_ranges(&old.routing).into_iter().filter(is_part));
         }
     }
 

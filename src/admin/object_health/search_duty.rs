@@ -47,7 +47,7 @@ impl SearchDuties {
     /// Updates the duties from the gossip of the members that are not out, including `me`.
     pub(super) fn observe(&mut self, me: NodeId, layout: &Layout, peers: &[PeerState]) {
         let members: BTreeSet<NodeId> = layout.members().iter().map(|it| it.node).collect();
-        let is_out = |node: NodeId| layout.course().is_out(node);
+        let is_out = |node: NodeId| layout.rebalance().is_out(node);
         self.others.retain(|node, duty| {
             let has_left = !members.contains(node);
             self.own.owes_search |=

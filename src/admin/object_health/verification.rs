@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_catalog::{Assignment, Catalog, CatalogError, ShardCursor};
 use quorate_registry::bucket_of;
 
@@ -22,30 +22,31 @@ const STEP_PAGES: usize = 16;
 pub(super) struct VerificationCursor {
     /// The end of the previous pass in Unix milliseconds, or zero before the first step.
     ended: u64,
-    /// The routing key and the first key of the segment in progress.
-    segment: Option<(Bytes, Bytes)>,
+    /// The routing key and the first key of the scan range in progress.
+    #[serde(rename = "segment")]
+    scan_range: Option<(Bytes, Bytes)>,
 }
 
 /// The state of the current pass.
 #[derive(Default)]
 pub(super) struct Verification {
-    /// The remaining segments, in descending order.
-    segments: Vec<ShardSegment>,
+    /// The remaining scan ranges, in descending order.
+    scan_ranges: Vec<ScanRange>,
     position: ShardCursor,
 }
 
-fn start_of(segment: &ShardSegment) -> (Bytes, Bytes) {
-    (segment.routing.clone(), segment.start.clone())
+fn start_of(scan_range: &ScanRange) -> (Bytes, Bytes) {
+    (scan_range.routing.clone(), scan_range.start.clone())
 }
 
 impl Verification {
-    /// Verifies a few pages if a pass is due. Returns the segments that have objects at risk.
+    /// Verifies a few pages if a pass is due. Returns the scan ranges that have objects at risk.
     pub(super) async fn step(
         &mut self,
         catalog: &Catalog,
         assignment: &Assignment,
         cursor: &mut VerificationCursor,
-    ) -> Result<Vec<ShardSegment>, CatalogError> {
+    ) -> Result<Vec<ScanRange>, CatalogError> {
         let clock = &catalog.coordinator().context().clock;
         let (started, now, mut suspects) = (clock.monotonic(), clock.wall().0, Vec::new());
         if cursor.ended == 0 {
@@ -54,38 +55,40 @@ impl Verification {
         if now.abs_diff(cursor.ended) < PASS_PAUSE_MS {
             return Ok(suspects);
         }
-        if self.segments.is_empty() {
+        if self.scan_ranges.is_empty() {
             let Some(shards) = catalog.stored_shards().await? else { return Ok(suspects) };
-            self.segments.extend(shards.iter().flat_map(|shard| assignment.led_segments(shard)));
-            self.segments.retain(|segment| Some(start_of(segment)) >= cursor.segment);
-            self.segments.reverse();
+            self.scan_ranges
+                .extend(shards.iter().flat_map(|shard| assignment.led_scan_ranges(shard)));
+            self.scan_ranges.retain(|scan_range| Some(start_of(scan_range)) >= cursor.scan_range);
+            self.scan_ranges.reverse();
         }
         for _ in 0..STEP_PAGES {
             if clock.monotonic().since(started) < STEP_TIME {
                 suspects.extend(self.verify_page(catalog).await);
             }
         }
-        cursor.segment = self.segments.last().map(start_of);
-        if cursor.segment.is_none() {
+        cursor.scan_range = self.scan_ranges.last().map(start_of);
+        if cursor.scan_range.is_none() {
             cursor.ended = now;
         }
         Ok(suspects)
     }
 
-    /// Verifies the next page. Returns its segment if the page is unreadable or has objects at risk.
-    async fn verify_page(&mut self, catalog: &Catalog) -> Option<ShardSegment> {
-        let (segment, position) = (self.segments.pop()?, std::mem::take(&mut self.position));
-        let bucket = catalog.registry().bucket_by_id(bucket_of(&segment.routing)?)?;
-        match catalog.inspect_segment(&bucket, &segment, &position).await {
+    /// Verifies the next page. Returns its scan range if the page is unreadable or has objects at
+    /// risk.
+    async fn verify_page(&mut self, catalog: &Catalog) -> Option<ScanRange> {
+        let (scan_range, position) = (self.scan_ranges.pop()?, std::mem::take(&mut self.position));
+        let bucket = catalog.registry().bucket_by_id(bucket_of(&scan_range.routing)?)?;
+        match catalog.inspect_scan_range(&bucket, &scan_range, &position).await {
             Ok(page) if page.at_risk.is_empty() => {
                 self.position = page.next?;
-                self.segments.push(segment);
+                self.scan_ranges.push(scan_range);
                 None
             }
-            Ok(_) => Some(segment),
+            Ok(_) => Some(scan_range),
             Err(error) => {
                 log::debug!(bucket = %bucket.name, %error, "failed to verify a page of objects");
-                Some(segment)
+                Some(scan_range)
             }
         }
     }

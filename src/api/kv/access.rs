@@ -31,13 +31,13 @@ pub(super) fn authorize(
 ) -> Result<Arc<BucketRecord>, KvError> {
     let bucket = registry.bucket(&route.bucket).ok_or(CatalogError::NoSuchBucket)?;
     let operation = route.operation;
-    let lets = |right| bucket.lets(caller.account(), right);
+    let allows = |right| bucket.allows(caller.account(), right);
     match operation {
         // Each operation of a batch is authorized separately.
-        Operation::Batch if lets(Right::Read) || lets(Right::Write) => {}
+        Operation::Batch if allows(Right::Read) || allows(Right::Write) => {}
         Operation::Batch => return Err(no_grant()),
         Operation::Scan | Operation::DeletePrefix => {
-            if !lets(Right::Read) || !lets(operation.right()) {
+            if !allows(Right::Read) || !allows(operation.right()) {
                 return Err(no_grant());
             }
             if !caller.has_all_rights() {
@@ -64,7 +64,7 @@ pub(super) fn authorize_key(
     (operation, key): (Operation, &str),
     call: impl FnOnce() -> CallContext,
 ) -> Result<(), KvError> {
-    if !bucket.lets(caller.account(), operation.right()) {
+    if !bucket.allows(caller.account(), operation.right()) {
         return Err(no_grant());
     }
     if caller.has_all_rights() {

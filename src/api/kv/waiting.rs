@@ -227,7 +227,7 @@ impl WaitingReads {
     fn is_cut_off(&self) -> bool {
         let coordinator = self.catalog.coordinator();
         coordinator.layout().is_ok_and(|layout| {
-            let members = layout.members().iter().filter(|it| !layout.course().is_out(it.node));
+            let members = layout.members().iter().filter(|it| !layout.rebalance().is_out(it.node));
             2 * members.clone().filter(|it| coordinator.is_live(it.node)).count() <= members.count()
         })
     }

@@ -55,6 +55,8 @@ pub(crate) struct FrontendState {
     pub(crate) limiter: RateLimiter,
     /// The headers that are removed from a request after its signature has been verified.
     pub(crate) ignored_headers: OnceLock<Vec<IgnoredHeader>>,
+    /// The CORS rule of the buckets that have no CORS configuration.
+    pub(crate) default_cors: OnceLock<quorate_registry::settings::CorsRule>,
     /// The feed of changes, without which clients cannot listen.
     pub(crate) watch_hub: OnceLock<WatchHub>,
     /// The sender of `s3:ObjectAccessed` events.

@@ -103,6 +103,7 @@ impl S3Frontend {
             entropy: config.entropy,
             admission: Admission::new(config.requests_max, config.bodies_max),
             ignored_headers: OnceLock::new(),
+            default_cors: OnceLock::new(),
             watch_hub: OnceLock::new(),
             deletion_slots: tokio::sync::Semaphore::new(super::call::DELETION_SLOTS),
             notifier: OnceLock::new(),
@@ -133,6 +134,20 @@ impl S3Frontend {
     pub fn with_ignored_headers(self, names: Vec<IgnoredHeader>) -> Self {
         self.shared.ignored_headers.get_or_init(|| names);
         self
+    }
+
+    /// Lets web pages from `origins` use the buckets that have no CORS configuration.
+    #[doc(hidden)]
+    pub fn allow_origins(&self, origins: &[String]) {
+        if !origins.is_empty() {
+            self.shared.default_cors.get_or_init(|| cors::default_rule(origins));
+        }
+    }
+
+    /// Accepts Signature Version 2 in the `Authorization` header from now on.
+    #[doc(hidden)]
+    pub fn accept_version_2_headers(&self) {
+        self.shared.authenticator.accept_version_2_headers();
     }
 
     /// Changes the limits that derive from the maximum number of in-flight requests.
@@ -222,10 +237,6 @@ impl S3Frontend {
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(reply::LEVEL)) {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
-        if let Some(bucket) = self.shared.catalog.registry().bucket(&bucket) {
-            cors::add_headers(&bucket.settings.cors, cors_request.as_ref(), &mut reply);
-            BucketTraffic::of(&bucket).count_request(status_class(&reply));
-        }
         // Clients discover a bucket's region by sending an unsigned HEAD and reading this header
         // from the 403 response.
         if is_region_probe && reply.status() == StatusCode::FORBIDDEN {
@@ -233,6 +244,12 @@ impl S3Frontend {
         }
         reply::insert(&mut reply, reply::REQUEST_ID, &ids.request);
         reply::insert(&mut reply, reply::HOST_ID, &ids.host);
+        let record = self.shared.catalog.registry().bucket(&bucket);
+        let rules = cors::rules_of(record.as_deref(), self.shared.default_cors.get());
+        cors::add_headers(rules, cors_request.as_ref(), &mut reply);
+        if let Some(record) = record {
+            BucketTraffic::of(&record).count_request(status_class(&reply));
+        }
         audit_notes::reply(name, &reply);
         record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
         self.shared.limiter.delay_rejection(reply)
@@ -320,7 +337,11 @@ impl S3Frontend {
     ) -> Result<Dispatch, S3Error> {
         self.check_ready()?;
         if cors::is_preflight(&request) {
-            let reply = cors::preflight(self.shared.catalog.registry(), &request)?;
+            let reply = cors::preflight(
+                self.shared.catalog.registry(),
+                self.shared.default_cors.get(),
+                &request,
+            )?;
             return Ok(Dispatch::Responded("Preflight", reply));
         }
         let now = self.shared.clock.wall();
@@ -481,7 +502,7 @@ impl S3Frontend {
                 .catalog
                 .registry()
                 .bucket(name)
-                .is_some_and(|it| it.lets(owner, Right::Read))
+                .is_some_and(|it| it.allows(owner, Right::Read))
         };
         caller.owner().is_some_and(can_read)
             && !signature::is_root_domain(&request.host, &self.shared.root_domains)

@@ -155,7 +155,7 @@ impl<V: Content> Acceptor<V> {
         match incoming.request {
             Request::Prepare { ballot, inquiry } => {
                 self.promised = ballot;
-                let accepted = self.standing(partition_state).cloned();
+                let accepted = self.current_value(partition_state).cloned();
                 let evidence =
                     inquiry.map(|query| self.report_attempts(rules, partition_state, &query));
                 Effect::StoreThenAnswer(AcceptorResponse::Promised {
@@ -180,7 +180,7 @@ impl<V: Content> Acceptor<V> {
         ballot: Ballot,
         base: Option<Ballot>,
     ) -> bool {
-        let held = self.standing(partition_state).map(|held| held.ballot);
+        let held = self.current_value(partition_state).map(|held| held.ballot);
         self.accepted_ballot() >= Some(ballot)
             || rules.confirms_offer(partition_state.memory, held, base)
     }
@@ -210,8 +210,14 @@ impl<V: Content> Acceptor<V> {
     /// Returns the current value. A tombstone at or below the purge watermark counts as absent even
     /// before it is erased, so that replicas agree whether or not they have erased it yet.
     #[must_use]
-    pub fn standing(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
+    #[doc(hidden)]
+    pub fn current_value(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
         self.accepted.as_ref().filter(|accepted| !is_purged(accepted, partition_state))
+    }
+
+    #[doc(hidden)]
+    pub fn standing(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
+        self.current_value(partition_state)
     }
 
     /// Returns the reason to reject a prepare or accept request, if there is one.
@@ -496,7 +502,7 @@ mod tests {
 
         acceptor.lose();
 
-        assert_eq!(acceptor.standing(&partition_state(0, 0)), None);
+        assert_eq!(acceptor.current_value(&partition_state(0, 0)), None);
         assert_eq!(acceptor.promised(), Ballot::at(5));
         let AcceptorResponse::Refused(rejection) =
             send_request(&mut acceptor, &partition_state(0, 0), accept(2))
@@ -514,7 +520,7 @@ mod tests {
         send_request(&mut deleted, &partition_state(0, 0), accept(4));
 
         let ballot = |acceptor: &Acceptor<u64>, purged| {
-            acceptor.standing(&partition_state(purged, purged)).map(|accepted| accepted.ballot)
+            acceptor.current_value(&partition_state(purged, purged)).map(|accepted| accepted.ballot)
         };
 
         assert_eq!(ballot(&live, 5), Some(Ballot::at(3)));

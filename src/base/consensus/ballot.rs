@@ -78,10 +78,16 @@ impl BallotGenerator {
     ///
     /// `now` is the node's hybrid clock, whereas `above` comes from peers. Even if `above` is far
     /// in the future, it affects only this ballot and never advances the clock (rule 2).
-    pub fn draw(&mut self, era: u32, now: HybridTime, above: HybridTime) -> Ballot {
+    #[doc(hidden)]
+    pub fn generate(&mut self, era: u32, now: HybridTime, above: HybridTime) -> Ballot {
         let time = now.max(HybridTime(above.0.saturating_add(1)));
         self.serial = self.serial.saturating_add(1);
         Ballot { era, time, node: self.node, boot: self.boot, serial: self.serial }
+    }
+
+    #[doc(hidden)]
+    pub fn draw(&mut self, era: u32, now: HybridTime, above: HybridTime) -> Ballot {
+        self.generate(era, now, above)
     }
 }
 
@@ -123,7 +129,7 @@ mod tests {
                     *generator = BallotGenerator::new(node(proposer), *boot);
                 }
 
-                let ballot = generator.draw(era, HybridTime(now), HybridTime(above));
+                let ballot = generator.generate(era, HybridTime(now), HybridTime(above));
 
                 prop_assert!(generated.insert(ballot));
                 prop_assert!(ballot.time > HybridTime(above) && ballot.time >= HybridTime(now));
@@ -149,7 +155,7 @@ mod tests {
         let stamp = Stamp { time: HybridTime(u64::MAX), node: node(9) };
 
         let old = Ballot::legacy(0, stamp, 4, 7);
-        let round = BallotGenerator::new(node(1), 1).draw(1, HybridTime(5), HybridTime(0));
+        let round = BallotGenerator::new(node(1), 1).generate(1, HybridTime(5), HybridTime(0));
 
         assert!(round > old && old > Ballot::NONE);
     }
@@ -158,8 +164,8 @@ mod tests {
     fn different_boots_generate_different_ballots() {
         let [mut before, mut after] = [1, 2].map(|boot| BallotGenerator::new(node(1), boot));
 
-        let first = before.draw(1, HybridTime(5), HybridTime(0));
-        let again = after.draw(1, HybridTime(5), HybridTime(0));
+        let first = before.generate(1, HybridTime(5), HybridTime(0));
+        let again = after.generate(1, HybridTime(5), HybridTime(0));
 
         assert_ne!(first, again);
     }

@@ -8,7 +8,7 @@
 //!
 //! # Invariants
 //! The model in `tests/consensus_model/` searches for violations of these invariants, and must
-//! detect the faults that are planted in it. `docs/internals/paxos.md` describes the model's
+//! detect the faults that are planted in it. `docs/internals/testing.md` describes the model's
 //! coverage.
 //! 1. An acceptor's promised and accepted ballots never decrease, even across restarts (P1).
 //! 2. Each ballot has at most one value (P2). Chosen values form a chain: each one equals its

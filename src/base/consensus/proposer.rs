@@ -157,8 +157,14 @@ where
     }
 
     /// Returns the voter configuration.
-    pub fn electorate(&self) -> &VoterConfig {
+    #[doc(hidden)]
+    pub fn voter_config(&self) -> &VoterConfig {
         &self.voter_config
+    }
+
+    #[doc(hidden)]
+    pub fn electorate(&self) -> &VoterConfig {
+        self.voter_config()
     }
 
     /// Sends an unconditional write without a prepare phase (R1). Starts a full round instead if

@@ -9,11 +9,13 @@
 
 mod async_threads;
 mod blocking_pool;
+pub mod build_info;
 mod bulk_runtime;
 mod clock;
 mod cpu;
 mod deferred_wake;
 mod entropy;
+mod exported_mutations;
 mod future_set;
 pub mod log;
 pub mod metrics;

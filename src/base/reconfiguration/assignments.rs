@@ -100,8 +100,14 @@ impl ReplicaAssignments {
 
     /// Returns the voter configuration of this epoch.
     #[must_use]
-    pub fn electorate(&self) -> VoterConfig {
+    #[doc(hidden)]
+    pub fn voter_config(&self) -> VoterConfig {
         VoterConfig::new(self.number(), nodes(&self.owners))
+    }
+
+    #[doc(hidden)]
+    pub fn electorate(&self) -> VoterConfig {
+        self.voter_config()
     }
 
     /// Returns the number of this epoch's voter configuration.
@@ -112,8 +118,14 @@ impl ReplicaAssignments {
 
     /// Returns the assignment of `node`, if it is a replica.
     #[must_use]
-    pub fn seat(&self, node: NodeId) -> Option<&ReplicaAssignment> {
+    #[doc(hidden)]
+    pub fn assignment(&self, node: NodeId) -> Option<&ReplicaAssignment> {
         self.owners.iter().find(|assignment| assignment.node == node)
+    }
+
+    #[doc(hidden)]
+    pub fn seat(&self, node: NodeId) -> Option<&ReplicaAssignment> {
+        self.assignment(node)
     }
 
     /// Returns the assignments for the next epoch, `epoch`. Paxos must decide them as the direct
@@ -141,7 +153,7 @@ impl ReplicaAssignments {
             return Err(ReassignmentError::Joining(other.node));
         }
         // A wiped disk can no longer serve stale data, so it counts as settled.
-        let wiped = departed.iter().filter(|node| next.seat(**node).is_some());
+        let wiped = departed.iter().filter(|node| next.assignment(**node).is_some());
         let settled = progress.settled.iter().chain(wiped).copied().collect();
         match still_joining().next().is_some() || self.are_decisions_on_majority(&settled) {
             true => Ok(next),
@@ -194,7 +206,7 @@ impl ReplicaAssignments {
         let remaining_holders = majority(self.before.len()).saturating_sub(self.departed().len());
         self.before.is_empty()
             || remaining_holders + self.newcomers().count() >= majority(self.owners.len())
-            || self.electorate().is_majority(settled)
+            || self.voter_config().is_majority(settled)
     }
 
     /// Returns the nodes whose assignment ended with the previous epoch.
@@ -217,7 +229,7 @@ impl ReplicaAssignments {
         for proposal in proposed {
             let assignment = match *proposal {
                 ProposedReplica::Kept(node) => {
-                    *self.seat(node).ok_or(ReassignmentError::NotAnOwner(node))?
+                    *self.assignment(node).ok_or(ReassignmentError::NotAnOwner(node))?
                 }
                 ProposedReplica::Given { node, disk } => {
                     ReplicaAssignment { node, disk: Some(disk), since: epoch }

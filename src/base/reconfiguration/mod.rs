@@ -71,6 +71,7 @@
 //!   until it holds no row.
 
 mod assignments;
+mod protection;
 mod range_steps;
 mod reencoder;
 mod replica_state;
@@ -83,6 +84,7 @@ mod voters;
 pub use assignments::{
     ProposedReplica, ReassignmentError, ReplicaAssignment, ReplicaAssignments, ReplicaProgress,
 };
+pub use protection::Protection;
 pub use reencoder::Reencoder;
 pub use replica_state::{ReplicaState, ReplicaStatus};
 pub use rules::{
@@ -95,6 +97,8 @@ pub use steps::{
 pub use vote::Vote;
 pub use voters::VoterCandidates;
 
+#[cfg(test)]
+mod protection_tests;
 #[cfg(test)]
 mod rebalance_tests;
 #[cfg(test)]

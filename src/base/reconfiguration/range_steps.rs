@@ -4,7 +4,7 @@
 //! replicas does not matter. Each step replaces, adds or removes one replica. Adding replicas one at
 //! a time keeps the majorities of consecutive epochs intersecting.
 
-use crate::env::mutation::{Mutation, is_planted};
+use crate::env::mutation::has_bug;
 use crate::ring::{Epoch, LIST_LENGTH_MAX, LayoutAssignment, Partition, Reassignment, ShardRange};
 use crate::types::{DiskId, NodeId};
 
@@ -49,10 +49,10 @@ impl NextLayoutBuilder<'_> {
     /// Returns the range after its next step, or `None` if no step is possible now.
     fn advance_range(&mut self, range: &ShardRange) -> Option<ShardRange> {
         let partition = range.partition;
-        if !self.layout.shift(partition).is_none_or(Reassignment::is_over) {
+        if !self.layout.reassignment(partition).is_none_or(Reassignment::is_over) {
             self.record_progress(partition);
         }
-        let target = self.layout.course().goal.as_deref()?.range(partition)?;
+        let target = self.layout.rebalance().goal.as_deref()?.range(partition)?;
         if range == target {
             return None;
         }
@@ -64,7 +64,7 @@ impl NextLayoutBuilder<'_> {
             return None;
         }
         let change = self.next_change(range, target)?;
-        let next = match is_planted(Mutation::WidenAtOnce) {
+        let next = match has_bug("widen-at-once") {
             true => target.clone(),
             false => change.applied_to(range),
         };
@@ -100,7 +100,7 @@ impl NextLayoutBuilder<'_> {
         change: ReplicaChange,
     ) -> Option<()> {
         let current = ReplicaAssignments::of(self.layout, partition, replicas.len());
-        let propose = |node: &NodeId| match current.seat(*node).is_none() {
+        let propose = |node: &NodeId| match current.assignment(*node).is_none() {
             true => ProposedReplica::Given { node: *node, disk: DiskId::from_bytes([0; 16]) },
             false => ProposedReplica::Kept(*node),
         };

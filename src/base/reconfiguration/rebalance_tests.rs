@@ -63,7 +63,7 @@ fn run_steps(
         let alive = alive.filter(|other| !dead.iter().any(|name| node(*name) == *other));
         let reports: BTreeMap<NodeId, MoveProgress> =
             alive.map(|node| (node, finished_report())).collect();
-        let voters = layout.deciders().nodes;
+        let voters = layout.voters().nodes;
         let running = voters.iter().filter(|node| reports.contains_key(node)).count();
         if running < crate::consensus::majority(voters.len()) {
             break;
@@ -87,9 +87,13 @@ fn factors() -> impl Strategy<Value = BTreeSet<usize>> {
 }
 
 fn assert_members(layout: &Layout, wanted: &BTreeSet<u8>) -> Result<(), TestCaseError> {
-    prop_assert!(layout.course().goal.is_none(), "the plan is stuck at {:?}", layout.course());
+    prop_assert!(
+        layout.rebalance().goal.is_none(),
+        "the plan is stuck at {:?}",
+        layout.rebalance()
+    );
     let actual: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();
-    let voters = layout.deciders().nodes;
+    let voters = layout.voters().nodes;
     prop_assert!(!voters.is_empty() && voters.iter().all(|node| actual.contains(node)));
     prop_assert_eq!(actual, wanted.iter().copied().map(node).collect::<BTreeSet<_>>());
     Ok(())
@@ -169,7 +173,7 @@ fn healing_completes_with_any_set_of_replication_factors() {
             .ring_partitions()
             .map(|it| [&first, &layout, layout.target()].map(|of| of.preference_list(it)));
         let stuck: Vec<_> = lists.filter(|[_, now, target]| now != target).collect();
-        assert!(layout.course().goal.is_none(), "{nodes} nodes, {factors:?}: {stuck:?}");
+        assert!(layout.rebalance().goal.is_none(), "{nodes} nodes, {factors:?}: {stuck:?}");
     }
 }
 
@@ -185,7 +189,7 @@ fn healing_completes_with_a_reserved_slot() {
         let layout = healed(&first, &factors, node(1), width);
 
         let lists: Vec<_> = layout.ring_partitions().map(|it| layout.preference_list(it)).collect();
-        assert!(layout.course().goal.is_none(), "{nodes} nodes, {factors:?}: {lists:?}");
+        assert!(layout.rebalance().goal.is_none(), "{nodes} nodes, {factors:?}: {lists:?}");
         assert!(lists.iter().all(|list| list.fallbacks(width - 1) == [node(1)]), "{lists:?}");
     }
 }
@@ -209,7 +213,7 @@ proptest! {
 
         let first = first.unwrap();
         let layout = committed(&first, &after, &none_down);
-        prop_assert_eq!(layout.deciders(), first.deciders(), "new members must not vote yet");
+        prop_assert_eq!(layout.voters(), first.voters(), "new members must not vote yet");
         // The nodes in `late` stay down until the others have made all possible progress.
         let layout = run_steps(layout, &late, &copies, STEPS_MAX);
         let layout = run_steps(layout, &none_down, &copies, STEPS_MAX);
@@ -234,13 +238,13 @@ proptest! {
 
         let layout = run_plan(&first);
 
-        prop_assert!(layout.course().goal.is_none());
-        let voters = layout.deciders().nodes;
+        prop_assert!(layout.rebalance().goal.is_none());
+        let voters = layout.voters().nodes;
         for lost in &all {
             let left = voters.iter().filter(|it| layout.member(**it).unwrap().zone != lost.zone);
             prop_assert!(left.count() * 2 > voters.len(), "{zones:?}: {voters:?}");
         }
-        prop_assert_eq!(run_plan(&layout).deciders().nodes, voters);
+        prop_assert_eq!(run_plan(&layout).voters().nodes, voters);
     }
 
     #[test]
@@ -255,7 +259,7 @@ proptest! {
 
         let layout = run_steps(committed(&first, &after, &none_down), &after, &factors, STEPS_MAX);
 
-        prop_assert_eq!(layout.deciders().nodes, first.deciders().nodes);
+        prop_assert_eq!(layout.voters().nodes, first.voters().nodes);
         assert_members(&run_steps(layout, &none_down, &factors, STEPS_MAX), &after)?;
     }
 

@@ -1,5 +1,6 @@
 //! The interface through which a membership change waits for the re-encoding of objects.
 
+use super::protection::Protection;
 use crate::ring::Layout;
 use crate::types::ReencodingProgress;
 
@@ -10,4 +11,10 @@ pub trait Reencoder: Send + Sync {
 
     /// Describes how a change from `layout` to `target` affects erasure-coded objects.
     fn notes(&self, layout: &Layout, target: &Layout) -> Vec<String>;
+
+    /// Returns the space and the failure tolerance of the `STANDARD` class in `layout`.
+    #[doc(hidden)]
+    fn standard_protection(&self, _layout: &Layout, _replicas: usize) -> Option<Protection> {
+        None
+    }
 }

@@ -49,7 +49,7 @@ impl ReplicaState {
     /// is no earlier data.
     #[must_use]
     pub fn founding(node: NodeId, disk: DiskId, assignments: ReplicaAssignments) -> Self {
-        let caught_up_for = assignments.seat(node).map(|assignment| assignment.since);
+        let caught_up_for = assignments.assignment(node).map(|assignment| assignment.since);
         Self { caught_up_for, ..Self::empty(node, disk, assignments) }
     }
 
@@ -73,8 +73,14 @@ impl ReplicaState {
 
     /// Returns the assignments of the epoch that the node serves.
     #[must_use]
-    pub const fn seats(&self) -> &ReplicaAssignments {
+    #[doc(hidden)]
+    pub const fn assignments(&self) -> &ReplicaAssignments {
         &self.assignments
+    }
+
+    #[doc(hidden)]
+    pub const fn seats(&self) -> &ReplicaAssignments {
+        self.assignments()
     }
 
     /// Adopts decided assignments, unless they belong to an earlier epoch. Within the same epoch,
@@ -107,7 +113,7 @@ impl ReplicaState {
     /// Returns the status that the replica would have after adopting these assignments.
     #[must_use]
     pub fn worth_in(&self, assignments: &ReplicaAssignments) -> ReplicaStatus {
-        match assignments.seat(self.node) {
+        match assignments.assignment(self.node) {
             None => ReplicaStatus::Spare,
             Some(assignment) if replica_counts(assignment.since, self.caught_up_for) => {
                 ReplicaStatus::Counts
@@ -131,7 +137,7 @@ impl ReplicaState {
     /// epoch](Self::counted_before).
     pub fn merge(&mut self, from: NodeId) {
         self.merged.insert(from);
-        let assignment = self.assignments.seat(self.node);
+        let assignment = self.assignments.assignment(self.node);
         // A wiped disk cannot join in the same epoch. The node may have voted in this epoch before
         // the wipe, and the previous replicas do not know those votes.
         let new_assignment = assignment.filter(|assignment| {

@@ -54,8 +54,8 @@ pub fn may_drop_replica(
     counting: &BTreeSet<NodeId>,
     merged_by: &BTreeSet<NodeId>,
 ) -> bool {
-    let replicas = assignments.electorate();
-    assignments.seat(node).is_none()
+    let replicas = assignments.voter_config();
+    assignments.assignment(node).is_none()
         && replicas.is_everybody(counting)
         && replicas.is_majority(merged_by)
 }
@@ -65,5 +65,5 @@ pub fn may_drop_replica(
 pub fn may_purge_tombstones(assignments: &ReplicaAssignments, agreement: &PurgeAgreement) -> bool {
     agreement.epoch == assignments.epoch
         && assignments.leaving.is_empty()
-        && assignments.electorate().is_everybody(&agreement.owners)
+        && assignments.voter_config().is_everybody(&agreement.owners)
 }

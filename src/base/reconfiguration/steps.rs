@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::majority;
-use crate::env::mutation::{Mutation, is_planted};
+use crate::env::mutation::has_bug;
 use crate::ring::{
     Epoch, LIST_LENGTH_MAX, Layout, LayoutAssignment, LayoutDraft, LayoutVersion, Member,
     Partition, Reassignment, VoterSet,
@@ -71,17 +71,23 @@ impl ReplicaAssignments {
         let list = layout.preference_list(partition);
         // All previous replicas of a range count, even if the range had more replicas then.
         let previous = list.fixed_replicas().map_or(n, |_| LIST_LENGTH_MAX);
-        Self::from_replicas(list.owners(n), layout.shift(partition), previous)
+        Self::from_replicas(list.owners(n), layout.reassignment(partition), previous)
     }
 
     /// Returns the assignments of the metadata voters.
     #[must_use]
-    pub fn of_deciders(voters: &VoterSet) -> Self {
+    #[doc(hidden)]
+    pub fn of_voters(voters: &VoterSet) -> Self {
         Self::from_replicas(
             &voters.nodes,
             Some(&voters.shift),
             voters.nodes.len().max(LIST_LENGTH_MAX),
         )
+    }
+
+    #[doc(hidden)]
+    pub fn of_deciders(voters: &VoterSet) -> Self {
+        Self::of_voters(voters)
     }
 
     fn from_replicas(replicas: &[NodeId], reassignment: Option<&Reassignment>, n: usize) -> Self {
@@ -225,8 +231,9 @@ impl<'a> NextLayoutBuilder<'a> {
         let mut next = layout.successor();
         next.course.word = input.word;
         let is_down = |node: &NodeId| !input.told.contains_key(node);
-        let lost: BTreeSet<NodeId> = layout.course().lost.iter().copied().filter(is_down).collect();
-        let out = layout.course().healing.out.keys().copied().filter(is_down);
+        let lost: BTreeSet<NodeId> =
+            layout.rebalance().lost.iter().copied().filter(is_down).collect();
+        let out = layout.rebalance().healing.out.keys().copied().filter(is_down);
         let absent: BTreeSet<NodeId> = out.chain(lost.iter().copied()).collect();
         Self {
             layout,
@@ -234,7 +241,7 @@ impl<'a> NextLayoutBuilder<'a> {
             epoch: Epoch::of(version, input.word),
             max_replication_factor: input.copies.last().copied().unwrap_or(1),
             limits: StepLimits::default(),
-            lost: if is_planted(Mutation::OutIsForgotten) { absent.clone() } else { lost },
+            lost: if has_bug("out-is-forgotten") { absent.clone() } else { lost },
             absent,
             next,
             has_changed: false,
@@ -260,11 +267,11 @@ impl<'a> NextLayoutBuilder<'a> {
 
     /// Advances one partition by at most one step.
     fn advance_partition(&mut self, partition: Partition) {
-        let is_stable = self.layout.shift(partition).is_none_or(Reassignment::is_over);
+        let is_stable = self.layout.reassignment(partition).is_none_or(Reassignment::is_over);
         if !is_stable {
             self.record_progress(partition);
         }
-        let Some(target) = self.layout.course().goal.as_deref() else { return };
+        let Some(target) = self.layout.rebalance().goal.as_deref() else { return };
         let list = self.layout.preference_list(partition);
         let wanted = target.preference_list(partition);
         if list.all() == wanted.all() {
@@ -449,8 +456,8 @@ impl<'a> NextLayoutBuilder<'a> {
     /// Advances the metadata voter set by at most one step. Voters that are leaving the cluster or
     /// are marked out are replaced first.
     fn advance_voters(&mut self) {
-        let voters = self.layout.deciders();
-        let assignments = ReplicaAssignments::of_deciders(&voters);
+        let voters = self.layout.voters();
+        let assignments = ReplicaAssignments::of_voters(&voters);
         let caught_up = self.nodes_where(|report| report.decides);
         let progress = ReplicaProgress { counting: caught_up.clone(), settled: caught_up };
         let mut next = voters.clone();
@@ -487,7 +494,7 @@ impl<'a> NextLayoutBuilder<'a> {
     /// Returns the next voter set, or `None` if it should not change now. At most one voter leaves
     /// per step.
     fn next_voters(&self, current: &[NodeId]) -> Option<Vec<NodeId>> {
-        self.layout.course().goal.as_ref()?;
+        self.layout.rebalance().goal.as_ref()?;
         let candidates = VoterCandidates::of(self.layout, self.limits.voters_min);
         let stays = |node: &NodeId| candidates.contains(*node);
         let is_up = |node: NodeId| self.input.told.contains_key(&node);
@@ -495,7 +502,7 @@ impl<'a> NextLayoutBuilder<'a> {
         // voter left before them, the remaining voters might lack a majority, and no further step
         // could be decided.
         let is_joining = |node: &NodeId| {
-            let assignments = ReplicaAssignments::of_deciders(&self.layout.deciders());
+            let assignments = ReplicaAssignments::of_voters(&self.layout.voters());
             assignments.newcomers().any(|slot| slot.node == *node)
         };
         let order = |(_, node): &(usize, &NodeId)| {
@@ -520,16 +527,19 @@ impl<'a> NextLayoutBuilder<'a> {
     /// Completes the plan once all partitions and voters match the target layout, and all leaving
     /// members are drained.
     fn finish_if_complete(&mut self) {
-        let Some(target) = self.layout.course().goal.as_deref() else { return };
-        if self.has_changed || self.next_voters(&self.layout.deciders().nodes).is_some() {
+        let Some(target) = self.layout.rebalance().goal.as_deref() else { return };
+        if self.has_changed || self.next_voters(&self.layout.voters().nodes).is_some() {
             return;
         }
         let is_at_target = |partition| {
             self.layout.preference_list(partition) == target.preference_list(partition)
-                && self.layout.shift(partition).is_none_or(|it| !self.layout.course().waits_for(it))
+                && self
+                    .layout
+                    .reassignment(partition)
+                    .is_none_or(|it| !self.layout.rebalance().waits_for(it))
         };
         let stays = |member: &Member| target.member(member.node).is_some();
-        let voters = self.layout.deciders();
+        let voters = self.layout.voters();
         let lost = &self.lost;
         let is_drained = |member: &Member| {
             let report = self.input.told.get(&member.node);

@@ -35,7 +35,7 @@ fn after(assignments: &ReplicaAssignments) -> Epoch {
 /// Builds a proposal in which current replicas stay and all other nodes join with their default
 /// disk.
 fn proposal(before: &ReplicaAssignments, names: &[u8]) -> Vec<ProposedReplica> {
-    let place = |name: &u8| match before.seat(node(*name)) {
+    let place = |name: &u8| match before.assignment(node(*name)) {
         Some(_) => ProposedReplica::Kept(node(*name)),
         None => ProposedReplica::Given { node: node(*name), disk: disk(*name) },
     };
@@ -269,7 +269,7 @@ proptest! {
             let counts = states.iter().filter(|state| state.worth_in(&assignments) == ReplicaStatus::Counts);
             let without_value: BTreeSet<NodeId> =
                 counts.map(ReplicaState::node).filter(|node| !ids(&holders).contains(node)).collect();
-            prop_assert!(!assignments.electorate().is_majority(&without_value), "{assignments:?} {holders:?}");
+            prop_assert!(!assignments.voter_config().is_majority(&without_value), "{assignments:?} {holders:?}");
         }
     }
 }

@@ -1,5 +1,15 @@
 //! Serialization of a layout for storage and transfer. Decoding validates the layout and its
 //! digest.
+//!
+//! A layout has the members, a digest and one preference list for each partition. Nodes are stored
+//! as `u16` indexes into the member list, and `0xffff` means none. Every layout after the first has
+//! the rebalance state (`rebalance.rs`) in its field `course`. The optional field `absences` lists
+//! sole holders and members that are written off.
+//!
+//! The limit of 63 MiB follows from the largest peer message. With 65,536 partitions, the
+//! preference lists take 2.6 MB, and 32,768 ranges take about 11.5 MB. A plan doubles both. A
+//! reassigned partition adds 32 bytes for each replica, or 64 while one is joining. Each Paxos
+//! phase transfers the whole layout to the voters within a twelfth of the request deadline.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::{ByteArray, ByteBuf, Bytes};
@@ -56,7 +66,7 @@ impl Serialize for Layout {
             partitions: self.partitions(),
             members: self.members(),
             lists: Bytes::new(&lists),
-            course: Some(self.course()).filter(|course| **course != Rebalance::default()),
+            course: Some(self.rebalance()).filter(|course| **course != Rebalance::default()),
             absences: self.absences(),
             digest: Bytes::new(&digest),
         };

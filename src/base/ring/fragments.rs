@@ -1,10 +1,14 @@
 //! Erasure code placement checks: whether a code fits a layout and survives the loss of a zone.
+//! In a cluster with one zone, named servers take the place of zones throughout this module.
 
 use std::collections::BTreeMap;
 
+use super::automatic_code::MemberSpace;
+use super::domains::DomainLevel;
 use super::layout::Layout;
+use super::member::Member;
 use super::token::Partition;
-use crate::types::{Code, Zone};
+use crate::types::Code;
 
 /// The replication factor used as the baseline. If this many replicas of a partition would survive
 /// the loss of a zone, a code must survive it too.
@@ -17,6 +21,7 @@ pub struct FragmentPlacement {
     /// fragments in one zone. Element `i` applies to a code with `i + 1` fragments. The vector is
     /// as long as the shortest preference list.
     zone_loads: Vec<usize>,
+    pub(super) space: MemberSpace,
 }
 
 impl FragmentPlacement {
@@ -39,20 +44,29 @@ impl FragmentPlacement {
     pub fn is_zone_safe(&self, code: Code) -> bool {
         self.zone_load(code).is_some_and(|load| load <= code.parity())
     }
+
+    /// Returns whether `replicas` keep a majority without a zone, if three replicas would.
+    pub(super) fn keeps_majority(&self, replicas: usize) -> bool {
+        let keeps = |replicas: usize| {
+            let loads = &self.zone_loads[..replicas.min(self.zone_loads.len())];
+            loads.last().is_none_or(|load| load * 2 < loads.len())
+        };
+        keeps(replicas) || !keeps(BASELINE_REPLICATION_FACTOR)
+    }
 }
 
 impl Layout {
     /// Returns the target layout of the plan in progress, or this layout if there is no plan.
     #[must_use]
     pub fn target(&self) -> &Self {
-        self.course().goal.as_deref().unwrap_or(self)
+        self.rebalance().goal.as_deref().unwrap_or(self)
     }
 
     /// Returns whether a plan in progress will make some preference list shorter than every current
     /// list.
     #[must_use]
     pub fn is_shrinking(&self) -> bool {
-        self.course()
+        self.rebalance()
             .goal
             .as_ref()
             .is_some_and(|target| target.shortest_list() < self.shortest_list())
@@ -73,7 +87,10 @@ impl Layout {
             one.into_iter().zip(other).map(|(one, other)| one.max(other)).collect()
         };
         let loads = self.ring_partitions().map(|partition| self.zone_loads(partition));
-        FragmentPlacement { zone_loads: loads.reduce(worst).unwrap_or_default() }
+        FragmentPlacement {
+            zone_loads: loads.reduce(worst).unwrap_or_default(),
+            space: MemberSpace::of(self.members()),
+        }
     }
 
     fn shortest_list(&self) -> usize {
@@ -84,15 +101,22 @@ impl Layout {
     /// Returns the zone load of each prefix of the preference list of `partition`.
     fn zone_loads(&self, partition: Partition) -> Vec<usize> {
         let list = self.preference_list(partition);
-        let members = list.all().iter().filter_map(|node| self.member(*node));
-        let zones: Vec<&Zone> = members.map(|member| &member.zone).collect();
-        if zones.iter().take(BASELINE_REPLICATION_FACTOR).all(|zone| Some(zone) == zones.first()) {
-            return vec![0; zones.len()];
-        }
-        let (mut counts, mut highest) = (BTreeMap::<&Zone, usize>::new(), 0);
-        let mut loads = Vec::with_capacity(zones.len());
-        for zone in zones {
-            let count = counts.entry(zone).or_default();
+        let members: Vec<&Member> = list.all().iter().filter_map(|it| self.member(*it)).collect();
+        let spans = |level: DomainLevel| {
+            let mut replicas = members.iter().take(BASELINE_REPLICATION_FACTOR);
+            replicas.any(|member| level.of(member) != level.of(members[0]))
+        };
+        let level = if spans(DomainLevel::Zone) {
+            DomainLevel::Zone
+        } else if members.iter().any(|it| it.server().is_some()) && spans(DomainLevel::Server) {
+            DomainLevel::Server
+        } else {
+            return vec![0; members.len()];
+        };
+        let (mut counts, mut highest) = (BTreeMap::<_, usize>::new(), 0);
+        let mut loads = Vec::with_capacity(members.len());
+        for member in members {
+            let count = counts.entry(level.of(member)).or_default();
             *count += 1;
             highest = highest.max(*count);
             loads.push(highest);

@@ -154,25 +154,38 @@ impl Layout {
 
     /// Returns the rebalance state.
     #[must_use]
-    pub const fn course(&self) -> &Rebalance {
+    #[doc(hidden)]
+    pub const fn rebalance(&self) -> &Rebalance {
         &self.rebalance
+    }
+
+    #[doc(hidden)]
+    pub const fn course(&self) -> &Rebalance {
+        self.rebalance()
     }
 
     /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
-    pub fn shift(&self, partition: Partition) -> Option<&Reassignment> {
+    #[doc(hidden)]
+    pub fn reassignment(&self, partition: Partition) -> Option<&Reassignment> {
         self.rebalance.shifts.get(&partition)
+    }
+
+    #[doc(hidden)]
+    pub fn shift(&self, partition: Partition) -> Option<&Reassignment> {
+        self.reassignment(partition)
     }
 
     /// Returns the current epoch of a partition.
     #[must_use]
     pub fn epoch(&self, partition: Partition) -> Epoch {
-        self.shift(partition).map_or(Epoch::FIRST, |reassignment| reassignment.epoch)
+        self.reassignment(partition).map_or(Epoch::FIRST, |reassignment| reassignment.epoch)
     }
 
     /// Returns the metadata voters.
     #[must_use]
-    pub fn deciders(&self) -> VoterSet {
+    #[doc(hidden)]
+    pub fn voters(&self) -> VoterSet {
         self.rebalance.deciders.clone().unwrap_or_else(|| VoterSet {
             nodes: self
                 .members
@@ -182,6 +195,11 @@ impl Layout {
                 .collect(),
             shift: Reassignment::default(),
         })
+    }
+
+    #[doc(hidden)]
+    pub fn deciders(&self) -> VoterSet {
+        self.voters()
     }
 
     /// Returns the ID of the cluster that this layout belongs to.
@@ -278,7 +296,7 @@ impl Layout {
             lists: self.ring_partitions().map(list).collect(),
             // Record the voters explicitly. Otherwise, a new member could become a voter by
             // default.
-            course: Rebalance { deciders: Some(self.deciders()), ..self.course().clone() },
+            course: Rebalance { deciders: Some(self.voters()), ..self.rebalance().clone() },
         }
     }
 

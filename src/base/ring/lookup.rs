@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::layout::Layout;
 use super::shared::{SharedInterval, SharedPool};
-use super::splits::{ShardRange, ShardSegment, Splits};
+use super::splits::{ScanRange, ShardRange, Splits};
 use super::token::{Partition, Token};
 
 /// The keys that a partition stores within its home.
@@ -23,7 +23,7 @@ pub enum PartitionBounds {
         split_shards: Vec<Bytes>,
     },
     /// A range of an index shard.
-    Range(ShardSegment),
+    Range(ScanRange),
 }
 
 /// A partition whose keys belonged to another partition in an earlier layout.
@@ -48,7 +48,7 @@ impl Layout {
     /// Returns the splits.
     #[must_use]
     pub const fn splits(&self) -> &Splits {
-        &self.course().splits
+        &self.rebalance().splits
     }
 
     /// Iterates over the ring partitions in the order of [`LayoutDraft::lists`](super::LayoutDraft).
@@ -129,11 +129,12 @@ impl Layout {
         Some(shard.ranges.get(shard.index_of(key))?.partition)
     }
 
-    /// Returns the segment of an index shard that contains an object key.
+    /// Returns the scan range of an index shard that contains an object key.
     #[must_use]
-    pub fn segment_of_key(&self, routing: &Bytes, key: &[u8]) -> ShardSegment {
+    #[doc(hidden)]
+    pub fn scan_range_of_key(&self, routing: &Bytes, key: &[u8]) -> ScanRange {
         let shard = self.splits().shard(routing);
-        shard.and_then(|shard| shard.segment(shard.index_of(key))).unwrap_or_else(|| ShardSegment {
+        shard.and_then(|shard| shard.scan_range(shard.index_of(key))).unwrap_or_else(|| ScanRange {
             partition: self.partition_of_key(routing, key),
             routing: routing.clone(),
             start: Bytes::new(),
@@ -141,13 +142,24 @@ impl Layout {
         })
     }
 
-    /// Returns the segments of an index shard in key order. A shard that is not split has one.
+    #[doc(hidden)]
+    pub fn segment_of_key(&self, routing: &Bytes, key: &[u8]) -> ScanRange {
+        self.scan_range_of_key(routing, key)
+    }
+
+    /// Returns the scan ranges of an index shard in key order. A shard that is not split has one.
     #[must_use]
-    pub fn segments_of_shard(&self, routing: &Bytes) -> Vec<ShardSegment> {
+    #[doc(hidden)]
+    pub fn scan_ranges_of_shard(&self, routing: &Bytes) -> Vec<ScanRange> {
         match self.splits().shard(routing) {
-            Some(shard) => (0..shard.ranges.len()).filter_map(|it| shard.segment(it)).collect(),
-            None => vec![self.segment_of_key(routing, b"")],
+            Some(shard) => (0..shard.ranges.len()).filter_map(|it| shard.scan_range(it)).collect(),
+            None => vec![self.scan_range_of_key(routing, b"")],
         }
+    }
+
+    #[doc(hidden)]
+    pub fn segments_of_shard(&self, routing: &Bytes) -> Vec<ScanRange> {
+        self.scan_ranges_of_shard(routing)
     }
 
     /// Returns the partitions that store the rows of an index shard, apart from its extents.
@@ -170,7 +182,7 @@ impl Layout {
         };
         let shard = splits.shards.get(shard)?;
         let Some(SharedInterval { home, start, end, .. }) = SharedInterval::of_shard(shard) else {
-            return shard.segment(range).map(PartitionBounds::Range);
+            return shard.scan_range(range).map(PartitionBounds::Range);
         };
         let start = if start == 0 { Vec::new() } else { start.to_be_bytes().to_vec() };
         Some(self.interval_bounds(home, start, Some(end.to_be_bytes().to_vec())))

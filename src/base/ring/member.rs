@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::domains::FailureDomain;
 use crate::types::{NodeId, Zone};
 
 /// A node's relative storage capacity. Only ratios matter, so any unit works (GiB, for example) if
@@ -41,8 +42,8 @@ pub struct Member {
     pub zone: Zone,
     /// The node's relative storage capacity.
     pub capacity: Capacity,
-    /// Labels set by the operator and ignored by placement. At most 64 tags of at most 255 bytes
-    /// each.
+    /// At most 64 labels of at most 255 bytes each. Placement ignores them, except for the reserved
+    /// label `quorate.server=NAME`, which names the node's server.
     #[serde(default)]
     pub tags: Vec<String>,
 }
@@ -52,6 +53,31 @@ impl Member {
     const TEXT_BYTES_MAX: usize = 255;
     /// The maximum number of tags per node.
     const TAGS_MAX: usize = 64;
+    /// The prefix of the tag that names the server. Every release preserves tags.
+    const SERVER_TAG: &'static str = "quorate.server=";
+
+    /// Returns the name of the node's server, if the node has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn server(&self) -> Option<&str> {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(Self::SERVER_TAG))
+    }
+
+    /// Returns this member on the server `name`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_server(mut self, name: &str) -> Self {
+        self.tags.retain(|tag| !tag.starts_with(Self::SERVER_TAG));
+        self.tags.push(format!("{}{name}", Self::SERVER_TAG));
+        self
+    }
+
+    /// Returns the node's server, which is the node itself if it names none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn machine(&self) -> FailureDomain<'_> {
+        self.server().map_or(FailureDomain::Node(self.node), FailureDomain::Server)
+    }
 
     /// Returns whether the zone name and the tags are within their limits.
     pub(super) fn text_is_bounded(&self) -> bool {

@@ -13,7 +13,8 @@
 //! 2. Zone spread takes priority over capacity. The first `n` nodes of a list include at most `L`
 //!    nodes of each zone, and at least `min(nodes of the zone, L - 1)`, where `L` is the smallest
 //!    number with `sum over zones of min(nodes of the zone, L) >= n`. At replication factor 3, the
-//!    replicas span three zones if the cluster has three, and both zones if it has two.
+//!    replicas span three zones if the cluster has three, and both zones if it has two. Within
+//!    that limit, a list is also spread over servers (see `Roster::server_limit`).
 //! 3. A node's fair share of all replicas is proportional to its capacity, within the limits of
 //!    invariants 1 and 2. At replication factor 3, no node holds more than `ceil(1.05 * fair)` or
 //!    fewer than `floor(0.95 * fair)` partitions.
@@ -22,6 +23,8 @@
 //! 5. Decoding rejects bytes that are not a valid layout, and never panics.
 
 mod absences;
+mod automatic_code;
+mod domains;
 mod encoding;
 mod error;
 mod fragments;
@@ -50,6 +53,8 @@ mod vnodes;
 mod property_tests;
 
 pub use absences::Absences;
+pub(crate) use domains::domains_survived;
+pub use domains::{DomainLevel, FailureDomain, FailuresSurvived};
 pub use error::LayoutError;
 pub use fragments::FragmentPlacement;
 pub use healing::{HealingState, OutMember};
@@ -65,7 +70,7 @@ pub use rebalance::{
 pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
 pub(crate) use shared::SharedInterval;
 pub use shared::SharedPool;
-pub use splits::{RANGES_MAX, ShardRange, ShardSegment, SplitShard, Splits, is_valid_boundary};
+pub use splits::{RANGES_MAX, ScanRange, ShardRange, SplitShard, Splits, is_valid_boundary};
 pub use token::{Partition, PartitionCount, Token};
 
 #[cfg(test)]

@@ -4,6 +4,16 @@
 //! balanced (`move_chains`). The remaining slots are filled on a best-effort basis (`tail`).
 //! Assignments from the previous layout keep their slots where possible, so a change moves little
 //! data.
+//!
+//! Loads also have a lower bound. Otherwise, twenty nodes could each stay 5% above their share and
+//! leave nothing for a new node.
+//!
+//! # Rejected alternatives
+//! - A plain ring with virtual nodes, random slicing and rendezvous hashing do not bound the
+//!   imbalance when zones and capacities are combined.
+//! - Greedy bounded loads alone fail with few nodes in three zones, because the last partitions
+//!   find no third zone with spare capacity.
+//! - A minimum-cost flow is exact, but consecutive solutions may have nothing in common.
 
 use super::preference::LIST_LENGTH_MAX;
 use super::replica_placement::{self, BALANCED_SLOTS};

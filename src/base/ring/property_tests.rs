@@ -5,7 +5,7 @@ use proptest::sample::Index;
 
 use super::roster::Roster;
 use super::share::FairShares;
-use super::{Capacity, Layout, Member, PartitionCount};
+use super::{Capacity, DomainLevel, Layout, Member, PartitionCount};
 use crate::types::{ClusterId, NodeId, Zone};
 
 /// Returns a fixed cluster ID.
@@ -51,6 +51,31 @@ fn clusters() -> impl Strategy<Value = Vec<Member>> {
         members[0].capacity = Capacity(100);
         members
     })
+}
+
+/// Generates the same clusters, with most nodes on one of up to four servers of their zone.
+fn clusters_with_servers() -> impl Strategy<Value = Vec<Member>> {
+    let numbers = proptest::collection::vec(0_usize..13, 24);
+    (clusters(), 1_usize..=4, numbers).prop_map(|(members, servers, numbers)| {
+        let place = |(member, number): (Member, usize)| {
+            let name = format!("{} server {}", member.zone, number % servers);
+            if number == 0 { member } else { member.with_server(&name) }
+        };
+        members.into_iter().zip(numbers).map(place).collect()
+    })
+}
+
+fn assert_spread_over_servers(layout: &Layout) {
+    let roster = Roster::of(layout.members());
+    for n in 1..=layout.list_length() {
+        let limit = roster.server_limit(n);
+        for row in layout.rows() {
+            let members = row[..n].iter().map(|at| &layout.members()[usize::from(*at)]);
+            let loads = DomainLevel::Server.loads(members);
+            assert!(loads.iter().all(|load| *load <= limit), "{loads:?} exceeds {limit}");
+            assert!(n > 3 || loads.len() == n.min(layout.storage_servers()), "{loads:?}");
+        }
+    }
 }
 
 fn partition_counts() -> impl Strategy<Value = u32> {
@@ -176,6 +201,27 @@ proptest! {
             let movement = layout.movement(&next, n);
             assert!(movement.minimum <= movement.moved, "{movement:?} at replication factor {n}");
         }
+    }
+
+    #[test]
+    fn lists_are_spread_over_zones_and_their_servers(
+        from in clusters_with_servers(),
+        to in clusters_with_servers(),
+    ) {
+        let layout = first(32, &from);
+
+        for layout in [&layout.next(to).unwrap(), &layout] {
+            assert_valid(layout);
+            assert_balanced(layout);
+            assert_spread_over_servers(layout);
+        }
+    }
+
+    #[test]
+    fn servers_with_one_node_do_not_affect_placement(members in clusters()) {
+        let named = members.iter().map(|it| it.clone().with_server(&it.node.to_string()));
+
+        assert_eq!(first(16, &members).lists(), first(16, &named.collect::<Vec<_>>()).lists());
     }
 
     #[test]

@@ -74,8 +74,8 @@ impl Layout {
                 false => range.nodes.retain(stores),
             }
         }
-        let course = Rebalance { splits, ..Rebalance::default() };
-        target.succeeded(LayoutDraft { course, ..target.successor() })
+        let rebalance = Rebalance { splits, ..Rebalance::default() };
+        target.succeeded(LayoutDraft { course: rebalance, ..target.successor() })
     }
 }
 

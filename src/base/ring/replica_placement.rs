@@ -2,13 +2,13 @@
 //! bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
 //!
 //! # Invariants
-//! 1. The nodes of a filled row (one partition's preference list) are distinct, and no zone exceeds
-//!    the roster's zone limit.
+//! 1. The nodes of a filled row (one partition's preference list) are distinct, and no zone or
+//!    server exceeds the roster's limit.
 //! 2. `loads` equals the number of filled slots of each node.
 
 use super::move_chains;
 use super::placement::{PlacementInput, PlacementTable, VACANT};
-use super::roster::{Rank, Roster};
+use super::roster::{Rank, Roster, SpreadLimits};
 use super::share::FairShares;
 
 /// The number of slots placed with bounded loads, which equals the default replication factor.
@@ -34,7 +34,7 @@ pub(super) struct ReplicaPlacement<'a> {
     pub(super) shares: FairShares,
     pub(super) table: PlacementTable,
     pub(super) loads: Vec<usize>,
-    zone_limit: usize,
+    limits: SpreadLimits,
 }
 
 impl<'a> ReplicaPlacement<'a> {
@@ -45,7 +45,7 @@ impl<'a> ReplicaPlacement<'a> {
             shares: FairShares::new(roster, partitions, replicas),
             table: PlacementTable::vacant(partitions, replicas),
             loads: vec![0; roster.len()],
-            zone_limit: roster.zone_limit(replicas),
+            limits: roster.limits(replicas),
         }
     }
 
@@ -61,18 +61,9 @@ impl<'a> ReplicaPlacement<'a> {
 
     /// Returns whether `rank` may take `slot` of a row, ignoring the slot's current node.
     pub(super) fn admits(&self, partition: u32, slot: usize, rank: Rank) -> bool {
-        let zone = self.roster.zone(rank);
-        let mut same_zone = 0;
-        for (other_slot, other) in self.table.row(partition).iter().enumerate() {
-            if other_slot == slot || *other == VACANT {
-                continue;
-            }
-            if *other == rank {
-                return false;
-            }
-            same_zone += usize::from(self.roster.zone(*other) == zone);
-        }
-        same_zone < self.zone_limit
+        let row = self.table.row(partition).iter().copied().enumerate();
+        let others = row.filter(|&(at, other)| at != slot && other != VACANT);
+        self.roster.admits(self.limits, others.map(|(_, other)| other), rank)
     }
 
     /// Assigns a slot to `rank`, replacing its current node. The caller must have checked `admits`.
@@ -199,13 +190,19 @@ impl<'a> ReplicaPlacement<'a> {
         }
     }
 
-    /// Puts the first two replicas of each row in different zones where possible, so that buckets
-    /// with replication factor 2 also span zones.
+    /// Puts the first two replicas of each row in different zones, or else on different servers, so
+    /// that buckets with replication factor 2 also span them.
     fn spread_first_two(&mut self) {
         for partition in 0..self.table.partitions() {
             let [first, second, third] = *self.table.row(partition) else { return };
-            let zone = |rank| self.roster.zone(rank);
-            if zone(first) == zone(second) && zone(first) != zone(third) {
+            let roster = self.roster;
+            let distance = |rank| {
+                (
+                    roster.zone(rank) != roster.zone(first),
+                    roster.server(rank) != roster.server(first),
+                )
+            };
+            if distance(second) < distance(third) {
                 *self.table.slot_mut(partition, 1) = third;
                 *self.table.slot_mut(partition, 2) = second;
             }

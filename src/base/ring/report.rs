@@ -96,18 +96,23 @@ impl Layout {
         let (loads, scatter) = (self.loads(n), self.scatter(n));
         let load = |rank| loads[usize::from(roster.member_index(rank))];
         let utilization = |rank| load(rank) as f64 / shares.fair(rank).max(1.0);
-        let fits = |rank| {
-            let load = load(rank).max(1) as f64;
-            f64::from(roster.capacity(rank)) * f64::from(self.ring_size().get()) / load
-        };
         let width = |rank| scatter[usize::from(roster.member_index(rank))];
         ReplicationFactorReport {
             n,
             balance: roster.ranks().map(utilization).fold(0.0, f64::max),
             zone_spread: self.zone_spread(n),
             scatter_width: roster.ranks().map(width).min().unwrap_or(0),
-            usable_capacity: roster.ranks().map(fits).fold(f64::INFINITY, f64::min),
+            usable_capacity: self.usable_capacity(n),
         }
+    }
+
+    /// Returns the space for each of `n` replicas or fragments until the first node is full.
+    pub(crate) fn usable_capacity(&self, n: usize) -> f64 {
+        let loaded = self.members().iter().zip(self.loads(n));
+        let fits = loaded.filter(|(it, load)| it.capacity.owns() && *load > 0).map(|(it, load)| {
+            f64::from(it.capacity.0) * f64::from(self.ring_size().get()) / load as f64
+        });
+        fits.fold(f64::INFINITY, f64::min)
     }
 
     /// Returns the smallest number of zones that the replicas of any partition span.

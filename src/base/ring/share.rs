@@ -1,12 +1,13 @@
 //! Fair shares: the number of partitions that each node should store, given its capacity and the
-//! node and zone constraints.
+//! node, server and zone constraints.
 
 use super::roster::{Rank, Roster};
 
-/// The upper bound on a node's load, as a multiple of its fair share.
-const UPPER_BOUND_FACTOR: f64 = 1.05;
-/// The lower bound on a node's load, as a multiple of its fair share.
-const LOWER_BOUND_FACTOR: f64 = 0.95;
+/// The lower and upper bounds on a node's load, as multiples of its fair share.
+const BOUND_FACTORS: (f64, f64) = (0.95, 1.05);
+/// The bounds for the disks of servers. The fullest disk limits the usable space, so a wider margin
+/// would cost more than a new disk adds.
+const DISK_BOUND_FACTORS: (f64, f64) = (0.99, 1.01);
 /// The tolerance for floating-point error when a share is rounded to an integer.
 const ROUNDING_TOLERANCE: f64 = 1e-6;
 
@@ -33,20 +34,33 @@ impl FairShares {
         for zone in &zones {
             let share = zone.bounded(level);
             let own_level = level_at(share, |level| zone.unbounded(level));
-            for (rank, capacity) in &zone.nodes {
-                fair[usize::from(*rank)] = (own_level * capacity).min(zone.per_node);
+            for node in &zone.nodes {
+                fair[usize::from(node.rank)] = node.at(own_level);
             }
         }
+        let (lower_factor, upper_factor) =
+            if roster.has_shared_servers() { DISK_BOUND_FACTORS } else { BOUND_FACTORS };
         let all_partitions = partitions as usize;
         let upper_bound =
-            |fair: &f64| ((fair * UPPER_BOUND_FACTOR - ROUNDING_TOLERANCE).ceil() as usize).max(1);
-        let lower_bound =
-            |fair: &f64| (fair * LOWER_BOUND_FACTOR + ROUNDING_TOLERANCE).floor() as usize;
+            |fair: &f64| ((fair * upper_factor - ROUNDING_TOLERANCE).ceil() as usize).max(1);
+        let lower_bound = |fair: &f64| (fair * lower_factor + ROUNDING_TOLERANCE).floor() as usize;
         Self {
             upper_bound: fair.iter().map(|fair| upper_bound(fair).min(all_partitions)).collect(),
             lower_bound: fair.iter().map(lower_bound).collect(),
             fair,
         }
+    }
+
+    /// Removes the upper margin of the disks with less than half the largest capacity. Rounding up
+    /// would make such a disk the first to fill.
+    pub(super) fn sparing_small_disks(mut self, roster: &Roster) -> Self {
+        let largest = roster.ranks().map(|rank| roster.capacity(rank)).max().unwrap_or(0);
+        let is_small =
+            |rank: &Rank| roster.has_shared_servers() && roster.capacity(*rank) < largest / 2;
+        for rank in roster.ranks().filter(is_small).map(usize::from) {
+            self.upper_bound[rank] = (self.fair[rank] + ROUNDING_TOLERANCE) as usize;
+        }
+        self
     }
 
     /// Returns a node's fair share, in partitions.
@@ -65,19 +79,71 @@ impl FairShares {
     }
 }
 
+/// The water-filling state of one node.
+struct NodeShare {
+    rank: Rank,
+    capacity: f64,
+    at_least: f64,
+    at_most: f64,
+}
+
+impl NodeShare {
+    fn at(&self, level: f64) -> f64 {
+        (level * self.capacity).max(self.at_least).min(self.at_most)
+    }
+}
+
+/// Returns the nodes in rank order. The bounds of each server are divided among its nodes.
+fn nodes_of(roster: &Roster, per_node: f64, replicas: usize) -> Vec<NodeShare> {
+    let node = |rank| NodeShare {
+        rank,
+        capacity: f64::from(roster.capacity(rank)),
+        at_least: 0.0,
+        at_most: per_node,
+    };
+    let mut nodes: Vec<NodeShare> = roster.ranks().map(node).collect();
+    if !roster.has_shared_servers() {
+        return nodes;
+    }
+    for (server, bounds) in roster.servers().iter().zip(server_bounds(roster, replicas)) {
+        let ranks = || server.ranks.iter().copied().map(usize::from);
+        let [low, high] = bounds.map(|count| {
+            level_at(per_node * count as f64, |level| ranks().map(|it| nodes[it].at(level)).sum())
+        });
+        for rank in ranks() {
+            let node = &mut nodes[rank];
+            (node.at_least, node.at_most) = (node.at(low), node.at(high));
+        }
+    }
+    nodes
+}
+
+/// Returns the fewest and the most nodes that each server has in a replica set. A server must fill
+/// the slots that the other servers cannot, in every prefix of the set.
+fn server_bounds(roster: &Roster, replicas: usize) -> Vec<[usize; 2]> {
+    let mut bounds = vec![[0_usize; 2]; roster.servers().len()];
+    for size in 1..=replicas.min(roster.len()) {
+        let limit = roster.server_limit(size);
+        let slots = roster.servers().iter().map(|server| server.ranks.len().min(limit));
+        let total: usize = slots.clone().sum();
+        for (bound, own) in bounds.iter_mut().zip(slots) {
+            *bound = [bound[0].max(size.saturating_sub(total - own)), own];
+        }
+    }
+    bounds
+}
+
 /// The water-filling state of one zone.
 struct ZoneShare {
-    nodes: Vec<(Rank, f64)>,
-    per_node: f64,
+    nodes: Vec<NodeShare>,
     at_least: f64,
     at_most: f64,
 }
 
 impl ZoneShare {
-    /// Returns the total share of the zone's nodes at `level`, with each node capped at one replica
-    /// of every partition.
+    /// Returns the total share of the zone's nodes at `level`, with each node within its bounds.
     fn unbounded(&self, level: f64) -> f64 {
-        self.nodes.iter().map(|(_, capacity)| (level * capacity).min(self.per_node)).sum()
+        self.nodes.iter().map(|node| node.at(level)).sum()
     }
 
     /// Returns the total share at `level`, clamped to the zone's bounds.
@@ -92,13 +158,12 @@ fn zones_of(roster: &Roster, partitions: u32, replicas: usize) -> Vec<ZoneShare>
     let mut zones: Vec<ZoneShare> = (0..roster.zone_count())
         .map(|zone| ZoneShare {
             nodes: Vec::new(),
-            per_node,
             at_least: per_node * roster.zone_size(zone).min(limit - 1) as f64,
             at_most: per_node * roster.zone_size(zone).min(limit) as f64,
         })
         .collect();
-    for rank in roster.ranks() {
-        zones[roster.zone(rank)].nodes.push((rank, f64::from(roster.capacity(rank))));
+    for node in nodes_of(roster, per_node, replicas) {
+        zones[roster.zone(node.rank)].nodes.push(node);
     }
     zones
 }

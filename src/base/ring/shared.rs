@@ -5,6 +5,14 @@
 //! [`SplitShard`] with one range, whose routing key is too short to belong to a bucket and encodes
 //! the interval of routing keys that the range covers.
 //!
+//! That key consists of `0xff`, `shared|`, one byte for the pool, and three big-endian `u16`
+//! values: the home, and the start and end of the ID prefixes. Pool 0 has the replication factor 3
+//! and all IDs that do not start with `0xff`. Any other pool n is *compact*: it has the factor n
+//! and the IDs that start with `0xff` and n, so a doubling does not divide it.
+//!
+//! A range that listed its buckets instead would change the layout for every bucket, and would have
+//! to merge partitions with different purge watermarks.
+//!
 //! # Invariants
 //!
 //! 1. A shard that has ranges of its own belongs to no shared range.

@@ -7,6 +7,9 @@
 //! - A *range* holds the rows of one index shard between two object keys. It has its own preference
 //!   list and its own number of replicas. Extents always stay in ring partitions.
 //!
+//! A partition number has the home in its low 16 bits, and a serial number in its high 16 bits. The
+//! lower half of a doubled partition keeps its number, and ranges have serial numbers from 4,096.
+//!
 //! # Invariants
 //! 1. The ranges of a split shard cover all object keys without overlap.
 //! 2. A range boundary contains no zero byte. Sort keys that escape zero bytes therefore compare
@@ -92,25 +95,25 @@ pub struct ShardRange {
 
 /// The object keys of an index shard that one partition stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ShardSegment {
+pub struct ScanRange {
     /// The range, or the ring partition if the shard is not split.
     pub partition: Partition,
     /// The shard's routing key.
     pub routing: Bytes,
     /// The first object key.
     pub start: Bytes,
-    /// The first object key after the segment, or `None` for the shard's last segment.
+    /// The first object key after the scan range, or `None` for the shard's last scan range.
     pub end: Option<Bytes>,
 }
 
-impl ShardSegment {
-    /// Returns whether the segment contains all keys of its shard.
+impl ScanRange {
+    /// Returns whether the scan range contains all keys of its shard.
     #[must_use]
     pub fn is_whole_shard(&self) -> bool {
         self.start.is_empty() && self.end.is_none()
     }
 
-    /// Returns whether the segment contains an object key.
+    /// Returns whether the scan range contains an object key.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start <= key && self.end.as_ref().is_none_or(|end| key < &end[..])
@@ -159,11 +162,11 @@ impl SplitShard {
         self.ranges.partition_point(|range| range.start <= key).saturating_sub(1)
     }
 
-    pub(super) fn segment(&self, index: usize) -> Option<ShardSegment> {
+    pub(super) fn scan_range(&self, index: usize) -> Option<ScanRange> {
         let ShardRange { partition, start, .. } = self.ranges.get(index)?;
         let end = self.ranges.get(index + 1).map(|next| next.start.clone());
         let (partition, routing, start) = (*partition, self.routing.clone(), start.clone());
-        Some(ShardSegment { partition, routing, start, end })
+        Some(ScanRange { partition, routing, start, end })
     }
 
     fn validate(&self, initial: PartitionCount, members: &[Member]) -> Result<(), LayoutError> {

@@ -2,7 +2,7 @@
 //! slots hold fallback nodes and the additional fragments of wide erasure codes.
 
 use super::placement::{PlacementInput, PlacementTable, VACANT};
-use super::roster::{Rank, Roster};
+use super::roster::{Rank, Roster, SpreadLimits};
 use super::share::FairShares;
 
 /// The number of rows that an underloaded node examines per missing partition.
@@ -30,7 +30,7 @@ struct Column<'a> {
     slot: usize,
     shares: FairShares,
     loads: Vec<usize>,
-    zone_limit: usize,
+    limits: SpreadLimits,
 }
 
 impl<'a> Column<'a> {
@@ -41,8 +41,9 @@ impl<'a> Column<'a> {
                 loads[usize::from(*rank)] += 1;
             }
         }
-        let shares = FairShares::new(roster, table.partitions(), slot + 1);
-        Self { roster, slot, shares, loads, zone_limit: roster.zone_limit(slot + 1), table }
+        let shares =
+            FairShares::new(roster, table.partitions(), slot + 1).sparing_small_disks(roster);
+        Self { roster, slot, shares, loads, limits: roster.limits(slot + 1), table }
     }
 
     fn holder(&self, partition: u32) -> Rank {
@@ -54,7 +55,9 @@ impl<'a> Column<'a> {
     }
 
     fn utilization(&self, rank: Rank) -> f64 {
-        self.load(rank) as f64 / self.shares.fair(rank).max(f64::MIN_POSITIVE)
+        // One further partition can overfill a small disk, so disks are compared with it included.
+        let load = self.load(rank) + usize::from(self.roster.has_shared_servers());
+        load as f64 / self.shares.fair(rank).max(f64::MIN_POSITIVE)
     }
 
     fn assign(&mut self, partition: u32, rank: Rank) {
@@ -67,14 +70,10 @@ impl<'a> Column<'a> {
         }
     }
 
-    /// Returns whether `rank` satisfies the node and zone constraints, given the earlier slots of
-    /// the row.
+    /// Returns whether `rank` satisfies the spread limits, given the earlier slots of the row.
     fn admits(&self, partition: u32, rank: Rank) -> bool {
         let before = &self.table.row(partition)[..self.slot];
-        let zone = self.roster.zone(rank);
-        !before.contains(&rank)
-            && before.iter().filter(|other| self.roster.zone(**other) == zone).count()
-                < self.zone_limit
+        self.roster.admits(self.limits, before.iter().copied(), rank)
     }
 
     /// Keeps the previous node of this slot where it still fits, because erasure-coded fragments

@@ -40,6 +40,7 @@
 
 mod delegation;
 mod kernel;
+mod offline;
 mod read;
 mod rebuild;
 mod reed_solomon;
@@ -49,6 +50,7 @@ mod stripes;
 mod windows;
 mod write;
 
+pub use offline::OfflineExtent;
 pub(super) use read::deliver_erasure_coded;
 pub(super) use rebuild::FragmentRebuilder;
 pub(super) use source::FragmentSource;

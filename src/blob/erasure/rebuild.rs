@@ -21,7 +21,7 @@ use crate::wire::{DecodeRequest, FragmentClaim};
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{log, metrics, probe};
 use quorate_base::types::{ExtentId, NodeId};
-use quorate_cluster::membership::{Liveness, facts};
+use quorate_cluster::membership::{Feature, Liveness};
 use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
 
 use super::delegation::DelegatedFragment;
@@ -127,8 +127,11 @@ impl FragmentRebuilder {
         let layout = self.context.coordinator.layout()?;
         let partition = layout.partition_of(routing);
         let now = ReplicaSet::of(&layout, partition).owners(n).to_vec();
-        let target =
-            layout.course().goal.as_deref().filter(|_| !now.contains(&self.context.local_node()));
+        let target = layout
+            .rebalance()
+            .goal
+            .as_deref()
+            .filter(|_| !now.contains(&self.context.local_node()));
         let future = target.map(|target| ReplicaSet::of(target, partition).owners(n).to_vec());
         Ok(future.filter(|future| future.contains(&self.context.local_node())).unwrap_or(now))
     }
@@ -242,7 +245,7 @@ impl FragmentRebuilder {
     ) -> Result<(), BlobError> {
         let mut peers: Vec<NodeId> = holders.iter().map(|it| it.node).collect();
         peers.retain(|node| {
-            self.context.coordinator.peers().revision(*node) >= facts::LARGE_NODE_REVISION
+            self.context.coordinator.peer_supports(*node, Feature::DelegatedRebuilds)
         });
         let turn = self.delegations.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(turn);

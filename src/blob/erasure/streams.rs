@@ -28,7 +28,7 @@ use crate::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
 use quorate_base::env::{Clock, TaskHandle, deadline_in, timeout_at};
 use quorate_base::types::{ExtentId, NodeId};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::Feature;
 use quorate_network::net::{BulkReceiver, BulkStream};
 
 use super::source::{FragmentSource, LocalFragment, VerifiedChunk};
@@ -102,8 +102,7 @@ impl FragmentStreams {
     /// Keeps streams open up to the data chunk `end`, if the cluster and the budget allow that.
     pub(super) fn keep_open(&mut self, end: u32) {
         let source = &self.extent.source;
-        let older = source.context.coordinator.member_below(facts::SUSTAINED_LOAD_REVISION);
-        if matches!(older, Ok(None))
+        if source.context.coordinator.supports(Feature::FragmentStreams)
             && let Ok(permit) = source.streamed_downloads.clone().try_acquire_owned()
         {
             self.download = Some(Download { end, streams: Mutex::default(), _permit: permit });

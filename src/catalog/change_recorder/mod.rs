@@ -11,22 +11,22 @@ use parking_lot::Mutex;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
     BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, SiteAccess, Subscription, Tags,
 };
 
-use super::change_stamper::{ChangeStamper, raise_null_floor};
+use super::changes::outbox_state::{DROPPED, OverflowPolicy};
+use super::changes::stamper::{ChangeStamper, raise_null_floor};
+use super::changes::write_context::WriteContext;
 use super::error::CatalogError;
-use super::outbox_state::{DROPPED, OverflowPolicy};
 use super::rows::{
     ChangeSummary, ObjectRow, Outbox, Stamps, StoredObject, VersionId, VersionName, VersionRow,
     VersionState,
 };
 use super::service::Catalog;
-use super::write_context::WriteContext;
 
 pub(super) use relay::Relay;
 pub(super) use version_notes::VersionNote;
@@ -331,7 +331,7 @@ impl ChangeRecorder {
             return Ok(());
         }
         if let Some(reason) = self.settings.write_refusal(&self.context.source)
-            && !is_planted(Mutation::SiteAccessIgnored)
+            && !has_bug("site-access-ignored")
         {
             return Err(CatalogError::SlowDown { reason });
         }
@@ -444,7 +444,7 @@ fn drop_void_deletions(outbox: &mut Outbox) {
 /// Returns the outbox with which a write starts.
 fn carried(current: Option<&Outbox>) -> Outbox {
     let mut outbox = current.cloned().unwrap_or_default();
-    if is_planted(Mutation::OverwriteDropsOutbox) {
+    if has_bug("overwrite-drops-outbox") {
         outbox.entries.clear();
     }
     outbox

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use crate::checksum::{Checksum, ChecksumAlgorithm};
+use crate::body::checksum::{Checksum, ChecksumAlgorithm};
 use crate::encryption::MasterKeyRef;
-use crate::locks::ObjectLock;
+use crate::model::locks::ObjectLock;
 use crate::rows::{Stamps, VersionName};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
@@ -232,7 +232,7 @@ fn is_stored_header((name, value): &(String, String)) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{ObjectLock, SourceEncryption, SourceObject, Tags, validate};
-    use crate::records::ObjectSettings;
+    use crate::model::records::ObjectSettings;
     use quorate_registry::settings::StorageClass;
 
     fn object_with_tags(count: usize) -> SourceObject {

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::change_stamper::settled_term;
-use crate::checksum::Checksum;
+use crate::body::checksum::Checksum;
+use crate::changes::stamper::settled_term;
 use crate::encryption::Encryption;
+use crate::encryption::kms_attributes::KmsAttributes;
 use crate::error::CatalogError;
-use crate::kms_attributes::KmsAttributes;
-use crate::locks::ObjectLock;
-use crate::records::{ObjectSettings, PartMetadata};
+use crate::model::locks::ObjectLock;
+use crate::model::records::{ObjectSettings, PartMetadata};
 use crate::rows::{ChangeSummary, Stamps, VersionId, VersionName, Withdrawal};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::stored_length;
@@ -97,6 +97,10 @@ pub struct ReplicaChange {
     /// Whether the sender has received the change from another site.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_relayed: bool,
+    /// Whether a backfill sends a delete marker that is newer than its replication rule. An older
+    /// release ignores this field, and stores the marker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_resynced_marker: bool,
     /// The mark of a version that the sender retains as a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) withdrawal: Option<Withdrawal>,
@@ -123,6 +127,7 @@ impl ReplicaChange {
             settled_term: settled_term(bucket, summary),
             null_term: None,
             is_relayed: summary.relayed_from().is_some(),
+            is_resynced_marker: false,
             withdrawal: None,
         }
     }
@@ -165,6 +170,15 @@ impl ReplicaChange {
     pub(super) fn data_identity(&self) -> (VersionName, HybridTime, u32, Option<&str>) {
         let etag = self.object().map(|object| object.etag.as_str());
         (self.name, self.stamps.data.time, self.stamps.data.salt, etag)
+    }
+
+    /// Returns whether a resync sends the marker with which a lifecycle rule expired `version`. Such
+    /// a marker is written later than that version, but shares its order.
+    pub(super) fn is_resynced_expiry_of(&self, version: VersionName) -> bool {
+        self.is_resynced_marker
+            && self.name.order == version.order
+            && self.name > version
+            && self.written.0 > version.order
     }
 
     pub(super) const fn object(&self) -> Option<&SourceObject> {

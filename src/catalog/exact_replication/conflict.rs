@@ -3,8 +3,11 @@
 //! The site that has the losing write sets it aside when its delivery is answered with a conflict.
 //! Until that delivery, the site therefore rejects the winner, and the sender retries. Only the
 //! loser's site waits, so two sites cannot wait for each other.
+//!
+//! A state records the last stamp of an earlier term that it replaced, so a duplicate is not a
+//! conflict. A `null` version conflicts with a later `null` version of any other term.
 
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::EventKind;
 
 use super::change::ReplicaOutcome;
@@ -66,7 +69,7 @@ impl Incoming {
     fn has_undelivered(&self, record: Option<&ObjectRow>) -> bool {
         let outbox = record.and_then(OutboxRow::outbox);
         outbox.zip(self.to_sender).is_some_and(|(outbox, id)| outbox.is_pending(id, None))
-            && !is_planted(Mutation::FailedHomeReceives)
+            && !has_bug("failed-home-receives")
     }
 
     /// Checks that the change may replace the unversioned state with the stamp `replaced`.

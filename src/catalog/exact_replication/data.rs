@@ -1,13 +1,14 @@
 //! Storage of a replica's data, which the receiver encrypts with its own keys.
 
 use bytes::Bytes;
+use quorate_base::compression::Compression;
 use quorate_base::env::mutation::has_bug;
 
 use crate::body::BodySource;
+use crate::encryption::error::EncryptionError;
+use crate::encryption::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
 use crate::encryption::{Encryption, NewEncryption};
-use crate::encryption_error::EncryptionError;
 use crate::error::CatalogError;
-use crate::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
 use crate::objects::SmallBodies;
 use crate::rows::BodyLocation;
 use quorate_base::causality::HybridTime;
@@ -45,6 +46,15 @@ pub(super) struct ReceivedBody {
     pub(super) inline: Bytes,
     pub(super) class: StorageClass,
     pub(super) encryption: Option<Box<Encryption>>,
+    pub(super) compression: Compression,
+}
+
+impl ReceivedBody {
+    /// Rejects the data of an SSE-C object if it has shrunk, which real ciphertext never does.
+    pub(super) fn require_ciphertext(&self) -> Result<(), ReplicaError> {
+        let error = ReplicaError::Invalid("its data is not encrypted");
+        self.compression.is_empty().then_some(()).ok_or(error)
+    }
 }
 
 impl ReplicaReceiver<'_> {
@@ -68,6 +78,7 @@ impl ReplicaReceiver<'_> {
             }
         };
         if let SourceEncryption::Customer(encryption) = &object.encryption {
+            body.require_ciphertext()?;
             body.encryption = Some(encryption.clone());
         }
         self.catalog.check_master_key_exists(body.encryption.as_deref())?;
@@ -83,8 +94,9 @@ impl ReplicaReceiver<'_> {
         let (catalog, bucket, class) = (&self.catalog, self.bucket, self.class_for(object));
         let params = catalog.extent_write_params_for_class(class, bucket, key, started_at)?;
         let original = self.encryption_for(key, object).await?;
-        let mut stored =
-            catalog.store_body(params, source, original.clone(), SmallBodies::Store).await?;
+        let mut stored = catalog
+            .store_body(bucket, params, source, original.clone(), SmallBodies::Store)
+            .await?;
         if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
             Box::pin(catalog.follow_rotation(bucket, key, encryption, *original)).await;
             if !object.parts.is_empty() {
@@ -93,7 +105,7 @@ impl ReplicaReceiver<'_> {
         }
         let (location, inline, encryption) =
             (stored.body_location, stored.inline, stored.encryption);
-        Ok(ReceivedBody { location, inline, class, encryption })
+        Ok(ReceivedBody { location, inline, class, encryption, compression: stored.compression })
     }
 
     /// Returns the class of the original, unless this cluster has too few nodes for it.
@@ -154,7 +166,7 @@ impl ReplicaReceiver<'_> {
     ) -> Result<Option<Encryption>, CatalogError> {
         let may_use_vault =
             matches!(self.sender, ReplicaSender::Site(_)) || self.is_being_restored();
-        let named = Some(name.clone()).filter(|name| *name != KeyName::usual());
+        let named = Some(name.clone()).filter(|name| *name != KeyName::default_key());
         if named.is_some() && !may_use_vault && self.catalog.registry.newest_key(name).is_none() {
             return Ok(None);
         }

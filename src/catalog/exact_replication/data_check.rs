@@ -1,4 +1,4 @@
-//! The search for versions whose data this cluster cannot read. It needs no encryption key.
+//! The search for versions whose data this cluster cannot read.
 //!
 //! # Invariants
 //! 1. A quorum lists the rows, and object records come before version rows. A version moves only in
@@ -16,20 +16,19 @@ use serde::{Deserialize, Serialize};
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::jobs::Pace;
-use crate::row_keys::object_row;
+use crate::model::row_keys::object_row;
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionRow, VersionState, parse_version_key,
     versions_prefix,
 };
 use crate::service::{Catalog, ReplicationParams};
 use crate::versions::version_row;
-use quorate_base::cipher::stored_length;
 use quorate_base::codec::{decode_format, encode_message};
 use quorate_base::env::Monotonic;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_blob::{Availability, ExtentRef, RoutedExtent};
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     ReadDetail, Record as _, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
@@ -37,6 +36,7 @@ use quorate_registry::settings::ReplicationRule;
 use quorate_registry::{BucketRecord, routing_of, shards};
 
 use super::digests::DigestScope;
+use super::healing::own_encryption;
 
 /// The number of rows that one request lists.
 const PAGE_ROWS: usize = 256;
@@ -52,7 +52,7 @@ const CONCURRENT_PIECES: usize = 8;
 pub enum CheckDepth {
     /// The indexes of the nodes list enough replicas or fragments of every extent.
     Index,
-    /// Every byte was also read, and matches its checksum.
+    /// Every byte was also read, and matches its checksum. The data key can be unwrapped.
     Bytes,
 }
 
@@ -112,8 +112,8 @@ pub(super) struct LocalBody {
     pub(super) key: Key,
     pub(super) version: VersionId,
     pub(super) object: StoredObject,
-    /// The version row that embeds the data, if that row can be listed but not read.
-    pub(super) unreadable_row: Option<RowKey>,
+    /// The version row that embeds the data, if any.
+    pub(super) own_row: Option<RowKey>,
 }
 
 impl LocalBody {
@@ -135,14 +135,8 @@ impl LocalBody {
             key,
             version,
             object,
-            unreadable_row: None,
+            own_row: None,
         }))
-    }
-
-    fn stored_size(&self) -> u64 {
-        let StoredObject { size, parts, encryption, .. } = &self.object;
-        let Some(encryption) = encryption else { return *size };
-        encryption.body_sizes(*size, parts).into_iter().map(stored_length).sum()
     }
 
     fn damaged_at(&self, offset: u64) -> Result<DamagedBody, CatalogError> {
@@ -151,7 +145,7 @@ impl LocalBody {
         Ok(DamagedBody {
             key: self.key.clone(),
             version: self.version,
-            length: if customer.is_some() { self.stored_size() } else { object.size },
+            length: if customer.is_some() { object.stored_length() } else { object.size },
             is_decrypted: object.is_encrypted() && customer.is_none(),
             identity: Bytes::copy_from_slice(digest(&SHA256, &identity).as_ref()),
             offset,
@@ -204,7 +198,7 @@ impl Catalog {
     #[doc(hidden)]
     #[must_use]
     pub fn supports_data_checks(&self) -> bool {
-        matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+        self.coordinator.supports(Feature::DataChecks)
     }
 
     /// Searches for about a second, and then pauses for as long as it has worked.
@@ -317,7 +311,7 @@ impl Catalog {
                 owners.push(index);
                 reads.push(Box::pin(self.examine_piece(bucket, body, depth, offset)));
                 offset = offset.saturating_add(PIECE_BYTES);
-                if depth == CheckDepth::Index || offset >= body.stored_size() {
+                if depth == CheckDepth::Index || offset >= body.object.stored_length() {
                     (index, offset) = (index + 1, 0);
                 }
             }
@@ -348,7 +342,8 @@ impl Catalog {
             true => Box::pin(self.read_stored_piece(bucket, body, offset)).await.is_ok(),
             false => self.indexed_state(bucket, body).await? < Availability::Unreadable,
         };
-        if is_intact {
+        let checks_key = depth == CheckDepth::Bytes && offset == 0;
+        if is_intact && !(checks_key && self.has_lost_key(bucket, body).await?) {
             return Ok(None);
         }
         let damaged = body.damaged_at(offset)?;
@@ -364,9 +359,10 @@ impl Catalog {
     ) -> Result<Option<(LocalBody, Bytes)>, CatalogError> {
         let (key, version) = (wanted.key.clone(), wanted.version);
         let rows = Box::pin(self.read_version_rows(bucket, (&key, version), detail)).await?;
-        let Some((_, contents)) = rows.found else { return Ok(None) };
+        let Some((name, contents)) = rows.found else { return Ok(None) };
+        let own_row = rows.row.map(|_| version_row(bucket, &key, name));
         let Some(object) = contents.object else { return Ok(None) };
-        let body = LocalBody { key, version, object, unreadable_row: None };
+        let body = LocalBody { key, version, object, own_row };
         Ok(body.has_data_of(wanted).then_some((body, contents.inline)))
     }
 
@@ -404,7 +400,7 @@ impl Catalog {
         let ScanEntry::Row { sort, record } = entry else { return None };
         let body = LocalBody::of_row(row.table, &sort, &record).ok()??;
         (matches!(body.object.body, BodyLocation::Inline { .. }) && body.has_data_of(wanted))
-            .then_some(LocalBody { unreadable_row: Some(row), ..body })
+            .then_some(LocalBody { own_row: Some(row), ..body })
     }
 
     /// Returns the version that `damaged` describes, if it exists and is unreadable now.
@@ -419,8 +415,22 @@ impl Catalog {
             Err(error) => Box::pin(self.find_embedded_body(bucket, damaged)).await.ok_or(error)?,
         };
         let is_damaged = self.indexed_state(bucket, &body).await? >= Availability::Unreadable
-            || Box::pin(self.read_stored_piece(bucket, &body, damaged.offset)).await.is_err();
+            || Box::pin(self.read_stored_piece(bucket, &body, damaged.offset)).await.is_err()
+            || self.has_lost_key(bucket, &body).await?;
         Ok(is_damaged.then_some(body))
+    }
+
+    /// Returns whether the data key cannot be unwrapped. An outage of the KMS is an error.
+    async fn has_lost_key(
+        &self,
+        bucket: &BucketRecord,
+        body: &LocalBody,
+    ) -> Result<bool, CatalogError> {
+        let mut encryption = own_encryption(&body.object);
+        match Box::pin(self.open_key(bucket, &body.key, &mut encryption, None)).await {
+            Err(CatalogError::Encryption(error)) if !error.is_transient() => Ok(true),
+            result => result.map(|()| false),
+        }
     }
 
     /// Returns the worst availability of the extents of a body.
@@ -449,7 +459,11 @@ impl Catalog {
         let (extents, base) = match &body.object.body {
             BodyLocation::Inline { .. } => {
                 let (version, detail) = ((&body.key, body.version), ReadDetail::RecordAndBytes);
-                return Box::pin(self.read_version_rows(bucket, version, detail)).await.map(drop);
+                let rows = Box::pin(self.read_version_rows(bucket, version, detail)).await?;
+                return match rows.found.and_then(|(_, contents)| contents.omitted_inline()) {
+                    Some(_) => Err(CatalogError::BytesUnavailable { reason: "it is lost".into() }),
+                    None => Ok(()),
+                };
             }
             BodyLocation::Packed(packed) => (body.direct_extents(bucket), packed.offset),
             location @ BodyLocation::Manifest(_) => {
@@ -457,7 +471,7 @@ impl Catalog {
             }
             _ => (body.direct_extents(bucket), 0),
         };
-        let end = offset.saturating_add(PIECE_BYTES).min(body.stored_size());
+        let end = offset.saturating_add(PIECE_BYTES).min(body.object.stored_length());
         if offset < end {
             let range = base + offset..base + end;
             let mut chunks = self.blobs.reader().read_uncached(extents, bucket.n.into(), range);

@@ -10,7 +10,7 @@ use crate::object_record::RecordUpdate;
 use crate::rows::{ObjectRow, OutboxRow, VersionContents, VersionName, VersionRow, VersionState};
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::VersionOrder;
 
 use super::change::ReplicaOutcome;
@@ -161,7 +161,7 @@ fn tombstone(
     };
     let decision = match local {
         Some(local) => incoming.against_contents(local)?,
-        None if is_planted(Mutation::UnknownVersionDeletionIgnored) => {
+        None if has_bug("unknown-version-deletion-ignored") => {
             Decision::Keep(ReplicaOutcome::Ignored)
         }
         None => incoming.against_row(row)?,

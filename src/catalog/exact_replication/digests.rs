@@ -11,7 +11,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
-use crate::records::ObjectRecord;
+use crate::model::records::ObjectRecord;
 use crate::rows::{OutboxRow, VersionId, VersionName, Withdrawal};
 use crate::service::{Catalog, ReplicationParams};
 use crate::versions::{ListVersions, VersionEntry, version_row};
@@ -348,6 +348,26 @@ impl Catalog {
             .map(|version| Box::pin(self.version_status(bucket, scope, version, subscriptions)))
             .collect();
         stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await
+    }
+
+    /// Returns whether `version` is the delete marker with which a lifecycle rule expired `older`. Such
+    /// a marker shares the order of that version, whereas a client's marker gets a greater one.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn is_expiry_marker(
+        &self,
+        bucket: &BucketRecord,
+        version: &VersionCoordinate,
+        older: &VersionCoordinate,
+    ) -> Result<bool, CatalogError> {
+        if version.key != older.key || version.name.order != older.name.order {
+            return Ok(false);
+        }
+        let (key, id) = (&version.key, version.id());
+        let rows = self.read_version_rows(bucket, (key, id), ReadDetail::Record).await?;
+        Ok(rows.found.is_some_and(|(name, it)| name == version.name && it.object.is_none()))
     }
 
     async fn version_status(

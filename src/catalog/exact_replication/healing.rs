@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! 1. A cluster replaces only a body that it has just failed to read itself.
-//! 2. Only the location of the data and its salts change. The version keeps its ID, date, locks and
-//!    data key, and no subscriber learns about the replacement.
+//! 2. Only the location of the data, its compression and its salts change. The version keeps its ID,
+//!    date, locks and data key, and no subscriber learns about the replacement.
 //! 3. The replacement is a compare-and-swap on the location, so it never overrides another write.
 //!
 //! # Failure cases
@@ -16,13 +16,13 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 
 use crate::body::BodySource;
-use crate::checksum::{ChecksumAlgorithm, ChecksumHasher};
+use crate::body::checksum::{ChecksumAlgorithm, ChecksumHasher};
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
-use crate::locks::ObjectLock;
+use crate::model::locks::ObjectLock;
+use crate::model::records::{NewObject, ObjectRecord};
+use crate::model::row_keys::object_row;
 use crate::objects::{ObjectReader, SmallBodies, VersionTarget};
-use crate::records::{NewObject, ObjectRecord};
-use crate::row_keys::object_row;
 use crate::rows::{BodyLocation, StoredObject};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::encrypt_body;
@@ -50,13 +50,16 @@ const WRONG_DATA: ReplicaError = ReplicaError::Invalid("its data differs from th
 pub type ReadCheck<'a> = &'a (dyn Fn(&ObjectRecord) -> Result<(), ReplicaError> + Send + Sync);
 
 /// Returns the encryption of an object whose data key this cluster can unwrap.
-fn own_encryption(object: &StoredObject) -> Option<Box<Encryption>> {
+pub(super) fn own_encryption(object: &StoredObject) -> Option<Box<Encryption>> {
     object.encryption.clone().filter(|_| customer_encryption(object).is_none())
 }
 
 /// Returns `object` with a new body, which was encrypted with the same data key.
 fn with_new_body(object: &StoredObject, new: &ReceivedBody) -> StoredObject {
     let mut healed = StoredObject { body: new.location.clone(), ..object.clone() };
+    if !has_bug("healing-keeps-compression") {
+        healed.compression = new.compression.clone();
+    }
     if let (Some(encryption), Some(new)) = (&mut healed.encryption, &new.encryption) {
         (encryption.salts, encryption.sizes) = (new.salts.clone(), new.sizes.clone());
     }
@@ -125,7 +128,7 @@ impl ReplicaReceiver<'_> {
         head.version = bucket.is_versioned().then_some(body.version);
         (head.size, head.encryption) = (wanted.length, own_encryption(&body.object));
         may_read(&head)?;
-        let reader = self.open_body(head, body.object.body.clone(), inline).await?;
+        let reader = self.open_body(head, body.object.clone(), inline).await?;
         let pieces = reader.read(offset..offset.saturating_add(FETCHED_BYTES));
         // The index alone proves no loss, because most bodies of a corrupt pack are readable.
         let error = match pieces.try_collect::<Vec<Bytes>>().await {
@@ -141,11 +144,11 @@ impl ReplicaReceiver<'_> {
     async fn open_body(
         &self,
         mut head: ObjectRecord,
-        location: BodyLocation,
+        object: StoredObject,
         inline: Bytes,
     ) -> Result<ObjectReader, CatalogError> {
         self.catalog.open_key(self.bucket, &head.key, &mut head.encryption, None).await?;
-        self.catalog.reader_of(self.bucket, head, location, inline)
+        self.catalog.reader_of(self.bucket, head, object, inline)
     }
 
     async fn body_to_heal(&self, damaged: &DamagedBody) -> Result<Option<LocalBody>, ReplicaError> {
@@ -169,6 +172,10 @@ impl ReplicaReceiver<'_> {
         chunk_bytes: u64,
     ) -> Result<Option<StagedReplica>, ReplicaError> {
         let Some(body) = self.body_to_heal(damaged).await? else { return Ok(None) };
+        // Without the data key, no chunk could be stored.
+        self.catalog
+            .open_key(self.bucket, &body.key, &mut own_encryption(&body.object), None)
+            .await?;
         let prefix = id_prefix(&staging_identity(&body)?, chunk_bytes)?;
         if let Some(staged) = self.resume_staged(&body.key, &prefix).await? {
             return Ok(Some(staged));
@@ -226,6 +233,9 @@ impl ReplicaReceiver<'_> {
                 Box::pin(self.assemble_chunks(key, &identity, length, upload, started_at)).await?
             }
         };
+        if customer_encryption(&body.object).is_some() {
+            new.require_ciphertext()?;
+        }
         let healed = with_new_body(&body.object, &new);
         Box::pin(self.check_client_data(body, healed, Bytes::new())).await?;
         if let Some(upload) = staged {
@@ -255,7 +265,8 @@ impl ReplicaReceiver<'_> {
         let params = catalog.extent_write_params_for_class(class, bucket, &body.key, started_at)?;
         let mut encryption = own_encryption(&body.object);
         catalog.open_key(bucket, &body.key, &mut encryption, None).await?;
-        let stored = catalog.store_body(params.clone(), source, encryption, SmallBodies::Store);
+        let stored =
+            catalog.store_body(bucket, params.clone(), source, encryption, SmallBodies::Store);
         let mut stored = Box::pin(stored).await?;
         if let Some(encryption) = &mut stored.encryption {
             let has_parts = !body.object.parts.is_empty();
@@ -267,7 +278,8 @@ impl ReplicaReceiver<'_> {
             stored.body_location = BodyLocation::Extents(vec![extent]);
         }
         let (location, encryption) = (stored.body_location, stored.encryption);
-        Ok(ReceivedBody { location, inline: Bytes::new(), class, encryption })
+        let compression = stored.compression;
+        Ok(ReceivedBody { location, inline: Bytes::new(), class, encryption, compression })
     }
 
     /// Restores the very bytes that the record describes, because a replica with corrupt inline data
@@ -283,7 +295,7 @@ impl ReplicaReceiver<'_> {
             return Err(WRONG_DATA);
         }
         Box::pin(self.check_client_data(body, object.clone(), inline.clone())).await?;
-        let row = body.unreadable_row.clone().unwrap_or_else(|| object_row(bucket, &body.key));
+        let row = body.own_row.clone().unwrap_or_else(|| object_row(bucket, &body.key));
         let coordinator = &self.catalog.coordinator;
         let restored = Box::pin(coordinator.refill_inline(&row, bucket.n.into(), inline)).await;
         Ok(restored.map_err(CatalogError::from)?)
@@ -325,7 +337,7 @@ impl ReplicaReceiver<'_> {
         }
         if has_md5_etag(&healed) {
             let head = healed.to_record(&body.key, UnixMillis(0));
-            let reader = self.open_body(head, healed.body, inline).await?;
+            let reader = self.open_body(head, healed.clone(), inline).await?;
             if md5_etag(&reader).await? == healed.etag {
                 return Ok(());
             }

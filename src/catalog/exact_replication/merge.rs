@@ -4,18 +4,18 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
+use crate::body::checksum::split_by_compatibility;
 use crate::change_recorder::Relay;
-use crate::checksum::split_by_compatibility;
 use crate::error::CatalogError;
-use crate::locks::Bypass;
-use crate::records::ObjectSettings;
+use crate::model::locks::Bypass;
+use crate::model::records::ObjectSettings;
 use crate::rows::{
     ChangeStamp, ObjectRow, OutboxRow, SourceStamps, Stamps, StoredObject, VersionContents,
     VersionName, VersionRow, VersionState,
 };
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Version;
 use quorate_registry::LockRule;
 use quorate_registry::settings::{EventKind, SubscriptionId};
@@ -157,7 +157,7 @@ impl Incoming {
         if self.change.name == VersionName::FIRST {
             let order = self.compare(&stamps)?;
             let is_repair = self.overrides && !is_deletion && !stamps.is_replica;
-            if order.is_gt() || is_repair || is_planted(Mutation::ReplicaIgnoresStamps) {
+            if order.is_gt() || is_repair || has_bug("replica-ignores-stamps") {
                 return Ok(self
                     .against_locks(object, &stamps)?
                     .unwrap_or(Decision::Replace(stamps.data)));
@@ -218,7 +218,7 @@ impl Incoming {
         null > Some(name)
             || (floor >= Some(name)
                 && !(floor == Some(name) && self.change.stamps.survived.is_some())
-                && !is_planted(Mutation::NullFloorIgnored))
+                && !has_bug("null-floor-ignored"))
             || (name == VersionName::FIRST
                 && matches!(self.against_deletion(deleted), Ok(Decision::Keep(_)) | Err(_)))
     }
@@ -304,6 +304,7 @@ impl Incoming {
             data_write: None,
             class: body.class,
             encryption: body.encryption.clone(),
+            compression: body.compression.clone(),
             stamps: Some(Box::new(self.stamps(replaced))),
         };
         let inline = body.inline.clone();

@@ -14,8 +14,8 @@ use super::admission::{ReplicaRights, ReplicaSender};
 use super::change::{ReplicaOutcome, SourceObject};
 use super::merge::{Decision, Incoming};
 use crate::error::CatalogError;
-use crate::locks::{Bypass, LegalHold, ObjectLock};
-use crate::records::ObjectSettings;
+use crate::model::locks::{Bypass, LegalHold, ObjectLock};
+use crate::model::records::ObjectSettings;
 use crate::rows::{LockVector, Stamps, StoredObject};
 
 /// Returns the value whose writer has seen the other one, or else `stronger` of the two.

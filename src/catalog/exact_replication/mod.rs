@@ -1,5 +1,5 @@
 //! Exact replicas: reading the state that another cluster must receive, and applying such a state
-//! idempotently and in any order. `docs/internals/exact-replication.md` describes the design.
+//! idempotently and in any order. `docs/internals/replication.md` describes the design.
 //!
 //! An unversioned key keeps the object or the deletion with the greatest stamp. The versions of a
 //! key form a union, which is ordered by their names.

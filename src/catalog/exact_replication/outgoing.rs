@@ -5,22 +5,23 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::conflict::null_term_of;
-use crate::delivery_request::DeliveryRequest;
+use crate::changes::delivery_request::DeliveryRequest;
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
+use crate::model::row_keys::object_row;
 use crate::objects::{ByteStream, ObjectReader};
-use crate::row_keys::object_row;
 use crate::rows::{
     ObjectRow, OutboxRow, Stamps, StoredObject, VersionContents, VersionId, VersionLocation,
     VersionName, VersionRow, VersionState,
 };
 use crate::service::{Catalog, ReplicationParams};
 use crate::versions::version_row;
+use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionRules};
+use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionRules, Tags};
 
 use super::change::{ReplicaChange, SourceEncryption, SourceObject, SourceState};
 
@@ -153,7 +154,10 @@ impl Catalog {
                 object.class = rule.and_then(|rule| rule.storage_class).unwrap_or(object.class);
                 Box::pin(self.with_object(request, marker, object, inline)).await.map(Some)
             }
-            None => Ok(Some(without_data(marker))),
+            None => {
+                let is_resynced_marker = is_resync(request, written);
+                Ok(Some(without_data(ReplicaChange { is_resynced_marker, ..marker })))
+            }
         }
     }
 
@@ -185,9 +189,19 @@ impl Catalog {
             (head.size, head.encryption) = (change.data_length(), None);
         }
         self.open_key(bucket, &change.key, &mut head.encryption, None).await?;
-        let reader = self.reader_of(bucket, head, object.body, inline)?;
+        let reader = self.reader_of(bucket, head, object, inline)?;
         Ok(OutgoingReplica { change, reader: Some(reader) })
     }
+}
+
+/// Returns whether a backfill sends a marker that was written while a rule covered its key. Older
+/// markers belong to the first copy, and a restore without them would bring expired objects back.
+fn is_resync(request: DeliveryRequest<'_>, written: HybridTime) -> bool {
+    let (summary, rules) = (&request.change.summary, request.subscription.replication_rules());
+    let rule = ReplicationRule::applicable(rules, request.key.as_str(), &Tags::default());
+    summary.kind == EventKind::Existing
+        && !summary.is_repair()
+        && rule.is_some_and(|rule| written.millis() >= rule.since.0)
 }
 
 pub(super) fn deleted_in(row: &impl OutboxRow) -> Option<Stamps> {

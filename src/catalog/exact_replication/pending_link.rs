@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use crate::change_recorder::ReplicaEffect;
+use crate::changes::write_context::WriteContext;
 use crate::error::CatalogError;
 use crate::rows::{
     ChangeSummary, Entry, Outbox, OutboxRow, PendingChange, VersionContents, VersionName,
@@ -14,7 +15,6 @@ use crate::rows::{
 };
 use crate::service::Catalog;
 use crate::versions::version_row;
-use crate::write_context::WriteContext;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
 

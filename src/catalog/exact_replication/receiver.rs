@@ -5,17 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::change_stamper::{is_replicated, term_of};
+use crate::changes::stamper::{is_replicated, term_of};
+use crate::changes::write_context::WriteContext;
 use crate::error::CatalogError;
 use crate::object_record::RecordUpdate;
-use crate::quota_ledger::QuotaReservation;
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
-use crate::write_context::WriteContext;
+use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, StorageAmount};
@@ -92,7 +93,7 @@ impl Catalog {
                  with 'quorate bucket set NAME --level strong'",
             ));
         }
-        self.registry.require_outbox_support("exact replicas").map_err(CatalogError::from)?;
+        self.registry.require(Feature::Outbox, "exact replicas").map_err(CatalogError::from)?;
         let requester = self.context.as_ref().and_then(|context| context.requester.clone());
         let context = WriteContext { requester, ..WriteContext::of(sender.source()) };
         Ok(ReplicaReceiver { catalog: self.with_context(context), bucket, sender })
@@ -112,7 +113,7 @@ impl ReplicaReceiver<'_> {
         data: ReplicaData<'_>,
     ) -> Result<ReplicaOutcome, ReplicaError> {
         let now = self.catalog.coordinator.context().now();
-        let begun = if is_planted(Mutation::ReplicaTicketIgnored) { now } else { ticket.min(now) };
+        let begun = if has_bug("replica-ticket-ignored") { now } else { ticket.min(now) };
         let mut incoming = self.admitted(change)?;
         let (key, staged) = (incoming.change.key.clone(), data.staging_upload());
         let mut reservation = None;

@@ -2,7 +2,7 @@
 //! ciphertext as a replica under another name.
 
 use quorate_base::types::Key;
-use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::EventKind;
 
@@ -26,7 +26,7 @@ impl Catalog {
         mut change: ReplicaChange,
         ciphertext: &mut dyn BodySource,
     ) -> Result<(), ReplicaError> {
-        if !matches!(self.coordinator.member_below(SITE_MERGE_REVISION), Ok(None)) {
+        if !self.coordinator.supports(Feature::SavedCiphertext) {
             return Err(ReplicaError::Unready(
                 "cannot save an SSE-C write while a node runs an older release; upgrade it",
             ));

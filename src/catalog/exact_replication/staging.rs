@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::BodySource;
 use crate::error::CatalogError;
-use crate::records::{NewObject, UploadSummary};
-use crate::row_keys::{parse_upload_key, uploads_of_key};
+use crate::model::records::{NewObject, UploadSummary};
+use crate::model::row_keys::{parse_upload_key, uploads_of_key};
 use crate::rows::UploadRow;
 use crate::uploads::{CHUNKS_MAX, StagedBody};
 use quorate_base::causality::HybridTime;
@@ -198,9 +198,9 @@ impl ReplicaReceiver<'_> {
             self.discard_staged(key, upload).await?;
             return Err(CatalogError::NoSuchUpload.into());
         }
-        let StagedBody { location, class, encryption } =
+        let StagedBody { location, class, encryption, compression } =
             catalog.uploads().join_chunks((bucket, key), upload, &parts, started_at).await?;
-        Ok(ReceivedBody { location, inline: Bytes::new(), class, encryption })
+        Ok(ReceivedBody { location, inline: Bytes::new(), class, encryption, compression })
     }
 }
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::change_recorder::{Effect, Relay, ReplicaEffect, VersionNote};
 use crate::error::CatalogError;
+use crate::model::row_keys::object_row;
 use crate::object_record::RecordUpdate;
-use crate::row_keys::object_row;
 use crate::rows::{
     ObjectRow, OutboxRow, VersionContents, VersionLocation, VersionName, VersionRow, VersionState,
     without_data,
@@ -16,7 +16,7 @@ use crate::rows::{
 use crate::service::{ReplicationParams, RowRead};
 use crate::versions::{OutgoingVersion, VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_cluster::tables::{NewRow, ReadDetail, RowToChange, Version, VersionOrder, era_of};
 use quorate_registry::settings::EventKind;
@@ -56,6 +56,12 @@ impl ReplicaReceiver<'_> {
     ) -> Result<ReplicaOutcome, CatalogError> {
         let (key, name) = (&incoming.change.key, incoming.change.name);
         let record = self.catalog.read_object_row(self.bucket, key).await?.row;
+        // Expiry is not replicated. The receiver decides, because the sender may no longer have the
+        // expired version, by which the marker is recognized.
+        let state = record.as_ref().and_then(VersionState::of);
+        if state.is_some_and(|it| incoming.change.is_resynced_expiry_of(it.name)) {
+            return Ok(ReplicaOutcome::Ignored);
+        }
         let shared = Arc::clone(incoming);
         if holds_version(record.as_ref(), name) {
             let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
@@ -177,7 +183,7 @@ impl ReplicaReceiver<'_> {
         let before = record.as_ref().and_then(VersionState::of);
         let update = match (&record, before) {
             (Some(_), Some(before))
-                if before.name > name && is_planted(Mutation::OlderReplicaNotLinked) =>
+                if before.name > name && has_bug("older-replica-not-linked") =>
             {
                 return Ok(row);
             }

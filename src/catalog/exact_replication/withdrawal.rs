@@ -10,8 +10,8 @@
 use std::sync::Arc;
 
 use crate::change_recorder::{ReplicaEffect, VersionNote};
-use crate::change_stamper::is_replicated;
-use crate::delivery_request::DeliveryRequest;
+use crate::changes::delivery_request::DeliveryRequest;
+use crate::changes::stamper::is_replicated;
 use crate::error::CatalogError;
 use crate::rows::{
     ChangeSummary, ObjectRow, Outbox, VersionId, VersionName, VersionRow, VersionState, Withdrawal,
@@ -21,7 +21,7 @@ use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionId};
@@ -63,7 +63,7 @@ impl Catalog {
     #[doc(hidden)]
     #[must_use]
     pub fn supports_withdrawals(&self) -> bool {
-        matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+        self.coordinator.supports(Feature::Withdrawals)
     }
 
     /// Returns the version that is current after the version `deleted` was deleted, if any is left.

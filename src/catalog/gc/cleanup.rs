@@ -15,7 +15,7 @@
 use bytes::Bytes;
 
 use crate::error::CatalogError;
-use crate::row_keys::{object_row_of, uploads_of_key};
+use crate::model::row_keys::{object_row_of, uploads_of_key};
 use crate::rows::{
     ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow, VersionState,
     version_row_of,

@@ -374,7 +374,7 @@ impl GarbageCollector {
             let (rank, mut is_replica_down) = self.rank_among_replicas(&plan);
             // A joining replica, or a former replica that has not finished its handoff, may hold an
             // object record that the current replicas lack.
-            is_replica_down |= !layout.shift(partition).is_none_or(Reassignment::is_over);
+            is_replica_down |= !layout.reassignment(partition).is_none_or(Reassignment::is_over);
             // An extent that this node queued as an orphan may be a manifest. A replica of the
             // object must first free the extents that the manifest lists, so a non-replica waits
             // for the full grace period.

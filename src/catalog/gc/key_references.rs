@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::error::CatalogError;
-use crate::row_keys::{object_row_of, uploads_of_key};
+use crate::model::row_keys::{object_row_of, uploads_of_key};
 use crate::rows::{BodyLocation, ObjectRow, UploadRow, VersionName, VersionRow, version_row_of};
 use crate::service::ReplicationParams;
 use crate::versions::VersionCursor;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::ExtentId;
 use quorate_blob::{ExtentRef, ObjectName};
 use quorate_cluster::tables::{
@@ -67,7 +67,7 @@ impl GarbageCollector {
         screening: Screening,
     ) -> Result<Option<KeyReferences>, CatalogError> {
         let mut references = KeyReferences::default();
-        if self.is_in_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
+        if self.is_in_deleted_bucket(object) || has_bug("free-unasked") {
             return Ok(Some(references));
         }
         // Read the object record after the uploads. A multipart completion moves references from
@@ -106,7 +106,7 @@ impl GarbageCollector {
     pub(super) fn may_be_unlinked(&self, object: &ObjectName) -> bool {
         let bucket =
             bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
-        bucket.is_some_and(|it| it.is_versioned()) && !is_planted(Mutation::UnlinkedReplicaFreed)
+        bucket.is_some_and(|it| it.is_versioned()) && !has_bug("unlinked-replica-freed")
     }
 
     /// Adds the extents referenced by the selected versions. Returns `false` if a quorum does not

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use crate::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
-use crate::row_keys::object_row_of;
+use crate::model::row_keys::object_row_of;
 use crate::rows::ObjectRow;
 use quorate_base::codec::decode_format;
 use quorate_base::types::{ExtentId, NodeId};

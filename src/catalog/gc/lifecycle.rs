@@ -21,8 +21,8 @@
 //! - *A replication target has not received a version.* The version is retained, as in S3.
 //! - *A site with a copy is unreachable.* Expirations wait for it (`site_consent`).
 //! - *This node's time is not confirmed.* The worker applies no rule.
-//! - *A segment has no quorum, or an action fails.* The scan continues with the remaining segments
-//!   and actions, and the next scan retries.
+//! - *A scan range has no quorum, or an action fails.* The scan continues with the remaining scan
+//!   ranges and actions, and the next scan retries.
 //! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
 //!   at most one deletion.
 //! - *A node crashes during a scan.* The remaining keys are still due.
@@ -35,23 +35,24 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use crate::changes::write_context::WriteContext;
 use crate::error::CatalogError;
 use crate::jobs::{Pace, earliest};
-use crate::locks::Bypass;
-use crate::row_keys::object_row;
+use crate::model::locks::Bypass;
+use crate::model::row_keys::object_row;
 use crate::rows::Succession;
+use crate::service::Catalog;
 use crate::uploads::{ListUploads, is_import_upload};
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
-use crate::write_context::WriteContext;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, UnixMillis, log, metrics, probe};
-use quorate_base::ring::{Partition, ShardSegment};
+use quorate_base::ring::{Partition, ScanRange};
 use quorate_base::types::{BucketId, Key};
 use quorate_cluster::membership::ConfirmedTime;
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::lifecycle::{
-    LifecycleSubject, VersionPosition, is_expired, is_upload_expired,
+    DAY, LifecycleSubject, VersionPosition, is_expired, upload_expiry,
 };
 use quorate_registry::settings::{ChangeSource, Purpose, SiteAccess};
 
@@ -173,6 +174,53 @@ fn acts_on_versions(bucket: &BucketRecord) -> bool {
     }
 }
 
+/// Returns the time at which an upload is aborted, and the ID of the responsible rule. The node's
+/// default applies only if no rule of the bucket selects the upload.
+pub(super) fn abort_time<'a>(
+    bucket: &'a BucketRecord,
+    (key, started): (&str, UnixMillis),
+    day: Duration,
+    default_expiry: Option<Duration>,
+) -> Option<(UnixMillis, &'a str)> {
+    let by_rule = upload_expiry(&bucket.settings.lifecycle, (key, started), day);
+    by_rule.filter(|_| !has_bug("default-expiry-overrides-rule")).or_else(|| {
+        let age = default_expiry.filter(|_| bucket.level == Level::Strong)?;
+        let end = started.0.checked_add(u64::try_from(age.as_millis()).ok()?)?;
+        Some((UnixMillis(end), "s3.abort_uploads_after"))
+    })
+}
+
+impl Catalog {
+    /// Aborts the uploads that reach `age` and that no lifecycle rule selects. Zero means never.
+    #[doc(hidden)]
+    pub fn abort_uploads_after(&self, age: Duration) {
+        if !age.is_zero() {
+            self.jobs.upload_expiry.get_or_init(|| age);
+        }
+    }
+
+    /// Returns when, and by which rule, the upload with this key and start time is aborted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn upload_abort_time<'a>(
+        &self,
+        bucket: &'a BucketRecord,
+        upload: (&str, UnixMillis),
+    ) -> Option<(UnixMillis, &'a str)> {
+        abort_time(bucket, upload, DAY, self.default_upload_expiry())
+    }
+
+    pub(super) fn default_upload_expiry(&self) -> Option<Duration> {
+        self.jobs.upload_expiry.get().copied()
+    }
+
+    /// Returns whether the bucket is strong, and has an enabled rule or the default for uploads.
+    pub(super) fn has_lifecycle_rules(&self, bucket: &BucketRecord) -> bool {
+        let has_own = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
+        bucket.level == Level::Strong && (has_own || self.default_upload_expiry().is_some())
+    }
+}
+
 /// Logs the failures that the next scan will retry.
 pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
     if let Some(error) = failures.first() {
@@ -183,13 +231,13 @@ pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
 
 /// A listing of the versions of due keys.
 struct Listing {
-    keys: ShardSegment,
+    keys: ScanRange,
     request: ListVersions,
     ranker: VersionRanker,
 }
 
 impl Listing {
-    fn new(keys: ShardSegment) -> Self {
+    fn new(keys: ScanRange) -> Self {
         let request =
             ListVersions { prefix: keys.start.clone(), max: FIRST_PAGE_ENTRIES, ..<_>::default() };
         Self { keys, request, ranker: VersionRanker::default() }
@@ -225,11 +273,11 @@ pub(super) struct Obstacles {
 }
 
 impl Obstacles {
-    fn blocks(&self, keys: &ShardSegment) -> bool {
+    fn blocks(&self, keys: &ScanRange) -> bool {
         self.failures.get(&keys.partition).is_some_and(|count| *count >= FAILED_LISTINGS_MAX)
     }
 
-    fn record<T>(&mut self, keys: &ShardSegment, result: Result<T, CatalogError>) -> Option<T> {
+    fn record<T>(&mut self, keys: &ScanRange, result: Result<T, CatalogError>) -> Option<T> {
         let earlier = self.failures.remove(&keys.partition).unwrap_or(0);
         if let Err(error) = &result {
             self.failures.insert(keys.partition, earlier + 1);
@@ -246,7 +294,7 @@ impl GarbageCollector {
     pub(super) async fn apply_rules(
         &self,
         bucket: BucketId,
-        [versions, uploads]: [Vec<ShardSegment>; 2],
+        [versions, uploads]: [Vec<ScanRange>; 2],
         day: Duration,
         obstacles: &mut Obstacles,
     ) {
@@ -300,13 +348,12 @@ impl GarbageCollector {
         ranked
     }
 
-    /// Returns the current bucket record if the bucket is strong and has an enabled rule.
+    /// Returns the current bucket record if this site applies any rule to the bucket.
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
-        let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
         let is_stored = bucket.settings.site_access != SiteAccess::Absent
             && self.catalog.registry.unready().is_none();
-        (bucket.level == Level::Strong && has_rules && is_stored).then_some(bucket)
+        (self.catalog.has_lifecycle_rules(&bucket) && is_stored).then_some(bucket)
     }
 
     async fn apply_to_versions(
@@ -430,24 +477,23 @@ impl GarbageCollector {
     async fn abort_incomplete_uploads(
         &self,
         bucket: BucketId,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         day: Duration,
     ) -> Result<(), CatalogError> {
         let mut request = ListUploads {
-            prefix: segment.start.clone(),
+            prefix: scan_range.start.clone(),
             max: FIRST_PAGE_ENTRIES,
             ..ListUploads::default()
         };
         loop {
             let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
             let now = self.catalog.coordinator.context().confirmed_time().get();
-            let rules = &bucket.settings.lifecycle;
-            if bucket.settings.site_access != SiteAccess::Writable
-                || !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some())
-            {
+            let default_expiry = self.catalog.default_upload_expiry();
+            if bucket.settings.site_access != SiteAccess::Writable {
                 return Ok(());
             }
-            let mut page = self.catalog.uploads().list_in(&bucket, Some(segment), &request).await?;
+            let mut page =
+                self.catalog.uploads().list_in(&bucket, Some(scan_range), &request).await?;
             // A copy that takes longer than the rule allows would otherwise never finish.
             let is_importing = bucket.settings.subscriptions.of(Purpose::Import).next().is_some();
             page.uploads.retain(|it| !(is_importing && is_import_upload(it.upload)));
@@ -455,7 +501,8 @@ impl GarbageCollector {
             for upload in page.uploads {
                 let key_and_start = (upload.key.as_str(), upload.initiated);
                 if failures.len() >= FAILURES_MAX
-                    || !is_upload_expired(rules, key_and_start, now, day)
+                    || abort_time(&bucket, key_and_start, day, default_expiry)
+                        .is_none_or(|(end, _)| now < end)
                 {
                     continue;
                 }

@@ -7,23 +7,23 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::jobs::{NEVER, SHARD_BYTES, earliest};
-use crate::locks::Bypass;
-use crate::row_keys::parse_upload_key;
+use crate::model::locks::Bypass;
+use crate::model::row_keys::parse_upload_key;
 use crate::rows::{
     ObjectRow, Succession, UploadKind, UploadRow, UploadState, VersionContents, VersionLocation,
     VersionRow, VersionState, parse_version_key,
 };
 use quorate_base::codec::decode_format;
 use quorate_base::env::UnixMillis;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_cluster::tables::{KeyIntervals, LocalRow, TableId};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::lifecycle::{
-    LifecycleSubject, VersionPosition, class_due, is_expired, upload_expiry,
+    LifecycleSubject, VersionPosition, class_due, is_expired,
 };
 use quorate_store::{MetaStore, Visit};
 
-use super::lifecycle::rank_above_current;
+use super::lifecycle::{abort_time, rank_above_current};
 
 /// The times of the next actions, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +52,7 @@ struct History {
 struct Evaluation<'a> {
     bucket: &'a BucketRecord,
     day: Duration,
+    default_expiry: Option<Duration>,
     histories: BTreeMap<Bytes, History>,
     due: DueTimes,
 }
@@ -61,11 +62,12 @@ struct Evaluation<'a> {
 pub(super) fn due_times(
     meta: &dyn MetaStore,
     bucket: &BucketRecord,
-    keys: &ShardSegment,
+    keys: &ScanRange,
     day: Duration,
+    default_expiry: Option<Duration>,
 ) -> DueTimes {
     let mut evaluation =
-        Evaluation { bucket, day, histories: BTreeMap::new(), due: DueTimes::NONE };
+        Evaluation { bucket, day, default_expiry, histories: BTreeMap::new(), due: DueTimes::NONE };
     evaluation.run(meta, keys).map_or(DueTimes { versions: 0, uploads: 0 }, |()| evaluation.due)
 }
 
@@ -83,7 +85,7 @@ fn subject_of<'a>(
 }
 
 impl Evaluation<'_> {
-    fn run(&mut self, meta: &dyn MetaStore, keys: &ShardSegment) -> Option<()> {
+    fn run(&mut self, meta: &dyn MetaStore, keys: &ScanRange) -> Option<()> {
         self.scan(meta, keys, TableId::Objects, Self::add_object)?;
         let has_rows =
             |it: &History| it.state.has_others || it.state.location == VersionLocation::OwnRow;
@@ -95,7 +97,9 @@ impl Evaluation<'_> {
             let rank = if is_lone { VersionPosition::LoneMarker } else { VersionPosition::Current };
             self.schedule(&current, &subject_of(&key, &current, rank)?);
         }
-        if self.bucket.settings.lifecycle.iter().any(|rule| rule.abort_uploads.is_some()) {
+        if self.default_expiry.is_some()
+            || self.bucket.settings.lifecycle.iter().any(|rule| rule.abort_uploads.is_some())
+        {
             self.scan(meta, keys, TableId::Uploads, Self::add_upload)?;
         }
         Some(())
@@ -104,12 +108,13 @@ impl Evaluation<'_> {
     fn scan(
         &mut self,
         meta: &dyn MetaStore,
-        keys: &ShardSegment,
+        keys: &ScanRange,
         table: TableId,
         add: fn(&mut Self, &[u8], &[u8]) -> Option<()>,
     ) -> Option<()> {
         // The second range of the uploads table holds the parts.
-        let range = KeyIntervals::of_segment(keys, table).stored_ranges(b"").into_iter().next()?;
+        let range =
+            KeyIntervals::of_scan_range(keys, table).stored_ranges(b"").into_iter().next()?;
         let mut is_intact = true;
         let scanned = meta.scan(table.family(), &range, &mut |key, value| {
             let sort = key.get(size_of::<u32>() + SHARD_BYTES..).unwrap_or_default();
@@ -169,7 +174,7 @@ impl Evaluation<'_> {
         {
             let (key, _) = parse_upload_key(sort)?;
             let end =
-                upload_expiry(&self.bucket.settings.lifecycle, (key.as_str(), initiated), self.day);
+                abort_time(self.bucket, (key.as_str(), initiated), self.day, self.default_expiry);
             self.due.uploads = self.due.uploads.min(end.map_or(NEVER, |(end, _)| end.0));
         }
         Some(())

@@ -23,9 +23,9 @@ use crate::jobs::{
 };
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
-use quorate_base::ring::{Layout, ShardSegment};
+use quorate_base::ring::{Layout, ScanRange};
 use quorate_base::types::BucketId;
-use quorate_cluster::tables::{Level, ReplicationError, TableId};
+use quorate_cluster::tables::{ReplicationError, TableId};
 use quorate_registry::settings::lifecycle::common_prefix;
 use quorate_registry::{BucketRecord, bucket_of};
 use quorate_store::{Batch, Family, KeyRange};
@@ -41,6 +41,8 @@ const SCHEDULED: &[u8] = b"jobs/scheduled/";
 const TIME_BYTES: usize = 8;
 /// The tables that have a row for every key to which a rule can apply.
 const TABLES: [TableId; 2] = [TableId::Uploads, TableId::Objects];
+/// A prefix that no UTF-8 key has. With it, the default for uploads adds no work to a PUT.
+const NO_KEYS: &[u8] = &[0xff];
 /// The number of passes per day, and the shortest pause between passes.
 const PASSES_PER_DAY: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -59,7 +61,7 @@ fn name_in(entry: &Bytes) -> Bytes {
 }
 
 /// Returns the bucket of `keys` if this node applies the rules to them.
-fn own_bucket(buckets: &Buckets, assignment: &Assignment, keys: &ShardSegment) -> Option<BucketId> {
+fn own_bucket(buckets: &Buckets, assignment: &Assignment, keys: &ScanRange) -> Option<BucketId> {
     let bucket = buckets.get(&bucket_of(&keys.routing)?)?;
     assignment.is_responsible(keys.partition, bucket.n).then_some(bucket.id)
 }
@@ -71,9 +73,9 @@ fn is_own(buckets: &Buckets, assignment: &Assignment, entry: &Bytes) -> bool {
 }
 
 /// Returns the keys that a name stands for.
-fn keys_named(layout: &Layout, name: &Bytes) -> Option<ShardSegment> {
+fn keys_named(layout: &Layout, name: &Bytes) -> Option<ScanRange> {
     let (shard, stem) = name.split_at_checked(SHARD_BYTES)?;
-    Some(ShardSegment {
+    Some(ScanRange {
         partition: layout.partition_of_key(shard, stem),
         routing: name.slice(..SHARD_BYTES),
         start: name.slice(SHARD_BYTES..),
@@ -179,9 +181,7 @@ impl LifecycleWorker {
 
     async fn run_pass(&mut self) -> Result<(), CatalogError> {
         let mut buckets = self.gc.catalog.registry.buckets();
-        buckets.retain(|it| {
-            it.level == Level::Strong && it.settings.lifecycle.iter().any(|rule| rule.enabled)
-        });
+        buckets.retain(|it| self.gc.catalog.has_lifecycle_rules(it));
         self.buckets = Arc::new(buckets.into_iter().map(|bucket| (bucket.id, bucket)).collect());
         self.watch_rules().await?;
         let (deadline, mut result) = (self.gc.catalog.monotonic() + SCHEDULING_TIME_MAX, Ok(()));
@@ -202,19 +202,26 @@ impl LifecycleWorker {
     /// Makes the write hook record the changes to which the current rules can apply.
     async fn watch_rules(&self) -> Result<(), CatalogError> {
         let jobs = &self.gc.catalog.jobs;
+        let default_expiry = self.gc.catalog.default_upload_expiry();
         let mut watched = jobs.rules.read().clone();
         for bucket in self.buckets.values() {
             let (rules, small) = (&bucket.settings.lifecycle, bucket.settings.small_objects);
-            let inputs = encode_message(&(rules, small, self.day, jobs.pass_id()))?;
+            let mut inputs = Vec::new();
+            inputs.extend_from_slice(&encode_message(&(rules, small, self.day, jobs.pass_id()))?);
+            inputs.extend(default_expiry.iter().flat_map(|age| age.as_millis().to_be_bytes()));
             let fingerprint = Bytes::copy_from_slice(&murmur128(&inputs).to_be_bytes());
             if watched.remove(&bucket.id).is_none_or(|it| it.fingerprint != fingerprint) {
-                let prefix = Bytes::copy_from_slice(key_stem(
-                    TableId::Objects,
-                    common_prefix(rules).as_bytes(),
-                ));
+                let prefix = Bytes::copy_from_slice(match rules.iter().any(|rule| rule.enabled) {
+                    true => key_stem(TableId::Objects, common_prefix(rules).as_bytes()),
+                    false => NO_KEYS,
+                });
+                let has_all_uploads = default_expiry.is_some();
                 let unscheduled = Some(RowCursor::default());
-                self.store_rules(bucket.id, WatchedRules { fingerprint, prefix, unscheduled })
-                    .await?;
+                self.store_rules(
+                    bucket.id,
+                    WatchedRules { fingerprint, prefix, has_all_uploads, unscheduled },
+                )
+                .await?;
             }
         }
         for bucket in watched.into_keys() {
@@ -259,9 +266,11 @@ impl LifecycleWorker {
         let catalog = &self.gc.catalog;
         // A write that the hook did not record must be visible to the scan.
         catalog.await_announced().await;
+        let tables: &'static [TableId] =
+            if rules.prefix == NO_KEYS { &[TableId::Uploads] } else { &TABLES };
         while let Some(cursor) = rules.unscheduled.take() {
             let started = catalog.monotonic();
-            let (rows, next) = catalog.local_rows_at(&TABLES, bucket.as_bytes(), &cursor).await?;
+            let (rows, next) = catalog.local_rows_at(tables, bucket.as_bytes(), &cursor).await?;
             let mut names = BTreeSet::new();
             for row in rows.iter().map(|it| &it.row).filter(|row| catalog.jobs.has_rules_for(row)) {
                 names.insert([&row.routing[..], key_stem(row.table, &row.sort)].concat().into());
@@ -297,15 +306,17 @@ impl LifecycleWorker {
         &self,
         names: BTreeSet<Bytes>,
         mut batch: Batch,
-    ) -> Result<Vec<(ShardSegment, DueTimes)>, CatalogError> {
+    ) -> Result<Vec<(ScanRange, DueTimes)>, CatalogError> {
         let (catalog, buckets, day) = (&self.gc.catalog, Arc::clone(&self.buckets), self.day);
         let layout = catalog.coordinator.layout()?;
+        let default_expiry = catalog.default_upload_expiry();
         let evaluated = catalog.coordinator.replica().rows().scan_with(move |meta| {
             let mut all = Vec::new();
             for name in names {
                 let Some(keys) = keys_named(&layout, &name) else { continue };
                 let bucket = bucket_of(&name).and_then(|id| buckets.get(&id));
-                let due = bucket.map_or(DueTimes::NONE, |it| due_times(meta, it, &keys, day));
+                let due = bucket
+                    .map_or(DueTimes::NONE, |it| due_times(meta, it, &keys, day, default_expiry));
                 let stored = meta.get(Family::Local, &[SCHEDULED, &name].concat())?;
                 move_name(&name, stored, due.first(), &mut batch);
                 all.push((keys, due));
@@ -338,7 +349,7 @@ impl LifecycleWorker {
                 names.insert(name_in(entry));
             }
             let scheduled = self.schedule(names, Batch::new()).await?;
-            let mut by_bucket: BTreeMap<BucketId, [Vec<ShardSegment>; 2]> = BTreeMap::new();
+            let mut by_bucket: BTreeMap<BucketId, [Vec<ScanRange>; 2]> = BTreeMap::new();
             for (keys, due) in scheduled {
                 let Some(bucket) = own_bucket(&self.buckets, &assignment, &keys) else { continue };
                 let [versions, uploads] = by_bucket.entry(bucket).or_default();

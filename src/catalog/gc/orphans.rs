@@ -42,7 +42,7 @@ use crate::service::ReplicationParams;
 use crate::versions::minus_clock_skew;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{BucketId, ExtentId};
@@ -158,7 +158,7 @@ impl GarbageCollector {
         watermarks: &mut Watermarks,
     ) -> Result<HybridTime, CatalogError> {
         if bucket_of(shard).is_some_and(|it| self.catalog.registry.is_deleted(it))
-            || is_planted(Mutation::OrphansEarly)
+            || has_bug("orphans-early")
         {
             return Ok(HybridTime(u64::MAX));
         }
@@ -273,7 +273,7 @@ impl GarbageCollector {
         let partition = layout.partition_of_key(&object.routing, &object.sort);
         let watermark = self.cached_watermark(&layout, partition, n, watermarks).await?;
         let is_known = watermark > HybridTime::default();
-        Ok((is_known && started_at <= watermark) || is_planted(Mutation::OrphansEarly))
+        Ok((is_known && started_at <= watermark) || has_bug("orphans-early"))
     }
 
     async fn cached_watermark(
@@ -318,7 +318,7 @@ impl GarbageCollector {
 
     /// Removes the extents that one replica of their object record references.
     async fn remove_referenced(&self, suspects: &mut BTreeMap<ObjectName, Vec<OrphanCandidate>>) {
-        if is_planted(Mutation::FreeUnasked) {
+        if has_bug("free-unasked") {
             return;
         }
         let query = |(object, suspects): (&ObjectName, &Vec<OrphanCandidate>)| ReferenceQuery {
@@ -386,7 +386,7 @@ impl GarbageCollector {
     /// Returns all versions that may reference an extent. A replica keeps the name of its original,
     /// so it can be much older than its data.
     fn all_referrers(&self, object: &ObjectName, started_at: HybridTime) -> Referrers {
-        match is_planted(Mutation::OldReplicaFreed) {
+        match has_bug("old-replica-freed") {
             true => self.referrers(object, started_at),
             false => Referrers::Since(HybridTime::default()),
         }

@@ -9,18 +9,18 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::classes::pack_state::PackSettings;
 use crate::error::CatalogError;
 use crate::jobs::{Assignment, NEVER, Pace, PageSummary, earliest};
+use crate::model::row_keys::object_row_of;
 use crate::pack::{
     DEAD_BYTES, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackIndex, PackMember,
     PackNote, PackNotes, PackRef, ReviewDelays, member_partitions,
 };
-use crate::pack_state::PackSettings;
-use crate::row_keys::object_row_of;
 use crate::service::ReplicationParams;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, Monotonic, NextStep, Step, Worker, log, probe};
 use quorate_base::ring::Reassignment;
 use quorate_base::types::ExtentId;
@@ -168,8 +168,7 @@ impl GarbageCollector {
                 return self.compact((&bucket, at(Level::All)), (live, total), note, delays).await;
             }
         }
-        let level =
-            if is_planted(Mutation::PackFreedByMajority) { Level::Strict } else { Level::All };
+        let level = if has_bug("pack-freed-by-majority") { Level::Strict } else { Level::All };
         if !is_closed || !self.catalog.live_members(at(level), &index.entries).await?.is_empty() {
             return Ok(Verdict::Noted(NoteState::Dropped, note.pack.length));
         }
@@ -205,9 +204,9 @@ impl GarbageCollector {
         let layout = self.catalog.coordinator.layout()?;
         for partition in member_partitions(&layout, name, index) {
             // Without Paxos, a joining or former replica may hold a record that the others lack.
-            let is_moving = !layout.shift(partition).is_none_or(Reassignment::is_over);
+            let is_moving = !layout.reassignment(partition).is_none_or(Reassignment::is_over);
             let watermark = self.purge_watermark_of(&layout, partition, n).await?;
-            if (watermark < begun && !is_planted(Mutation::PackFreedEarly))
+            if (watermark < begun && !has_bug("pack-freed-early"))
                 || (is_moving && level != Level::Strong)
             {
                 return Ok(false);
@@ -249,7 +248,7 @@ impl GarbageCollector {
     async fn retire(&self, note: &PackNote, name: &ObjectName) -> Result<Verdict, CatalogError> {
         if note.state != NoteState::Unreferenced {
             probe::sometimes("a pack is found unreferenced");
-            if !is_planted(Mutation::PackFreedWithoutGrace) {
+            if !has_bug("pack-freed-without-grace") {
                 return Ok(Verdict::Noted(NoteState::Unreferenced, note.pack.length));
             }
         }

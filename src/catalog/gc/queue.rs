@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use crate::model::row_keys::parse_upload_or_part_key;
 use crate::pack::PackNote;
-use crate::row_keys::parse_upload_or_part_key;
 use crate::rows::{
     BodyLocation, ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow,
     VersionState, parse_version_key,
@@ -33,7 +33,7 @@ use crate::rows::{
 use crate::versions::earliest_version_time;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
 use quorate_base::types::{Code, ExtentId, UploadId};
 use quorate_blob::{ExtentRef, ObjectName};
@@ -350,7 +350,7 @@ pub(crate) fn queue_object_garbage(
         return Ok(());
     }
     let referrers = match before {
-        Some(before) if is_planted(Mutation::AskOldName) => Referrers::One(before.name),
+        Some(before) if has_bug("ask-old-name") => Referrers::One(before.name),
         _ => Referrers::Since(since),
     };
     queue_extents(change, (&object, referrers), unreferenced, now, batch)

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use crate::gc::key_references::KeyReferences;
-use crate::locks::ObjectLock;
-use crate::records::NewObject;
-use crate::records::ObjectSettings;
+use crate::model::locks::ObjectLock;
+use crate::model::records::NewObject;
+use crate::model::records::ObjectSettings;
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
     VersionState,
@@ -59,6 +59,7 @@ fn stored_object(body: BodyLocation) -> Box<StoredObject> {
         settings: ObjectSettings::default(),
         data_write: None,
         stamps: None,
+        compression: <_>::default(),
         class: quorate_registry::settings::StorageClass::Standard,
         encryption: None,
     })

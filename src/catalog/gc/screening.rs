@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::row_keys::{object_row_of, uploads_of_key};
+use crate::model::row_keys::{object_row_of, uploads_of_key};
 use crate::rows::ObjectRow;
 use quorate_base::codec::decode_format;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::ExtentId;
 use quorate_cluster::tables::{RowKey, TableId};
 
@@ -46,7 +46,7 @@ impl GarbageCollector {
     pub(super) async fn screen(&self, due: &[DueEntries]) -> Screened {
         let mut screened =
             Screened { keys: vec![Screening::Unknown; due.len()], is_delayed_by_peer: false };
-        if !is_planted(Mutation::FreeUnasked) {
+        if !has_bug("free-unasked") {
             self.screen_uploads(due, &mut screened).await;
             self.screen_records(due, &mut screened).await;
         }

@@ -14,7 +14,7 @@ use crate::rows::VersionName;
 use crate::service::ReplicationParams;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, metrics, probe};
 use quorate_base::types::ExtentId;
 use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
@@ -235,7 +235,7 @@ impl GarbageCollector {
         let needs_manifests = due
             .extents()
             .any(|it| it.role == ExtentRole::Manifest || !referenced.contains(&it.extent.id));
-        if needs_manifests && !is_planted(Mutation::FreeSharedExtents) {
+        if needs_manifests && !has_bug("free-shared-extents") {
             for manifest in &references.manifests {
                 let extents = load_manifest(&self.catalog.blobs, manifest, due.n).await?;
                 referenced.extend(extents.iter().map(|extent| extent.id));

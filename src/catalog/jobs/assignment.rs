@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::error::CatalogError;
 use crate::service::Catalog;
-use quorate_base::ring::{Layout, Partition, ShardSegment};
+use quorate_base::ring::{Layout, Partition, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::ReplicaSet;
 
@@ -56,12 +56,12 @@ impl Assignment {
         &self.led
     }
 
-    /// Returns the segments of an index shard that this node leads.
+    /// Returns the scan ranges of an index shard that this node leads.
     #[must_use]
-    pub fn led_segments(&self, shard: &Bytes) -> Vec<ShardSegment> {
-        let mut segments = self.layout.segments_of_shard(shard);
-        segments.retain(|segment| self.leads(segment.partition));
-        segments
+    pub fn led_scan_ranges(&self, shard: &Bytes) -> Vec<ScanRange> {
+        let mut scan_ranges = self.layout.scan_ranges_of_shard(shard);
+        scan_ranges.retain(|scan_range| self.leads(scan_range.partition));
+        scan_ranges
     }
 
     /// Returns whether this node is the first live replica at replication factor `n`.
@@ -69,11 +69,11 @@ impl Assignment {
         self.leads(partition) && self.rank(partition, n) == 0
     }
 
-    /// Returns the segments of an index shard of which this node is the first live replica.
-    pub(crate) fn own_segments(&self, shard: &Bytes, n: u8) -> Vec<ShardSegment> {
-        let mut segments = self.layout.segments_of_shard(shard);
-        segments.retain(|segment| self.is_responsible(segment.partition, n));
-        segments
+    /// Returns the scan ranges of an index shard of which this node is the first live replica.
+    pub(crate) fn own_scan_ranges(&self, shard: &Bytes, n: u8) -> Vec<ScanRange> {
+        let mut scan_ranges = self.layout.scan_ranges_of_shard(shard);
+        scan_ranges.retain(|scan_range| self.is_responsible(scan_range.partition, n));
+        scan_ranges
     }
 
     /// Returns the number of live replicas that precede this node. For a node that is not a

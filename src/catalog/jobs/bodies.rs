@@ -1,4 +1,4 @@
-//! The lookup of a segment's bodies by form.
+//! The lookup of a scan range's bodies by form.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::error::CatalogError;
 use crate::service::Catalog;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_cluster::tables::{RowKey, TableId};
 use quorate_store::{KeyRange, next_prefix};
 
@@ -24,26 +24,26 @@ pub(crate) struct IndexedBody {
 }
 
 impl Catalog {
-    /// Returns a page of the rows of `segment` that have one of `forms`, from the sort key `from` on.
-    /// Also returns the sort key of the next page.
+    /// Returns a page of the rows of `scan_range` that have one of `forms`, from the sort key
+    /// `from` on. Also returns the sort key of the next page.
     pub(crate) async fn indexed_bodies(
         &self,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         forms: &[RowForm],
         (table, from): (TableId, &[u8]),
     ) -> Result<(Vec<IndexedBody>, Option<Bytes>), CatalogError> {
         let kind: &[u8] =
-            if table == TableId::Uploads { &[crate::row_keys::PART_PREFIX] } else { &[] };
-        let first = [kind, &segment.start].concat().max(from.to_vec());
+            if table == TableId::Uploads { &[crate::model::row_keys::PART_PREFIX] } else { &[] };
+        let first = [kind, &scan_range.start].concat().max(from.to_vec());
         let mut found = BTreeMap::new();
         for form in forms {
-            let prefix = bodies_prefix(*form, &segment.routing, table);
-            let end = segment.end.as_ref().map(|end| [&prefix[..], kind, end].concat());
+            let prefix = bodies_prefix(*form, &scan_range.routing, table);
+            let end = scan_range.end.as_ref().map(|end| [&prefix[..], kind, end].concat());
             let start = [&prefix[..], &first].concat();
             let range = KeyRange { start, end: end.or_else(|| next_prefix(&prefix)) };
             for (entry, value) in self.index_entries(range, PAGE_ENTRIES + 1).await? {
                 let sort = entry.slice(prefix.len()..);
-                let row = RowKey { table, routing: segment.routing.clone(), sort: sort.clone() };
+                let row = RowKey { table, routing: scan_range.routing.clone(), sort: sort.clone() };
                 let written = value.first_chunk().copied().map_or(0, u64::from_be_bytes);
                 found.insert(sort, IndexedBody { row, entry, written });
             }

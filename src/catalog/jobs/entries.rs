@@ -95,6 +95,8 @@ pub(super) struct Derived {
     pub(super) entries: Vec<DerivedEntry>,
     /// The total that counts the row, and the row's size in bytes.
     pub(super) total: Option<(RowForm, u64)>,
+    /// The second total of a compressed object, with the bytes that `total` omits.
+    pub(super) saved: Option<(RowForm, u64)>,
     /// Whether lifecycle rules evaluate the row.
     pub(super) has_lifecycle: bool,
 }
@@ -161,7 +163,10 @@ impl Derived {
     ) {
         let Some(object) = object else { return };
         let forms = RowForm::of_object(object, small_max);
-        self.total = forms.first().map(|form| (*form, object.size));
+        let saved = object.size.saturating_sub(object.compressed_size());
+        self.total = forms.first().map(|form| (*form, object.size - saved));
+        let saving = RowForm { class: object.class, ..RowForm::bare(RowKind::Saved) };
+        self.saved = (saved > 0).then_some((saving, saved));
         for form in forms.into_iter().filter(|form| form.kind != RowKind::Inline) {
             self.add_body(row, form, written);
         }

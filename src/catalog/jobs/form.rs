@@ -2,7 +2,7 @@
 //! the layout or on the settings of storage classes, so their changes need no new index. This module
 //! performs no I/O.
 
-use crate::encoding_policy::ExtentForm;
+use crate::classes::encoding_policy::ExtentForm;
 use crate::rows::{BodyLocation, StoredObject};
 use quorate_base::types::{ByteCount, Code, Medium};
 use quorate_blob::{CHUNK_BYTES, ExtentRef};
@@ -56,10 +56,12 @@ pub(crate) enum RowKind {
     /// An entry of the key-value API.
     Value,
     Corrupt,
+    /// The bytes that compression saves, which the total of a version's other form omits.
+    Saved,
 }
 
 impl RowKind {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Inline,
         Self::Attached,
         Self::Small,
@@ -71,6 +73,7 @@ impl RowKind {
         Self::OpenUpload,
         Self::Value,
         Self::Corrupt,
+        Self::Saved,
     ];
 
     /// Returns whether a total of this kind counts object versions.

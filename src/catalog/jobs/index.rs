@@ -15,7 +15,7 @@ use crate::service::Catalog;
 use quorate_base::codec::decode_message;
 use quorate_base::env::{BacklogReport, log};
 use quorate_base::types::{BucketId, ByteCount};
-use quorate_cluster::tables::{Change, NodeContext, ReplicationError, RowKey};
+use quorate_cluster::tables::{Change, NodeContext, ReplicationError, RowKey, TableId};
 use quorate_registry::bucket_of;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, Operation, StoreError, Visit};
 
@@ -39,6 +39,9 @@ pub(crate) struct WatchedRules {
     pub(crate) fingerprint: Bytes,
     /// The prefix of all key stems that the rules can select.
     pub(crate) prefix: Bytes,
+    /// Whether the uploads outside `prefix` expire too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_all_uploads: bool,
     /// The position from which existing keys have yet to be scheduled.
     pub(crate) unscheduled: Option<RowCursor>,
 }
@@ -66,6 +69,8 @@ pub(crate) struct JobIndex {
     pub(crate) has_manifests: AtomicBool,
     /// The buckets whose changes are recorded for the lifecycle worker.
     pub(crate) rules: RwLock<BTreeMap<BucketId, WatchedRules>>,
+    /// The age at which an upload is aborted if no lifecycle rule selects it.
+    pub(crate) upload_expiry: OnceLock<std::time::Duration>,
     /// The last report of each [`Schedule`](super::Schedule).
     pub(super) due_keys: Mutex<[BacklogReport; 2]>,
     pub(crate) garbage: Agenda,
@@ -83,6 +88,7 @@ impl JobIndex {
             changed_bodies: Mutex::default(),
             has_manifests: AtomicBool::new(true),
             rules: RwLock::default(),
+            upload_expiry: OnceLock::new(),
             due_keys: Mutex::default(),
             garbage: Agenda::new(KeyRange { start: Vec::new(), end: Some(first_note.to_vec()) }),
             pack_notes: Agenda::new(KeyRange { start: first_note.to_vec(), end: None }),
@@ -160,6 +166,7 @@ impl JobIndex {
     ) {
         before.replace_entries(&after, batch);
         self.cells.replace_total(row, before.total, after.total, batch);
+        self.cells.replace_total(row, before.saved, after.saved, batch);
         if (before.has_lifecycle || after.has_lifecycle) && self.has_rules_for(row) {
             // The time makes the key unique, so the worker cannot delete an unread change.
             let (stem, time) = (key_stem(row.table, &row.sort), context.now().0.to_be_bytes());
@@ -172,7 +179,10 @@ impl JobIndex {
     pub(crate) fn has_rules_for(&self, row: &RowKey) -> bool {
         let rules = self.rules.read();
         let watched = bucket_of(&row.routing).and_then(|bucket| rules.get(&bucket));
-        watched.is_some_and(|it| key_stem(row.table, &row.sort).starts_with(&it.prefix))
+        watched.is_some_and(|it| {
+            (it.has_all_uploads && row.table == TableId::Uploads)
+                || key_stem(row.table, &row.sort).starts_with(&it.prefix)
+        })
     }
 
     /// Signals the changes in `batch`, which must be durable or be queued under a row lock.

@@ -17,7 +17,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, decode_message, encode_message};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
-use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
+use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
 use quorate_base::types::{BucketId, ByteCount};
 use quorate_blob::ExtentRow;
 use quorate_cluster::tables::{LocalRow, NodeContext, ReplicaSet, ReplicationError, TableId};
@@ -159,7 +159,7 @@ struct Indexer {
     /// Whether the state has been stored in this run.
     is_stored: bool,
     /// The last layout whose local ranges were counted, and those ranges.
-    counted: (Option<LayoutVersion>, BTreeSet<ShardSegment>),
+    counted: (Option<LayoutVersion>, BTreeSet<ScanRange>),
 }
 
 impl Catalog {
@@ -256,7 +256,7 @@ impl Indexer {
         }
         let (me, mut local) = (self.catalog.coordinator.context().node, BTreeSet::new());
         for shard in layout.splits().shards.iter().filter(|shard| shard.ranges.len() > 1) {
-            local.extend(layout.segments_of_shard(&shard.routing));
+            local.extend(layout.scan_ranges_of_shard(&shard.routing));
         }
         local.retain(|range| ReplicaSet::of(layout, range.partition).is_owner(me, usize::MAX));
         for range in &local - &self.counted.1 {
@@ -355,7 +355,7 @@ impl Indexer {
         buckets.truncate(BUCKETS_PER_STEP);
         let mut cells = Vec::new();
         for shard in buckets.iter().flat_map(|bucket| shards(bucket)) {
-            let whole = ShardSegment { end: None, ..layout.segment_of_key(&shard, b"") };
+            let whole = ScanRange { end: None, ..layout.scan_range_of_key(&shard, b"") };
             cells.extend(catalog.jobs.cells.within(&whole));
         }
         for cell in cells {

@@ -28,6 +28,7 @@ mod form;
 mod index;
 mod indexer;
 mod pace;
+pub(crate) mod scan_ranges;
 mod totals;
 mod watch;
 

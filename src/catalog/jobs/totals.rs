@@ -22,7 +22,7 @@ use tokio::sync::MutexGuard;
 use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::codec::murmur128;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_cluster::tables::{KeyIntervals, LocalRow, ReplicationError, RowKey, TableId};
 use quorate_registry::settings::StorageAmount;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, StoreError, Visit, decode_sum};
@@ -55,7 +55,7 @@ fn sum_of_row(size: u64) -> u128 {
     (1 << 64) | u128::from(size)
 }
 
-fn cell_prefix(cell: &ShardSegment) -> Vec<u8> {
+fn cell_prefix(cell: &ScanRange) -> Vec<u8> {
     [TOTALS, &cell.routing, &cell.start, &[0]].concat()
 }
 
@@ -90,14 +90,14 @@ impl Cells {
         cut.is_empty() || self.cuts.read().get(shard).is_some_and(|cuts| cuts.contains(cut))
     }
 
-    /// Returns the cells of a segment whose bounds are cuts.
-    pub(super) fn within(&self, segment: &ShardSegment) -> Vec<ShardSegment> {
-        let (cuts, mut cells, mut rest) = (self.cuts.read(), Vec::new(), segment.clone());
-        let after = (Bound::Excluded(&segment.start[..]), Bound::Unbounded);
+    /// Returns the cells of a scan range whose bounds are cuts.
+    pub(super) fn within(&self, scan_range: &ScanRange) -> Vec<ScanRange> {
+        let (cuts, mut cells, mut rest) = (self.cuts.read(), Vec::new(), scan_range.clone());
+        let after = (Bound::Excluded(&scan_range.start[..]), Bound::Unbounded);
         let later =
-            cuts.get(&segment.routing).into_iter().flat_map(|it| it.range::<[u8], _>(after));
-        for cut in later.take_while(|cut| segment.contains(cut)) {
-            cells.push(ShardSegment { end: Some(cut.clone()), ..rest.clone() });
+            cuts.get(&scan_range.routing).into_iter().flat_map(|it| it.range::<[u8], _>(after));
+        for cut in later.take_while(|cut| scan_range.contains(cut)) {
+            cells.push(ScanRange { end: Some(cut.clone()), ..rest.clone() });
             rest.start = cut.clone();
         }
         cells.push(rest);
@@ -141,17 +141,17 @@ impl Cells {
 }
 
 impl JobIndex {
-    fn stamp_of(&self, cell: &ShardSegment) -> u128 {
+    fn stamp_of(&self, cell: &ScanRange) -> u128 {
         let generation = self.state.lock().generation.to_be_bytes();
         murmur128(&[&generation[..], cell.end.as_deref().unwrap_or_default()].concat())
     }
 
     /// Returns the stored sums of a cell and the sums of its rows, from one snapshot.
-    fn count(&self, meta: &dyn MetaStore, cell: &ShardSegment) -> Result<[Sums; 2], StoreError> {
+    fn count(&self, meta: &dyn MetaStore, cell: &ScanRange) -> Result<[Sums; 2], StoreError> {
         let (prefix, mut stored, mut counted) = (cell_prefix(cell), Sums::new(), Sums::new());
         let mut ranges = vec![(Family::Leaves, KeyRange::prefix(prefix.clone()))];
         for table in TableId::SHARDED {
-            let rows = KeyIntervals::of_segment(cell, table).stored_ranges(b"");
+            let rows = KeyIntervals::of_scan_range(cell, table).stored_ranges(b"");
             ranges.extend(rows.into_iter().map(|range| (table.family(), range)));
         }
         let rows_read = ROWS_READ.with_label_values(&["scan"]);
@@ -163,7 +163,8 @@ impl JobIndex {
             rows_read.inc();
             // A total does not depend on the row's key.
             let row = RowKey { table, routing: Bytes::new(), sort: Bytes::new() };
-            if let Some((form, size)) = self.derive(&row, LocalRow::live_record_in(value)).total {
+            let derived = self.derive(&row, LocalRow::live_record_in(value));
+            for (form, size) in derived.total.into_iter().chain(derived.saved) {
                 let sum = counted.entry(form.to_bytes().to_vec()).or_default();
                 *sum = sum.wrapping_add(sum_of_row(size));
             }
@@ -174,16 +175,18 @@ impl JobIndex {
 }
 
 impl Catalog {
-    /// Returns the totals of this node's rows in `segment`. Rows are read only for the first call
-    /// after a split or a rebuild of the index.
-    pub(crate) async fn totals_of(&self, segment: &ShardSegment) -> Result<Totals, CatalogError> {
-        for bound in [Some(&segment.start), segment.end.as_ref()] {
-            if let Some(bound) = bound.filter(|it| !self.jobs.cells.has_cut(&segment.routing, it)) {
-                Box::pin(self.cut_shard(&segment.routing, bound)).await?;
+    /// Returns the totals of this node's rows in `scan_range`. Rows are read only for the first
+    /// call after a split or a rebuild of the index.
+    pub(crate) async fn totals_of(&self, scan_range: &ScanRange) -> Result<Totals, CatalogError> {
+        for bound in [Some(&scan_range.start), scan_range.end.as_ref()] {
+            if let Some(bound) =
+                bound.filter(|it| !self.jobs.cells.has_cut(&scan_range.routing, it))
+            {
+                Box::pin(self.cut_shard(&scan_range.routing, bound)).await?;
             }
         }
         let mut totals = Vec::new();
-        for cell in self.jobs.cells.within(segment) {
+        for cell in self.jobs.cells.within(scan_range) {
             let sums = match self.valid_sums(&cell).await? {
                 Some(sums) => sums,
                 None => Box::pin(self.count_once(&cell)).await?,
@@ -218,7 +221,7 @@ impl Catalog {
     }
 
     /// Returns the stored sums of a cell, or `None` if the cell must be counted.
-    async fn valid_sums(&self, cell: &ShardSegment) -> Result<Option<Sums>, CatalogError> {
+    async fn valid_sums(&self, cell: &ScanRange) -> Result<Option<Sums>, CatalogError> {
         let needs_no_stamp = cell.is_whole_shard() && self.jobs.is_complete();
         let mut sums = self.read_sums(cell_prefix(cell)).await?;
         let is_stamped = sums.remove(&Vec::<u8>::new()) == Some(self.jobs.stamp_of(cell));
@@ -229,7 +232,7 @@ impl Catalog {
     }
 
     /// Counts a cell, unless another task does so first.
-    async fn count_once(&self, cell: &ShardSegment) -> Result<Sums, CatalogError> {
+    async fn count_once(&self, cell: &ScanRange) -> Result<Sums, CatalogError> {
         let mut must_wait = self.jobs.cells.lock(&cell.routing).await;
         match self.valid_sums(cell).await? {
             Some(sums) => Ok(sums),
@@ -238,7 +241,7 @@ impl Catalog {
     }
 
     /// Counts a cell even if its totals appear to be valid.
-    pub(super) async fn verify_cell(&self, cell: &ShardSegment) -> Result<(), CatalogError> {
+    pub(super) async fn verify_cell(&self, cell: &ScanRange) -> Result<(), CatalogError> {
         let mut must_wait = self.jobs.cells.lock(&cell.routing).await;
         self.count_cell(cell, &mut must_wait).await.map(drop)
     }
@@ -262,7 +265,7 @@ impl Catalog {
     /// Counts the rows of a cell, corrects its totals and returns them. The caller holds its lock.
     async fn count_cell(
         &self,
-        cell: &ShardSegment,
+        cell: &ScanRange,
         must_wait: &mut bool,
     ) -> Result<Sums, CatalogError> {
         let rows = self.coordinator.replica().rows();
@@ -294,13 +297,13 @@ impl Catalog {
         Ok(counted)
     }
 
-    /// Returns the number of object versions of `segment` in this node's rows.
+    /// Returns the number of object versions of `scan_range` in this node's rows.
     ///
     /// # Errors
     /// Returns an error if storage fails.
     #[doc(hidden)]
-    pub async fn stored_versions(&self, segment: &ShardSegment) -> Result<u64, CatalogError> {
-        Ok(self.totals_of(segment).await?.of(|form| form.kind.is_version()).objects)
+    pub async fn stored_versions(&self, scan_range: &ScanRange) -> Result<u64, CatalogError> {
+        Ok(self.totals_of(scan_range).await?.of(|form| form.kind.is_version()).objects)
     }
 
     /// Returns the index shards of which this node may store object versions, or `None` while the

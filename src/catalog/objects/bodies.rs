@@ -5,22 +5,26 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::body::checksum::Checksum;
 use crate::body::{BodySource, VerifiedBody};
-use crate::checksum::Checksum;
-use crate::encoding_policy::manifest_code;
+use crate::classes::encoding_policy::manifest_code;
 use crate::encryption::{BodyKey, Encryption};
 use crate::error::CatalogError;
-use crate::row_keys::{object_name, object_row};
+use crate::model::row_keys::{object_name, object_row};
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
+use quorate_base::cipher::Encryptor;
 use quorate_base::codec::{Crc32c, encode_message};
+use quorate_base::compression::{Compression, Compressor, compress_body};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Key, Medium, boxed_future};
 use quorate_blob::{BlobWriteParams, BlobWriter, CHUNK_BYTES, ExtentRef};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
 
+use super::compression::count_compression;
 use super::get::load_manifest;
 
 /// The maximum number of extents listed directly in an object record. A longer list is stored as a
@@ -41,6 +45,7 @@ pub(crate) struct StoredBody {
     pub(crate) checksums: Vec<Checksum>,
     /// The encryption metadata, or `None` for a plaintext body.
     pub(crate) encryption: Option<Box<Encryption>>,
+    pub(crate) compression: Compression,
 }
 
 /// The treatment of a body that fits in one message.
@@ -48,7 +53,8 @@ pub(crate) struct StoredBody {
 pub(crate) enum SmallBodies {
     /// The body is stored inline or as one extent, depending on its size.
     Store,
-    /// The body is returned as inline data regardless of its size, and the caller stores it.
+    /// The body is returned as inline data regardless of its size, and the caller appends it. Such
+    /// a body is not compressed, even if it is streamed.
     Buffer,
 }
 
@@ -68,6 +74,7 @@ impl BodyCipher {
         self,
         (location, inline): (BodyLocation, Bytes),
         size: u64,
+        compression: Compression,
         verified: VerifiedBody,
     ) -> Result<StoredBody, CatalogError> {
         let etag = match &self.0 {
@@ -85,8 +92,29 @@ impl BodyCipher {
             etag,
             checksums: verified.checksums,
             encryption,
+            compression,
         })
     }
+}
+
+/// The optional steps between a streamed body and its extents.
+struct BodySteps {
+    compresses: bool,
+    encryption: Option<Box<Encryption>>,
+}
+
+async fn encrypt_into(
+    writer: &mut BlobWriter,
+    encryptor: Option<&mut Encryptor>,
+    mut piece: Bytes,
+) -> Result<(), CatalogError> {
+    let Some(encryptor) = encryptor else { return Ok(writer.push(piece).await?) };
+    while !piece.is_empty() {
+        if let Some(block) = encryptor.push(&mut piece)? {
+            writer.push(block).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the write parameters for new extents of the object `key`.
@@ -135,6 +163,7 @@ impl Catalog {
     /// Reads a body to its end and stores it inline or as extents, depending on its size.
     pub(crate) async fn store_body(
         &self,
+        bucket: &BucketRecord,
         params: BlobWriteParams,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
@@ -144,31 +173,47 @@ impl Catalog {
         let attached_max = self.limits.attached_max.as_usize();
         let declared_length =
             body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
+        let steps = move |encryption: Option<Box<Encryption>>| BodySteps {
+            compresses: small_bodies == SmallBodies::Store
+                && self.compresses(bucket, encryption.as_deref()),
+            encryption,
+        };
         if declared_length > attached_max {
-            return boxed_future(|| self.stream_body(params, Vec::new(), body, encryption)).await;
+            return boxed_future(|| self.stream_body(params, Vec::new(), body, steps(encryption)))
+                .await;
         }
         let mut buffer = BodyBuffer::default();
         while let Some(piece) = body.next().await? {
             if buffer.len() + piece.len() > attached_max {
                 let buffered = vec![buffer.whole(), piece];
-                return boxed_future(|| self.stream_body(params, buffered, body, encryption)).await;
+                return boxed_future(|| {
+                    self.stream_body(params, buffered, body, steps(encryption))
+                })
+                .await;
             }
             buffer.push(piece, declared_length);
         }
         let verified = body.verify()?;
-        let (size, body_cipher) = (buffer.len(), self.body_cipher(encryption)?);
-        let data = body_cipher.whole(buffer.whole())?;
-        if small_bodies == SmallBodies::Buffer || self.is_inlined(size, &params) {
+        let (size, mut data, mut compression) =
+            (buffer.len(), buffer.whole(), Compression::default());
+        let is_inline = small_bodies == SmallBodies::Buffer || self.is_inlined(size, &params);
+        if !is_inline && self.compresses(bucket, encryption.as_deref()) {
+            (data, compression) = compress_body(data);
+            count_compression(size as u64, &compression);
+        }
+        let body_cipher = self.body_cipher(encryption)?;
+        data = body_cipher.whole(data)?;
+        if is_inline {
             let length = u32::try_from(data.len()).map_err(|_| CatalogError::Internal {
                 reason: "the inline body is too long".into(),
             })?;
             let location = BodyLocation::Inline { crc: Crc32c::of(&data), length };
-            return body_cipher.stored((location, data), size as u64, verified);
+            return body_cipher.stored((location, data), size as u64, compression, verified);
         }
         let _turn = self.bodies.wait_to_send(&*self.coordinator.context().clock, size).await?;
         let extent = boxed_future(|| self.blobs.put_small(params, data)).await?;
         let location = BodyLocation::Extents(vec![extent]);
-        body_cipher.stored((location, Bytes::new()), size as u64, verified)
+        body_cipher.stored((location, Bytes::new()), size as u64, compression, verified)
     }
 
     /// Returns whether a body of `size` bytes is stored with its object record.
@@ -186,13 +231,16 @@ impl Catalog {
     /// Stores the body of a part. A short part is erasure-coded like the rest of its object.
     pub(crate) async fn stream_part(
         &self,
+        bucket: &BucketRecord,
         params: BlobWriteParams,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
         let params = self.with_registered_code(params).await;
         let writer = self.blobs.writer(params.clone()).coding_short_extents();
-        self.stream_into((writer, params), Vec::new(), body, encryption).await
+        let steps =
+            BodySteps { compresses: self.compresses(bucket, encryption.as_deref()), encryption };
+        self.stream_into((writer, params), Vec::new(), body, steps).await
     }
 
     /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.
@@ -202,11 +250,11 @@ impl Catalog {
         params: BlobWriteParams,
         buffered: Vec<Bytes>,
         body: &mut dyn BodySource,
-        encryption: Option<Box<Encryption>>,
+        steps: BodySteps,
     ) -> Result<StoredBody, CatalogError> {
         let params = self.with_registered_code(params).await;
         let writer = self.blobs.writer(params.clone());
-        self.stream_into((writer, params), buffered, body, encryption).await
+        self.stream_into((writer, params), buffered, body, steps).await
     }
 
     async fn stream_into(
@@ -214,11 +262,12 @@ impl Catalog {
         (mut writer, params): (BlobWriter, BlobWriteParams),
         buffered: Vec<Bytes>,
         body: &mut dyn BodySource,
-        encryption: Option<Box<Encryption>>,
+        BodySteps { compresses, encryption }: BodySteps,
     ) -> Result<StoredBody, CatalogError> {
         let body_cipher = self.body_cipher(encryption)?;
         let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
-        if encryptor.is_none() && buffered.is_empty() {
+        let mut compressor = compresses.then(Compressor::default);
+        if (compresses || encryptor.is_none()) && buffered.is_empty() {
             body.prefer_chunks_of(CHUNK_BYTES);
         }
         let (mut size, mut buffered) = (0u64, buffered.into_iter());
@@ -229,25 +278,37 @@ impl Catalog {
             };
             let Some(mut piece) = next else { break };
             size += piece.len() as u64;
-            let Some(encryptor) = &mut encryptor else {
-                writer.push(piece).await?;
+            let Some(compressor) = &mut compressor else {
+                encrypt_into(&mut writer, encryptor.as_mut(), piece).await?;
                 continue;
             };
             while !piece.is_empty() {
-                if let Some(block) = encryptor.push(&mut piece)? {
-                    writer.push(block).await?;
+                if let Some(frame) = compressor.push(&mut piece) {
+                    encrypt_into(&mut writer, encryptor.as_mut(), frame).await?;
                 }
             }
         }
         // Verify before the last extent is sealed, so that a rejected body is never stored
         // completely.
         let verified = body.verify()?;
+        let (rest, compression) = compressor.map(Compressor::finish).unwrap_or_default();
+        if compresses {
+            count_compression(size, &compression);
+            encrypt_into(&mut writer, encryptor.as_mut(), rest).await?;
+            // A body that shrinks below one stripe must still survive as many failures as its code.
+            let chunks = size.div_ceil(CHUNK_BYTES as u64);
+            if params.code.is_some_and(|code| chunks >= code.data() as u64)
+                && !has_bug("compression-drops-code")
+            {
+                writer = writer.coding_short_extents();
+            }
+        }
         if let Some(encryptor) = encryptor {
             writer.push(encryptor.finish()?).await?;
         }
         let extents = writer.finish().await?;
         let location = self.body_location(params, extents).await?;
-        body_cipher.stored((location, Bytes::new()), size, verified)
+        body_cipher.stored((location, Bytes::new()), size, compression, verified)
     }
 
     /// Returns a body that lists `extents` directly, or stores a manifest if there are too many.

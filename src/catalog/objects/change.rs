@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use crate::error::CatalogError;
+use crate::model::row_keys::object_row;
 use crate::object_record::{PutReceipt, UpdateRecordFn};
-use crate::row_keys::object_row;
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::probe;

@@ -1,14 +1,16 @@
 //! Selection of the erasure code and the medium for a storage class, and registration of each code
 //! with the bucket before its first use.
 
+use crate::classes::encoding_policy::{EncodingPolicy, default_code};
 use crate::classes::{ClassFault, RedundancyScheme};
-use crate::encoding_policy::{EncodingPolicy, default_code};
 use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::log;
+use quorate_base::reconfiguration::Protection;
 use quorate_base::ring::{FragmentPlacement, Layout};
 use quorate_base::types::{Code, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
+use quorate_cluster::membership::Feature;
 use quorate_registry::settings::{SettingsChange, StorageClass};
 use quorate_registry::{BucketRecord, bucket_of};
 
@@ -53,10 +55,11 @@ impl Catalog {
         bucket: &BucketRecord,
     ) -> Result<Option<Code>, CatalogError> {
         let layout = self.coordinator.layout()?;
-        let configured = self.classes.agreement(&layout).agreed.0.get(&class).copied();
-        let configured = match configured {
+        let agreement = self.classes.agreement(&layout);
+        let is_automatic = agreement.automatic.contains(&class);
+        let configured = match agreement.agreed.0.get(&class).copied() {
             Some(RedundancyScheme::Coded(code)) => Some(code),
-            None if class.is_cold() => None,
+            None if is_automatic || class.is_cold() => None,
             Some(RedundancyScheme::Copies) | None => return Ok(None),
         };
         let (placements, nodes) = (self.classes.placements(&layout), layout.slots());
@@ -66,13 +69,31 @@ impl Catalog {
             Some(code) if code.fragments() > nodes && !class.is_standard() => {
                 return Err(CatalogError::Class(ClassFault::TooWide { class, code, nodes }));
             }
+            None if is_automatic => placements.automatic_code(bucket),
             _ => default_code(class, &both, usize::from(bucket.n)),
         };
         // A member that runs an older release could not read erasure-coded data.
-        match code.is_some() && self.coordinator.member_behind()?.is_some() {
+        match code.is_some() && self.coordinator.member_without(Feature::StorageClasses)?.is_some()
+        {
             true => Ok(None),
             false => Ok(code),
         }
+    }
+
+    /// Returns the space and the failure tolerance of `class` at replication factor `replicas`.
+    /// `layout` may be the target of a plan that is not committed yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn protection(&self, layout: &Layout, class: StorageClass, replicas: usize) -> Protection {
+        let (agreement, placement) =
+            (self.classes.agreement_in(layout), layout.fragment_placement());
+        let code = match agreement.agreed.0.get(&class) {
+            _ if agreement.automatic.contains(&class) => placement.automatic_code(replicas),
+            Some(RedundancyScheme::Copies) => None,
+            Some(RedundancyScheme::Coded(code)) if placement.fits(*code) => Some(*code),
+            _ => default_code(class, &[&placement], replicas),
+        };
+        Protection::of(layout, code, replicas)
     }
 
     /// Returns the medium for new extents of `class`.
@@ -133,6 +154,7 @@ impl Catalog {
         let agreement = self.classes.agreement(layout);
         let is_disputed = |class| agreement.disputed.contains(&class);
         EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.agreed, is_disputed)
+            .with_automatic(&agreement.automatic)
             .with_media(&agreement.media.agreed)
             .with_out_members(layout)
     }

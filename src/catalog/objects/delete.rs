@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::condition::WriteCondition;
 use crate::error::CatalogError;
+use crate::model::condition::WriteCondition;
 use crate::object_record::RecordUpdate;
 use crate::rows::{ObjectRow, VersionId};
 use crate::service::Catalog;

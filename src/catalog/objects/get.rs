@@ -2,19 +2,20 @@
 
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use futures_util::future::try_join_all;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 
-use crate::delivery_state::DeliveryState;
-use crate::encryption::Encryption;
+use crate::changes::delivery_state::DeliveryState;
 use crate::error::CatalogError;
+use crate::model::records::ObjectRecord;
 use crate::origin::OriginReader;
-use crate::records::ObjectRecord;
 use crate::rows::{BodyLocation, PackedBody, StoredObject, VersionId};
 use crate::service::Catalog;
 use crate::versions::FoundVersion;
-use quorate_base::cipher::Decryptor;
+use quorate_base::cipher::{Body, Decryptor, ObjectKey};
 use quorate_base::codec::decode_message;
+use quorate_base::compression::{Compression, RangeRead};
 use quorate_base::types::Key;
 use quorate_blob::{Blobs, ExtentRef};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel};
@@ -31,14 +32,24 @@ pub struct ObjectReader {
     pub served: ServiceLevel,
     /// The pending and failed changes of the key.
     pub delivery: DeliveryState,
+    data: StoredData,
+    /// The source of the data, if the object is still in the origin of an import.
+    origin: Option<OriginReader>,
+}
+
+/// The stored bytes of an object or of a part.
+#[derive(Clone)]
+pub(crate) struct StoredData {
     blobs: Blobs,
     n: usize,
     routing: Bytes,
     location: BodyLocation,
     inline: Bytes,
-    /// The source of the data, if the object is still in the origin of an import.
-    origin: Option<OriginReader>,
+    compression: Compression,
 }
+
+/// The data key and the bodies of an encrypted object.
+type Cipher = Option<(ObjectKey, Vec<Body>)>;
 
 impl Catalog {
     /// Reads the metadata of the given version, or of the current version, and returns a reader for
@@ -56,19 +67,12 @@ impl Catalog {
     ) -> Result<ObjectReader, CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::RecordAndBytes).await?;
         let record = found.to_record(key);
-        let FoundVersion {
-            object: StoredObject { body: location, .. },
-            inline,
-            served,
-            delivery,
-            origin,
-            ..
-        } = found;
+        let FoundVersion { object, inline, served, delivery, origin, .. } = found;
         Ok(ObjectReader {
             served,
             delivery,
             origin,
-            ..self.reader_of(bucket, record, location, inline)?
+            ..self.reader_of(bucket, record, object, inline)?
         })
     }
 
@@ -77,27 +81,35 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         head: ObjectRecord,
-        location: BodyLocation,
+        object: StoredObject,
         inline: Bytes,
     ) -> Result<ObjectReader, CatalogError> {
-        if let BodyLocation::Inline { crc, .. } = location
+        if let BodyLocation::Inline { crc, .. } = object.body
             && !crc.matches(&inline)
         {
             return Err(CatalogError::BytesUnavailable {
                 reason: "the inline data does not match the checksum in the object record".into(),
             });
         }
+        let data = self.stored_data(bucket, &head.key, object.body, object.compression);
         Ok(ObjectReader {
-            routing: routing_of(bucket, &head.key),
             head,
             served: ServiceLevel { level: bucket.level, degraded: false },
             delivery: DeliveryState::default(),
-            blobs: self.blobs.clone(),
-            n: usize::from(bucket.n),
-            location,
-            inline,
+            data: StoredData { inline, ..data },
             origin: None,
         })
+    }
+
+    pub(crate) fn stored_data(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        location: BodyLocation,
+        compression: Compression,
+    ) -> StoredData {
+        let (blobs, n, routing) = (self.blobs.clone(), bucket.n.into(), routing_of(bucket, key));
+        StoredData { blobs, n, routing, location, inline: Bytes::new(), compression }
     }
 
     /// Reads the metadata of the given version, or of the current version.
@@ -141,24 +153,52 @@ impl ObjectReader {
         if let Some(read_from_origin) = &self.origin {
             return read_from_origin(range);
         }
-        match &self.head.encryption {
-            None => self.read_stored(range),
-            Some(encryption) => self
-                .read_encrypted(encryption, range)
-                .unwrap_or_else(|error| Box::pin(once(std::future::ready(Err(error))))),
+        let cipher = self.head.encryption.as_ref().map(|encryption| {
+            let sizes = encryption.body_sizes(self.head.size, &self.head.parts);
+            encryption.bodies(self.data.compression.stored_sizes(sizes))
+        });
+        cipher.transpose().map_or_else(failed, |it| self.data.read(it, self.head.size, range))
+    }
+}
+
+impl StoredData {
+    /// Streams a non-empty `range` of the `size` bytes that the client wrote.
+    pub(crate) fn read(&self, cipher: Cipher, size: u64, range: Range<u64>) -> ByteStream {
+        if self.compression.is_empty() {
+            return self.read_decrypted(cipher, range);
         }
+        Box::pin(once(self.clone().read_decompressed(cipher, size, range)).try_flatten())
     }
 
-    /// Reads and decrypts the blocks that contain `range`. The data key must already be unwrapped.
-    fn read_encrypted(
-        &self,
-        encryption: &Encryption,
+    async fn read_decompressed(
+        mut self,
+        cipher: Cipher,
+        size: u64,
         range: Range<u64>,
     ) -> Result<ByteStream, CatalogError> {
-        let sizes = encryption.body_sizes(self.head.size, &self.head.parts);
-        let (key, bodies) = encryption.bodies(sizes)?;
-        let (decryptor, stored) = Decryptor::new(key, bodies, range)?;
-        Ok(decrypted(decryptor, self.read_stored(stored)))
+        if let BodyLocation::Manifest(list) = &self.location {
+            self.location = BodyLocation::Extents(load_manifest(&self.blobs, list, self.n).await?);
+        }
+        let (read, mut lookups) =
+            (RangeRead::new(&self.compression, size, range.clone())?, Vec::new());
+        for entries in read.table_ranges() {
+            lookups.push(concatenated(self.read_decrypted(cipher.clone(), entries)));
+        }
+        let tables = try_join_all(lookups).await?.concat();
+        let (mut decompressor, frames) = read.into_decompressor(&tables)?;
+        let frames = self.read_decrypted(cipher, frames);
+        Ok(decoded(frames, range, move |piece| Ok(decompressor.push(piece)?)))
+    }
+
+    /// Streams `range` of the data as it was before encryption.
+    fn read_decrypted(&self, cipher: Cipher, range: Range<u64>) -> ByteStream {
+        let Some((key, bodies)) = cipher else { return self.read_stored(range) };
+        match Decryptor::new(key, bodies, range.clone()) {
+            Ok((mut decryptor, blocks)) => {
+                decoded(self.read_stored(blocks), range, move |piece| Ok(decryptor.push(piece)?))
+            }
+            Err(error) => failed(error.into()),
+        }
     }
 
     /// Streams the stored bytes in `range` without decrypting them.
@@ -196,9 +236,7 @@ impl ObjectReader {
         let PackedBody { pack, offset, length } = *packed;
         if range.end > length || offset.saturating_add(length) > pack.length {
             let reason = "the packed data is shorter than the object record specifies".into();
-            return Box::pin(once(std::future::ready(Err(CatalogError::BytesUnavailable {
-                reason,
-            }))));
+            return failed(CatalogError::BytesUnavailable { reason });
         }
         let range = offset + range.start..offset + range.end;
         Box::pin(self.blobs.reader().read(&[pack], self.n, range).map_err(CatalogError::from))
@@ -216,32 +254,46 @@ impl ObjectReader {
     }
 }
 
-/// Returns a stream that decrypts the blocks from `stored`.
-fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
-    let state = (decryptor, stored, Bytes::new());
+fn failed(error: CatalogError) -> ByteStream {
+    Box::pin(once(std::future::ready(Err(error))))
+}
+
+async fn concatenated(mut stream: ByteStream) -> Result<Vec<u8>, CatalogError> {
+    let mut bytes = Vec::new();
+    while let Some(piece) = stream.next().await {
+        bytes.extend_from_slice(&piece?);
+    }
+    Ok(bytes)
+}
+
+/// Returns the stream of the bytes in `range`, which `decode` produces as it consumes `stored`.
+fn decoded(
+    stored: ByteStream,
+    range: Range<u64>,
+    decode: impl FnMut(&mut Bytes) -> Result<Option<Bytes>, CatalogError> + Send + 'static,
+) -> ByteStream {
+    let state = (decode, stored, Bytes::new(), range.end - range.start);
     Box::pin(unfold(Some(state), |state| async {
-        let (mut decryptor, mut stored, mut piece) = state?;
+        let (mut decode, mut stored, mut piece, left) = state?;
         loop {
-            if decryptor.is_done() {
-                return None;
-            }
             if piece.is_empty() {
                 piece = match stored.next().await {
                     Some(Ok(piece)) => piece,
                     Some(Err(error)) => return Some((Err(error), None)),
                     None => {
                         let reason =
-                            "the encrypted data is shorter than the object record specifies".into();
+                            "the stored data is shorter than the object record specifies".into();
                         return Some((Err(CatalogError::BytesUnavailable { reason }), None));
                     }
                 };
             }
-            match decryptor.push(&mut piece) {
-                Ok(Some(plaintext)) if !plaintext.is_empty() => {
-                    return Some((Ok(plaintext), Some((decryptor, stored, piece))));
+            match decode(&mut piece) {
+                Ok(Some(data)) if !data.is_empty() => {
+                    let left = u64::saturating_sub(left, data.len() as u64);
+                    return Some((Ok(data), (left > 0).then_some((decode, stored, piece, left))));
                 }
                 Ok(_) => {}
-                Err(error) => return Some((Err(error.into()), None)),
+                Err(error) => return Some((Err(error), None)),
             }
         }
     }))
@@ -254,12 +306,8 @@ pub(crate) async fn load_manifest(
     n: usize,
 ) -> Result<Vec<ExtentRef>, CatalogError> {
     let length = manifest.iter().map(|extent| extent.length).sum();
-    let mut bytes = BytesMut::new();
-    let mut stream = blobs.reader().read(manifest, n, 0..length);
-    while let Some(piece) = stream.next().await {
-        bytes.extend_from_slice(&piece?);
-    }
-    decode_manifest(&bytes)
+    let stream = blobs.reader().read(manifest, n, 0..length).map_err(CatalogError::from).boxed();
+    decode_manifest(&concatenated(stream).await?)
 }
 
 /// Decodes a manifest.

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use crate::encryption::MasterKeyRef;
 use crate::error::CatalogError;
 use crate::lost_writes::LostWrite;
-use crate::row_keys::object_row;
+use crate::model::row_keys::object_row;
 use crate::service::Catalog;
 use quorate_base::causality::{Dot, Stamp, VersionVector};
 use quorate_base::env::log;

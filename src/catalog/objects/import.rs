@@ -12,19 +12,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::checksum::{Checksum, split_by_compatibility};
-use crate::condition::WriteCondition;
+use crate::body::checksum::{Checksum, split_by_compatibility};
+use crate::changes::write_context::WriteContext;
+use crate::encryption::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
 use crate::encryption::{Encryption, NewEncryption};
 use crate::error::CatalogError;
-use crate::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
+use crate::model::condition::WriteCondition;
 use crate::object_record::RecordUpdate;
+use crate::origin::listing::{EMPTY_PAGES_MAX, earlier_end};
 use crate::origin::{OriginObject, OriginQuery, import_of, is_vacant};
-use crate::origin_listing::{EMPTY_PAGES_MAX, earlier_end};
 use crate::rows::{ObjectRow, StoredObject};
 use crate::service::Catalog;
-use crate::write_context::WriteContext;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::compression::Compression;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, Subscription};
@@ -89,18 +90,23 @@ impl Catalog {
         let params = self.extent_write_params_for_class(metadata.class, bucket, key, started_at)?;
         let encryption = metadata.encryption.take();
         if metadata.parts.is_empty() {
-            let stored = self.store_body(params, body, encryption, SmallBodies::Store).await?;
+            let stored =
+                self.store_body(bucket, params, body, encryption, SmallBodies::Store).await?;
             (metadata.body, metadata.encryption) = (stored.body_location, stored.encryption);
+            metadata.compression = stored.compression;
             adopt_checksums(metadata, stored.checksums);
             return Ok(stored.inline);
         }
         let (mut extents, mut salts, mut checksums) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bodies = Vec::new();
         for _ in 0..metadata.parts.len() {
-            let part = self.stream_part(params.clone(), body, encryption.clone()).await?;
+            let part = self.stream_part(bucket, params.clone(), body, encryption.clone()).await?;
             extents.extend(self.extents_of(bucket, &part.body_location).await?);
             salts.extend(part.encryption.and_then(|encryption| encryption.salt()));
             checksums = part.checksums;
+            bodies.push((part.size, part.compression));
         }
+        metadata.compression = Compression::of_bodies(bodies.iter().map(|(size, it)| (*size, it)));
         adopt_checksums(metadata, checksums);
         metadata.body = self.body_location(params, extents).await?;
         metadata.encryption = encryption.map(|encryption| Box::new(encryption.with_salts(salts)));
@@ -119,9 +125,7 @@ impl Catalog {
         let (catalog, import) = (self.with_context(WriteContext::of(source)), import.id);
         let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
             let is_empty = current.is_none_or(|row| row.object.is_none());
-            match is_vacant(current, import)
-                || (is_empty && is_planted(Mutation::ImportOverDeletion))
-            {
+            match is_vacant(current, import) || (is_empty && has_bug("import-over-deletion")) {
                 true => Ok(new.clone()),
                 false => Err(CatalogError::ConditionFailed),
             }
@@ -129,7 +133,7 @@ impl Catalog {
         let (mut bucket, deadline) = (bucket.clone(), self.retry_deadline());
         loop {
             let is_running = import_of(&bucket).is_some_and(|it| it.id == import);
-            if !is_running && !is_planted(Mutation::ImportAfterEnd) {
+            if !is_running && !has_bug("import-after-end") {
                 return Ok(false);
             }
             let result = catalog.update_object_row(&bucket, key, update.clone(), started_at).await;
@@ -141,7 +145,7 @@ impl Catalog {
                 {
                     bucket = self.registry.refresh_bucket(&bucket).await?;
                 }
-                Err(error) => return Err(error.without_condition()),
+                Err(error) => return Err(error.after_deadline().without_condition()),
             }
         }
     }

@@ -18,7 +18,7 @@ use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::ring::{Partition, ShardSegment};
+use quorate_base::ring::{Partition, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_blob::{Availability, ExtentHealth, ExtentRef, ObjectName, RoutedExtent};
 use quorate_cluster::membership::Liveness;
@@ -60,11 +60,11 @@ impl ShardCursor {
         has_versions_left.then(|| Self { is_noncurrent: true, from: Bytes::new() })
     }
 
-    /// Returns the position in the shard that follows `segment`, which contains this position.
+    /// Returns the position in the shard that follows `scan_range`, which contains this position.
     #[doc(hidden)]
-    pub fn after(&self, bucket: &BucketRecord, segment: &ShardSegment) -> Option<Self> {
-        let next_segment = segment.end.clone().map(|from| Self { from, ..self.clone() });
-        next_segment.or_else(|| self.next_table(bucket))
+    pub fn after(&self, bucket: &BucketRecord, scan_range: &ScanRange) -> Option<Self> {
+        let next_scan_range = scan_range.end.clone().map(|from| Self { from, ..self.clone() });
+        next_scan_range.or_else(|| self.next_table(bucket))
     }
 }
 
@@ -232,21 +232,31 @@ impl Catalog {
         cursor: &ShardCursor,
     ) -> Result<InspectedPage, InspectError> {
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
-        let segment = layout.segment_of_key(routing, &cursor.from);
-        let page = self.inspect_page(bucket, &segment, cursor, ANY_KEYS).await?;
-        Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &segment)), ..page })
+        let scan_range = layout.scan_range_of_key(routing, &cursor.from);
+        let page = self.inspect_page(bucket, &scan_range, cursor, ANY_KEYS).await?;
+        Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &scan_range)), ..page })
     }
 
-    /// Works like [`Catalog::inspect_shard`] for one segment of an index shard.
+    /// Works like [`Catalog::inspect_shard`] for one scan range of an index shard.
+    #[doc(hidden)]
+    pub async fn inspect_scan_range(
+        &self,
+        bucket: &BucketRecord,
+        scan_range: &ScanRange,
+        cursor: &ShardCursor,
+    ) -> Result<InspectedPage, InspectError> {
+        let page = self.inspect_page(bucket, scan_range, cursor, ANY_KEYS).await?;
+        Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
+    }
+
     #[doc(hidden)]
     pub async fn inspect_segment(
         &self,
         bucket: &BucketRecord,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         cursor: &ShardCursor,
     ) -> Result<InspectedPage, InspectError> {
-        let page = self.inspect_page(bucket, segment, cursor, ANY_KEYS).await?;
-        Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
+        self.inspect_scan_range(bucket, scan_range, cursor).await
     }
 
     /// Checks the versions of one key, or the first objects in the key range of a pack. The result
@@ -255,7 +265,7 @@ impl Catalog {
     pub async fn inspect_object(
         &self,
         bucket: &BucketRecord,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         name: &ObjectName,
     ) -> Result<InspectedPage, InspectError> {
         let separator = name.sort.iter().position(|byte| *byte == ObjectName::PACK_SEPARATOR);
@@ -265,11 +275,12 @@ impl Catalog {
             None => ((first.clone(), 1), (versions_of_key(&first), PAGE_OBJECTS)),
         };
         let cursor = ShardCursor { is_noncurrent: false, from: first.clone() };
-        let mut page = Box::pin(self.inspect_page(bucket, segment, &cursor, current)).await?;
+        let mut page = Box::pin(self.inspect_page(bucket, scan_range, &cursor, current)).await?;
         page.next.take_if(|_| separator.is_none());
         if bucket.is_versioned() {
             let cursor = ShardCursor { is_noncurrent: true, from: versions_prefix(&first) };
-            let older = Box::pin(self.inspect_page(bucket, segment, &cursor, noncurrent)).await?;
+            let older =
+                Box::pin(self.inspect_page(bucket, scan_range, &cursor, noncurrent)).await?;
             page.examined += older.examined;
             page.at_risk.extend(older.at_risk);
             page.incomplete_partitions.extend(older.incomplete_partitions);
@@ -278,14 +289,14 @@ impl Catalog {
         Ok(page)
     }
 
-    /// Returns the availability that the metadata of all objects in `segment` shares.
+    /// Returns the availability that the metadata of all objects in `scan_range` shares.
     #[doc(hidden)]
     pub fn metadata_availability(
         &self,
         bucket: &BucketRecord,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
     ) -> Result<Availability, CatalogError> {
-        Ok(self.metadata_health(bucket, &segment.routing, &segment.start)?.availability)
+        Ok(self.metadata_health(bucket, &scan_range.routing, &scan_range.start)?.availability)
     }
 
     /// Returns those of `records` whose data is unreadable or is not on a majority of its replicas,
@@ -312,20 +323,20 @@ impl Catalog {
         Ok(found)
     }
 
-    /// Checks one page. The page has no next position if the segment ends in the cursor's table.
+    /// Checks one page. The page has no next position if the scan range ends in the cursor's table.
     async fn inspect_page(
         &self,
         bucket: &BucketRecord,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         cursor: &ShardCursor,
         bounds: PageBounds,
     ) -> Result<InspectedPage, InspectError> {
-        let first = (&cursor.from).max(&segment.start);
-        let metadata = self.metadata_health(bucket, &segment.routing, first)?;
+        let first = (&cursor.from).max(&scan_range.start);
+        let metadata = self.metadata_health(bucket, &scan_range.routing, first)?;
         if metadata.available == 0 {
             return Err(InspectError::NoReplica);
         }
-        let (stored, next) = self.list_one_replica(bucket, segment, cursor, bounds).await?;
+        let (stored, next) = self.list_one_replica(bucket, scan_range, cursor, bounds).await?;
         let mut page = InspectedPage { examined: stored.len() as u64, next, ..<_>::default() };
         let mut inspected = self.probe_versions(bucket, stored).await?;
         let now = self.coordinator.context().time_of_day().0;
@@ -416,11 +427,11 @@ impl Catalog {
     async fn list_one_replica(
         &self,
         bucket: &BucketRecord,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         cursor: &ShardCursor,
         (prefix, max): PageBounds,
     ) -> Result<(Vec<StoredVersion>, Option<ShardCursor>), CatalogError> {
-        let routing = &segment.routing;
+        let routing = &scan_range.routing;
         let table = if cursor.is_noncurrent { TableId::Versions } else { TableId::Objects };
         let query = ScanQuery {
             table,
@@ -433,7 +444,7 @@ impl Catalog {
             level: Level::Eventual,
             shown: ScanVisibility::Ordinary,
         };
-        let page = self.coordinator.scan_within(&query, Some(segment)).await?;
+        let page = self.coordinator.scan_within(&query, Some(scan_range)).await?;
         let mut stored = Vec::with_capacity(page.entries.len());
         for entry in page.entries {
             if let ScanEntry::Row { sort, record } = entry {

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 
 use crate::error::CatalogError;
+use crate::model::pagination::{page_start, scan_nonempty_page};
+use crate::model::records::ObjectRecord;
 use crate::origin::import_of;
-use crate::pagination::{page_start, scan_nonempty_page};
-use crate::records::ObjectRecord;
 use crate::rows::{ObjectRow, VersionId};
 use crate::service::Catalog;
 use quorate_base::types::Key;

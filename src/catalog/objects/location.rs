@@ -1,7 +1,7 @@
 //! The location report, which shows operators the partition and the replicas of a key.
 
 use crate::error::CatalogError;
-use crate::row_keys::object_row;
+use crate::model::row_keys::object_row;
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::causality::Stamp;

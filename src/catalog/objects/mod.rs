@@ -5,6 +5,7 @@ mod bodies;
 mod body_swap;
 mod change;
 mod codes;
+mod compression;
 mod delete;
 #[cfg(test)]
 mod future_size_tests;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::error::CatalogError;
-use crate::row_keys::object_row;
+use crate::model::row_keys::object_row;
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::types::{Key, NodeId};
@@ -51,7 +51,8 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`] if the key does not exist, or an error if the record or
     /// its manifest cannot be read.
-    pub async fn kept_body(
+    #[doc(hidden)]
+    pub async fn current_body_placement(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -59,7 +60,17 @@ impl Catalog {
         Ok(self.body_placement(bucket, key).await?.0)
     }
 
-    /// Works like [`Catalog::kept_body`], and also returns the offset of a packed body in its pack.
+    #[doc(hidden)]
+    pub async fn kept_body(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<BodyPlacement, CatalogError> {
+        self.current_body_placement(bucket, key).await
+    }
+
+    /// Works like [`Catalog::current_body_placement`], and also returns the offset of a packed body
+    /// in its pack.
     #[doc(hidden)]
     pub async fn body_placement(
         &self,

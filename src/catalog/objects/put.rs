@@ -6,17 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::checksum::split_by_compatibility;
-use crate::condition::WriteCondition;
+use crate::body::checksum::split_by_compatibility;
 use crate::error::CatalogError;
+use crate::model::condition::WriteCondition;
+use crate::model::records::NewObject;
+use crate::model::row_keys::object_row;
 use crate::object_record::{PutReceipt, RecordUpdate};
 use crate::origin::import_of;
-use crate::quota_ledger::QuotaReservation;
-use crate::records::NewObject;
-use crate::row_keys::object_row;
 use crate::rows::{ObjectRow, StoredObject};
 use crate::service::Catalog;
 use crate::site_access::check_client_write;
+use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::env::probe;
@@ -62,7 +62,7 @@ impl Catalog {
         let params = self.extent_write_params_for_class(class, bucket, &key, started_at)?;
         let original = object.encryption.clone();
         let mut stored =
-            self.store_body(params, body, object.encryption, SmallBodies::Store).await?;
+            self.store_body(bucket, params, body, object.encryption, SmallBodies::Store).await?;
         if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
             boxed_future(|| self.follow_rotation(bucket, &key, encryption, *original)).await;
         }
@@ -89,6 +89,7 @@ impl Catalog {
             class,
             encryption: stored.encryption,
             stamps: None,
+            compression: stored.compression,
         };
         self.check_master_key_exists(metadata.encryption.as_deref())?;
         probe::crash_point("body stored, object record not written");

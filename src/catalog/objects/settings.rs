@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::condition::WriteCondition;
 use crate::error::CatalogError;
+use crate::model::condition::WriteCondition;
+use crate::model::records::{ObjectRecord, ObjectSettings};
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::records::{ObjectRecord, ObjectSettings};
 use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::service::Catalog;
 use crate::versions::UpdateObjectFn;

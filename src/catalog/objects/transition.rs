@@ -214,7 +214,7 @@ impl Catalog {
             let shares = self.blobs.prober().shares(extent, &routing, n).await?;
             let layout = self.coordinator.layout()?;
             let is_stored = |share: &Share| matches!(share, Share::Copy | Share::Fragment(_));
-            let lost = &layout.course().lost;
+            let lost = &layout.rebalance().lost;
             if shares.iter().all(|(node, share)| is_stored(share) || lost.contains(node)) {
                 return Ok(());
             }

@@ -3,6 +3,9 @@
 //! Each key is still acknowledged by its own Paxos round. The rounds of a batch start together, so
 //! they share their messages and their commits.
 //!
+//! One watermark for a partition would skip a write that is decided late. Using the read before a
+//! delivery as the prepare phase would add an fsync to every attempt, and preempt clients.
+//!
 //! # Invariants
 //! 1. An acknowledgement becomes due between [`DELAY_MIN`] and [`DELAY_MAX`] after its delivery.
 //! 2. The queue is bounded. A sweep finds the changes whose acknowledgement did not fit.

@@ -1,10 +1,10 @@
 //! Queuing of existing objects for a subscription, as a backfill or a resync needs it.
 
+use crate::changes::write_context::Requester;
 use crate::error::CatalogError;
-use crate::row_keys::object_row;
+use crate::model::row_keys::object_row;
 use crate::rows::{ChangeSummary, ObjectRow, Outbox, VersionId};
 use crate::service::Catalog;
-use crate::write_context::Requester;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, SubscriptionId};

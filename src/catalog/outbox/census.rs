@@ -12,13 +12,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::changes::outbox_index::{IndexEntry, LaneId, read_page, whole_index};
+use crate::changes::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::error::CatalogError;
 use crate::jobs::Assignment;
 use crate::messages::{CatalogReply, CatalogRequest};
-use crate::outbox_index::{IndexEntry, LaneId, read_page, whole_index};
-use crate::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::service::Catalog;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, BacklogReport, NextStep, Step, UnixMillis, Worker};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
@@ -61,7 +61,7 @@ fn may_process(bucket: &BucketRecord, id: SubscriptionId) -> bool {
     let is_known = match bucket.settings.subscriptions.get(id) {
         Some(subscription) => subscription.purpose() != Purpose::Import,
         // The subscription was removed, unless this node has yet to learn of it.
-        None => id.epoch() <= bucket.epoch || is_planted(Mutation::DiscardUnknownSubscription),
+        None => id.epoch() <= bucket.epoch || has_bug("discard-unknown-subscription"),
     };
     is_known && bucket.level == Level::Strong
 }

@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 
-pub use crate::delivery_request::DeliveryRequest;
-use crate::outbox_state::OverflowPolicy;
+pub use crate::changes::delivery_request::DeliveryRequest;
+use crate::changes::outbox_state::OverflowPolicy;
 use crate::values::EntryDelivery;
 
 /// The reason that a change was not delivered. The text is shown to operators, and must not contain

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::changes::outbox_index::{IndexEntry, LaneId, entries_of, outbox_in};
+use crate::changes::outbox_rows::{overflow_prefix, overflow_row, overflow_sequencer};
 use crate::error::CatalogError;
-use crate::outbox_index::{IndexEntry, LaneId, entries_of, outbox_in};
-use crate::outbox_rows::{overflow_prefix, overflow_row, overflow_sequencer};
-use crate::row_keys::object_row_of;
+use crate::model::row_keys::object_row_of;
+use crate::model::version_name::VersionName;
 use crate::rows::{
     Entry, Failure, ObjectRow, Outbox, OutboxRow, PendingChange, VersionRow, parse_version_key,
 };
 use crate::service::{Catalog, ReplicationParams};
 use crate::values::EntryDelivery;
-use crate::version_name::VersionName;
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::types::Key;
 use quorate_blob::ObjectName;
@@ -147,7 +147,7 @@ impl KeyDrain {
         row: &RowKey,
     ) -> Result<Outbox, CatalogError> {
         let replication = ReplicationParams::of(&self.bucket);
-        if is_planted(Mutation::DeliverUndecided) {
+        if has_bug("deliver-undecided") {
             let local = self.catalog.coordinator.own_copy(row, replication.n).await;
             let outbox = local.and_then(|it| outbox_in(row.table, &it.record?));
             return Ok(outbox.map(|outbox| *outbox).unwrap_or_default());
@@ -279,9 +279,7 @@ impl KeyDrain {
                 probe::crash_point("change delivered, not acknowledged");
                 Ok(true)
             }
-            Err(DeliveryError::Retry(_)) if is_planted(Mutation::AcknowledgeUndelivered) => {
-                Ok(true)
-            }
+            Err(DeliveryError::Retry(_)) if has_bug("acknowledge-undelivered") => Ok(true),
             Err(DeliveryError::Retry(reason)) => {
                 count("retry");
                 Err(DrainError::Target(format!("{reason} (key '{key}')")))

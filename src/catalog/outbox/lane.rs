@@ -14,9 +14,9 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 
-use crate::outbox_index::{IndexEntry, LaneId, read_page};
-use crate::outbox_state::{FreshRow, LaneMailbox};
-use crate::row_keys::object_row_of;
+use crate::changes::outbox_index::{IndexEntry, LaneId, read_page};
+use crate::changes::outbox_state::{FreshRow, LaneMailbox};
+use crate::model::row_keys::object_row_of;
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::env::{Clock, Monotonic, log};

@@ -1,5 +1,5 @@
 //! The dispatcher, which delivers the pending changes in the outboxes of rows to their
-//! subscriptions. `docs/internals/outbox.md` describes the design.
+//! subscriptions. `docs/internals/replication.md` describes the design.
 //!
 //! The first live replica of a row delivers its changes. Each subscription of each bucket has a
 //! *lane*, which is a task with its own backoff. A *census* periodically counts the pending changes,

@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use crate::changes::outbox_index::{LaneId, read_page};
+use crate::changes::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::error::CatalogError;
+use crate::jobs::scan_ranges::scan_ranges_of;
 use crate::messages::{CatalogReply, CatalogRequest};
-use crate::outbox_index::{LaneId, read_page};
-use crate::outbox_state::{SubscriptionBacklog, TargetBacklog};
-use crate::scan_ranges::segments_of;
 use crate::service::Catalog;
 use quorate_base::consensus::majority;
 use quorate_base::env::{UnixMillis, deadline_in};
@@ -105,8 +105,8 @@ impl Catalog {
     }
 
     /// Returns whether every write that was acknowledged before this call has been delivered to a
-    /// subscription. That is the case if a majority of the replicas of each segment have no pending
-    /// change, because every acknowledged write reached one of them.
+    /// subscription. That is the case if a majority of the replicas of each scan range have no
+    /// pending change, because every acknowledged write reached one of them.
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
@@ -134,10 +134,12 @@ impl Catalog {
             let replicas = replicas.owners(usize::from(bucket.n));
             let count = replicas.iter().filter(|node| drained.contains(*node)).count();
             count >= majority(replicas.len())
-                && !(is_any_pending && layout.shift(partition).is_some())
+                && !(is_any_pending && layout.reassignment(partition).is_some())
         };
         Ok(self.coordinator.layout()?.version() == layout.version()
-            && segments_of(&layout, bucket).iter().all(|segment| is_drained(segment.partition)))
+            && scan_ranges_of(&layout, bucket)
+                .iter()
+                .all(|scan_range| is_drained(scan_range.partition)))
     }
 
     /// Returns the number of members that do not respond, or `None` if any other member has a
@@ -153,7 +155,7 @@ impl Catalog {
         let replies =
             self.query_members(CatalogRequest::PendingKeys { lane, max: 1 }).await.ok()?;
         let mut silent: BTreeSet<NodeId> = layout.members().iter().map(|it| it.node).collect();
-        silent.retain(|node| !layout.course().is_out(*node));
+        silent.retain(|node| !layout.rebalance().is_out(*node));
         for (node, reply) in replies {
             let Some(CatalogReply::PendingKeys { keys }) = reply else { continue };
             if !keys.is_empty() {
@@ -247,7 +249,7 @@ impl Catalog {
     ) -> Result<CatalogReply, CatalogError> {
         let replica = self.coordinator.replica();
         // A node that lost data cannot vouch for the absence of a change.
-        if replica.standings().rebuilt.is_under_way() {
+        if replica.local_status().rebuilt.is_under_way() {
             return Err(CatalogError::SlowDown { reason: "the node is being rebuilt".to_owned() });
         }
         let page = read_page(replica.rows(), lane.range(), max.clamp(1, LISTED_KEYS_MAX)).await;

@@ -2,7 +2,7 @@
 
 use crate::error::CatalogError;
 use crate::rows::{Entry, PendingChange, VersionName, VersionRow, parse_version_key};
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::RowKey;
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
 
@@ -46,7 +46,7 @@ impl KeyDrain {
     /// Returns whether the deletion in a version's row took effect. A concurrent change of the
     /// current version, such as a legal hold, makes the deletion void.
     async fn is_version_deleted(&self, name: VersionName) -> Result<bool, CatalogError> {
-        if is_planted(Mutation::DeliverVoidDeletion) {
+        if has_bug("deliver-void-deletion") {
             return Ok(true);
         }
         Box::pin(self.catalog.finish_current_deletion(&self.bucket, &self.key)).await?;

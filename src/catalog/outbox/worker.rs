@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 
-use crate::outbox_index::LaneId;
-use crate::outbox_state::LaneMailbox;
+use crate::changes::outbox_index::LaneId;
+use crate::changes::outbox_state::LaneMailbox;
 use crate::service::Catalog;
 use quorate_base::env::{NextStep, Step, TaskHandle, Worker};
 use quorate_cluster::membership::Gossip;

@@ -29,7 +29,7 @@ pub(super) fn efficient_prefix<'a>(
     best
 }
 
-/// The bodies of one segment that a scan has collected for the next pack.
+/// The bodies of one scan range that a scan has collected for the next pack.
 #[derive(Default)]
 pub(super) struct Batch {
     members: Vec<PackMember>,

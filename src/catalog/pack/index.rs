@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rows::{VersionId, VersionName};
 use quorate_base::codec::{EncodeError, Format, decode_format, encode_format};
-use quorate_base::ring::{Layout, Partition, ShardSegment};
+use quorate_base::ring::{Layout, Partition, ScanRange};
 use quorate_base::types::Key;
 use quorate_blob::ObjectName;
 
@@ -21,15 +21,16 @@ const BOUND_BYTES_MAX: usize = 128;
 
 /// An object version for which a pack was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct IndexEntry {
+#[doc(hidden)]
+pub struct IndexEntry {
     #[serde(rename = "k")]
-    pub(crate) key: Bytes,
+    pub key: Bytes,
     /// The name of the version, or `None` for the `null` version.
     #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
     name: Option<VersionName>,
     /// The stored length of the body, in bytes.
     #[serde(rename = "l")]
-    pub(crate) length: u64,
+    pub length: u64,
 }
 
 impl IndexEntry {
@@ -48,9 +49,10 @@ impl IndexEntry {
 
 /// The list of a pack's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PackIndex {
+#[doc(hidden)]
+pub struct PackIndex {
     #[serde(rename = "m")]
-    pub(crate) entries: Vec<IndexEntry>,
+    pub entries: Vec<IndexEntry>,
 }
 
 impl Format for PackIndex {
@@ -67,12 +69,12 @@ impl PackIndex {
     }
 
     /// Returns the length of the header of a pack that begins with `start`.
-    pub(super) fn header_length(start: &[u8]) -> Option<u64> {
+    pub fn header_length(start: &[u8]) -> Option<u64> {
         Some(4 + u64::from(u32::from_le_bytes(*start.first_chunk()?)))
     }
 
     /// Decodes the index of a pack that begins with `start`.
-    pub(super) fn parse(start: &[u8]) -> Option<Self> {
+    pub fn parse(start: &[u8]) -> Option<Self> {
         let end = usize::try_from(Self::header_length(start)?).ok()?;
         decode_format(start.get(4..end)?).ok()
     }
@@ -120,11 +122,12 @@ pub(crate) fn member_partitions(
         return index.entries.iter().map(partition_of).collect();
     }
     let [first, last] = key_bounds(name);
-    let overlaps = |segment: &ShardSegment| {
-        segment.end.as_ref().is_none_or(|end| first < *end) && !is_beyond(&segment.start, &last)
+    let overlaps = |scan_range: &ScanRange| {
+        scan_range.end.as_ref().is_none_or(|end| first < *end)
+            && !is_beyond(&scan_range.start, &last)
     };
-    let segments = layout.segments_of_shard(&name.routing).into_iter();
-    segments.filter(overlaps).map(|segment| segment.partition).collect()
+    let scan_ranges = layout.scan_ranges_of_shard(&name.routing).into_iter();
+    scan_ranges.filter(overlaps).map(|scan_range| scan_range.partition).collect()
 }
 
 #[cfg(test)]

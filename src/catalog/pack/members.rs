@@ -8,14 +8,14 @@ use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
-use crate::row_keys::object_row_of;
+use crate::model::row_keys::object_row_of;
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
     parse_version_key, version_row_of, versions_prefix,
 };
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
@@ -148,7 +148,7 @@ impl Catalog {
         pack: PackRef<'_>,
         entries: &[IndexEntry],
     ) -> Result<Vec<PackMember>, CatalogError> {
-        let asked = if is_planted(Mutation::PackAsksOneMember) { 1 } else { entries.len() };
+        let asked = if has_bug("pack-asks-one-member") { 1 } else { entries.len() };
         let mut live = Vec::new();
         for entries in entries[..asked.min(entries.len())].chunks(CONCURRENT_MEMBERS) {
             let reads: Vec<_> = entries.iter().map(|entry| self.live_member(pack, entry)).collect();
@@ -244,7 +244,7 @@ impl Catalog {
             Some(it) if it == state.name && state.location == VersionLocation::ObjectRecord => {
                 row.object
             }
-            Some(it) if !is_planted(Mutation::PackIgnoresVersions) => {
+            Some(it) if !has_bug("pack-ignores-versions") => {
                 let row = version_row_of(&name, it);
                 let row = self.read_settled::<VersionRow>(&row, replication).await?;
                 row.and_then(|row| row.stored?.object)

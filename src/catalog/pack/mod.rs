@@ -57,7 +57,8 @@ mod packer;
 mod scan;
 mod write;
 
-pub(super) use index::{PackIndex, member_partitions};
+pub use index::PackIndex;
+pub(super) use index::member_partitions;
 pub(super) use members::{PackMember, PackRef, RowVersion};
 pub(super) use metrics::{DEAD_BYTES, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED};
 pub(super) use notes::{NOTES_PREFIX, NoteState, PackNote, PackNotes, ReviewDelays};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::pack_state::PackSettings;
+use crate::classes::pack_state::PackSettings;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{EncodeError, Format, encode_format};
 use quorate_base::types::ExtentId;
@@ -186,7 +186,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::{NoteState, PackNote, PackNotes, ReviewDelays};
-    use crate::pack_state::PackSettings;
+    use crate::classes::pack_state::PackSettings;
     use quorate_base::causality::HybridTime;
     use quorate_base::types::ExtentId;
     use quorate_blob::{ExtentRef, ObjectName};

@@ -1,5 +1,5 @@
-//! The packer, a background worker. Each round visits the segments whose unpacked bodies have changed
-//! or come of age. Each step reads one page of the job index or writes one pack.
+//! The packer, a background worker. Each round visits the scan ranges whose unpacked bodies have
+//! changed or come of age. Each step reads one page of the job index or writes one pack.
 //!
 //! A round is due one interval after the start of the previous round. The age of the backlog counts
 //! from that time, so bodies that are too few for a pack never make the backlog late.
@@ -12,14 +12,14 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::classes::pack_state::{PackSettings, PackingStatus};
 use crate::error::CatalogError;
 use crate::jobs::{Follower, FormWatch, Pace, RowKind, stripe_bytes};
 use crate::messages::{CatalogReply, CatalogRequest};
-use crate::pack_state::{PackSettings, PackingStatus};
 use crate::service::Catalog;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_base::types::{BucketId, Code};
 use quorate_cluster::membership::facts;
 use quorate_cluster::tables::{Repair, TableId};
@@ -28,7 +28,7 @@ use quorate_registry::{BucketRecord, bucket_of, call_peer, shards};
 
 use super::members::PackMember;
 use super::metrics::{PACKED_BYTES, PACKING_FAILURES, PENDING_BYTES, register};
-use super::scan::{PackCodes, SegmentScan, qualifies};
+use super::scan::{PackCodes, RangeScan, qualifies};
 
 /// The bounds of the interval between two rounds, which is a quarter of the age at which objects are
 /// packed.
@@ -46,7 +46,7 @@ const FAILURES_PER_SCAN: u32 = 3;
 /// The number of consecutive failed scans after which packing counts as stalled.
 const FAILED_SCANS_STALLED: u32 = 3;
 
-/// The result of the last scan of a segment. The default value is due at once.
+/// The result of the last scan of a scan range. The default value is due at once.
 #[derive(Default)]
 struct LastScan {
     codes: Arc<PackCodes>,
@@ -63,13 +63,13 @@ struct Packer {
     repair: Arc<Repair>,
     settings: PackSettings,
     watch: FormWatch<PackCodes>,
-    /// The segments of this node that may have unpacked bodies.
-    segments: BTreeMap<ShardSegment, LastScan>,
-    /// The segments that remain in this round, apart from the one in `scan`.
-    round: VecDeque<ShardSegment>,
-    scan: Option<SegmentScan>,
-    /// The segments whose totals may be changing: those of this round, or those just written to.
-    changing: Vec<ShardSegment>,
+    /// The scan ranges of this node that may have unpacked bodies.
+    scan_ranges: BTreeMap<ScanRange, LastScan>,
+    /// The scan ranges that remain in this round, apart from the one in `scan`.
+    round: VecDeque<ScanRange>,
+    scan: Option<RangeScan>,
+    /// The scan ranges whose totals may be changing: those of this round, or those just written to.
+    changing: Vec<ScanRange>,
     next_count: Monotonic,
     next_round: Monotonic,
     /// The time at which the first round was due that has not finished its work.
@@ -90,7 +90,7 @@ impl Catalog {
             repair: Arc::clone(repair),
             settings,
             watch: FormWatch::new(Follower::Packer, qualifies),
-            segments: BTreeMap::new(),
+            scan_ranges: BTreeMap::new(),
             round: VecDeque::new(),
             scan: None,
             changing: Vec::new(),
@@ -123,7 +123,7 @@ impl Catalog {
         status
     }
 
-    /// Returns the status of the segments of a bucket that this node packs.
+    /// Returns the status of the scan ranges of a bucket that this node packs.
     pub(crate) async fn local_packing_status(
         &self,
         bucket: BucketId,
@@ -136,8 +136,8 @@ impl Catalog {
         let codes = self.pack_codes(assignment.layout(), &bucket);
         let mut status = PackingStatus { wait_reason, ..PackingStatus::default() };
         for shard in shards(&bucket) {
-            for segment in assignment.own_segments(&shard, bucket.n) {
-                let totals = self.totals_of(&segment).await?;
+            for scan_range in assignment.own_scan_ranges(&shard, bucket.n) {
+                let totals = self.totals_of(&scan_range).await?;
                 status.packed += totals.of(|form| form.kind == RowKind::Packed);
                 status.pending += totals.of(|form| qualifies(&codes, form));
             }
@@ -163,8 +163,8 @@ impl Packer {
                 None => self.catalog.scan_page(&mut scan, &self.settings).await,
             };
             self.continue_scan(scan, result)
-        } else if let Some(segment) = self.round.pop_front() {
-            self.begin_scan(segment).await
+        } else if let Some(scan_range) = self.round.pop_front() {
+            self.begin_scan(scan_range).await
         } else {
             let result = self.collect_changes().await;
             self.begin_round_if_due();
@@ -188,7 +188,7 @@ impl Packer {
         NextStep::after(pause).with_error_of(&result)
     }
 
-    /// Makes each segment due that may have new work.
+    /// Makes each scan range due that may have new work.
     async fn collect_changes(&mut self) -> Result<(), CatalogError> {
         let catalog = &self.catalog;
         let Ok(assignment) = catalog.assignment() else { return Ok(()) };
@@ -196,28 +196,29 @@ impl Packer {
             .configure(catalog, &assignment, |it| catalog.pack_codes(assignment.layout(), it));
         let changes = self.watch.refresh(catalog).await?;
         let mut before = if changes.is_reassigned {
-            std::mem::take(&mut self.segments)
+            std::mem::take(&mut self.scan_ranges)
         } else {
             BTreeMap::new()
         };
-        // A split or a widening replaces the segments of a shard, which must not hide its failures.
+        // A split or a widening replaces the scan ranges of a shard, which must not hide its
+        // failures.
         let mut failures: BTreeMap<Bytes, u32> = BTreeMap::new();
-        for (segment, last) in before.iter().filter(|(_, last)| last.failed_scans > 0) {
-            let count = failures.entry(segment.routing.clone()).or_default();
+        for (scan_range, last) in before.iter().filter(|(_, last)| last.failed_scans > 0) {
+            let count = failures.entry(scan_range.routing.clone()).or_default();
             *count = last.failed_scans.max(*count);
         }
         for shard in self.watch.affected(&changes) {
             let work = self.watch.work_of(catalog, &shard);
             let Some(work) = work.filter(|work| !work.forms.is_empty()) else { continue };
-            for segment in assignment.own_segments(&shard, work.bucket.n) {
+            for scan_range in assignment.own_scan_ranges(&shard, work.bucket.n) {
                 let failed_scans = failures.get(&shard).copied().unwrap_or(0);
                 let known = before
-                    .remove(&segment)
+                    .remove(&scan_range)
                     .unwrap_or_else(|| LastScan { failed_scans, ..LastScan::default() });
-                let last = self.segments.entry(segment.clone()).or_insert(known);
+                let last = self.scan_ranges.entry(scan_range.clone()).or_insert(known);
                 if last.codes != work.policy || changes.shards.contains(&shard) {
                     last.due = 0;
-                    self.changing.push(segment);
+                    self.changing.push(scan_range);
                 }
             }
         }
@@ -233,16 +234,19 @@ impl Packer {
         self.next_round = started + self.interval();
         self.next_count = started + BUSY_COUNT_INTERVAL;
         let now = self.catalog.coordinator.context().time_of_day().0;
-        let due = self.segments.iter().filter(|(_, last)| last.due <= now);
-        self.changing = due.map(|(segment, _)| segment.clone()).collect();
+        let due = self.scan_ranges.iter().filter(|(_, last)| last.due <= now);
+        self.changing = due.map(|(scan_range, _)| scan_range.clone()).collect();
         self.round = self.changing.clone().into();
     }
 
-    /// Starts the scan of a segment if its totals show that a pack can be written.
-    async fn begin_scan(&mut self, segment: ShardSegment) -> Result<(), CatalogError> {
-        let Some(work) = self.watch.work_of(&self.catalog, &segment.routing) else { return Ok(()) };
-        let (totals, codes) = (self.catalog.totals_of(&segment).await?, Arc::clone(&work.policy));
-        let mut scan = SegmentScan::new(segment, work);
+    /// Starts the scan of a scan range if its totals show that a pack can be written.
+    async fn begin_scan(&mut self, scan_range: ScanRange) -> Result<(), CatalogError> {
+        let Some(work) = self.watch.work_of(&self.catalog, &scan_range.routing) else {
+            return Ok(());
+        };
+        let (totals, codes) =
+            (self.catalog.totals_of(&scan_range).await?, Arc::clone(&work.policy));
+        let mut scan = RangeScan::new(scan_range, work);
         let fills_stripe = |code: &Code| {
             let pending =
                 totals.of(|it| codes.get(&it.class) == Some(code) && it.is_packable(*code));
@@ -266,14 +270,14 @@ impl Packer {
     /// Writes a planned pack, unless the bucket or the cluster no longer permits it.
     async fn write(
         &mut self,
-        scan: &mut SegmentScan,
+        scan: &mut RangeScan,
         (code, members): (Code, Vec<PackMember>),
     ) -> Result<(), CatalogError> {
         self.lacks_only_time = false;
         let (catalog, assignment) = (&self.catalog, self.catalog.assignment()?);
         let bucket = catalog.registry.bucket_by_id(scan.work.bucket.id).filter(|bucket| {
             catalog.pack_codes(assignment.layout(), bucket) == *scan.work.policy
-                && assignment.is_responsible(scan.segment.partition, bucket.n)
+                && assignment.is_responsible(scan.scan_range.partition, bucket.n)
         });
         let Some(bucket) = bucket.filter(|_| scan.failures < FAILURES_PER_SCAN) else {
             scan.postpone();
@@ -284,7 +288,8 @@ impl Packer {
             return Ok(());
         }
         let (started, storing_before) = (catalog.monotonic(), *catalog.packing.storing_time.lock());
-        let moved = catalog.pack_bodies(&bucket, (&scan.segment.routing, code), &members).await?;
+        let moved =
+            catalog.pack_bodies(&bucket, (&scan.scan_range.routing, code), &members).await?;
         let storing = catalog.packing.storing_time.lock().saturating_sub(storing_before);
         let is_held_up =
             storing * 2 > catalog.monotonic().since(started) || !assignment.down().is_empty();
@@ -299,7 +304,7 @@ impl Packer {
     /// Records the `result` of a step and returns it. Ends the scan if no work remains.
     fn continue_scan(
         &mut self,
-        mut scan: SegmentScan,
+        mut scan: RangeScan,
         result: Result<(), CatalogError>,
     ) -> Result<(), CatalogError> {
         if let Err(error) = &result {
@@ -312,7 +317,7 @@ impl Packer {
             self.scan = Some(scan);
             return result;
         }
-        let last = self.segments.entry(scan.segment).or_default();
+        let last = self.scan_ranges.entry(scan.scan_range).or_default();
         *last = LastScan {
             codes: scan.work.policy,
             due: if scan.wait_reason.is_some() { 0 } else { scan.due },
@@ -323,13 +328,15 @@ impl Packer {
         result
     }
 
-    /// Reads the totals of the changing segments. This takes at most a tenth of a long round.
+    /// Reads the totals of the changing scan ranges. This takes at most a tenth of a long round.
     async fn count_pending(&mut self) -> Result<(), CatalogError> {
         let started = self.catalog.monotonic();
-        for segment in &self.changing {
-            let work = self.watch.work_of(&self.catalog, &segment.routing);
-            let (Some(work), Some(last)) = (work, self.segments.get_mut(segment)) else { continue };
-            let totals = self.catalog.totals_of(segment).await?;
+        for scan_range in &self.changing {
+            let work = self.watch.work_of(&self.catalog, &scan_range.routing);
+            let (Some(work), Some(last)) = (work, self.scan_ranges.get_mut(scan_range)) else {
+                continue;
+            };
+            let totals = self.catalog.totals_of(scan_range).await?;
             last.pending = totals.of(|form| qualifies(&work.policy, form));
         }
         let took = self.catalog.monotonic().since(started);
@@ -339,7 +346,7 @@ impl Packer {
 
     fn report_backlog(&self) {
         let now = self.catalog.monotonic();
-        let pending: StorageAmount = self.segments.values().map(|last| last.pending).sum();
+        let pending: StorageAmount = self.scan_ranges.values().map(|last| last.pending).sum();
         PENDING_BYTES.set(i64::try_from(pending.bytes).unwrap_or(i64::MAX));
         let last_transition = *self.catalog.packing.last_transition.lock();
         let report = BacklogReport {
@@ -347,7 +354,7 @@ impl Packer {
             age: now.since(self.due_since.unwrap_or(self.next_round)),
             tolerated_age: self.interval().max(TOLERATED_AGE_MIN),
             is_saturated: self.lacks_only_time
-                && self.segments.values().all(|last| last.wait_reason.is_none())
+                && self.scan_ranges.values().all(|last| last.wait_reason.is_none())
                 && last_transition.is_none_or(|at| now.since(at) >= TRANSITION_EFFECT),
         };
         self.catalog.pacer().report(Backlog::Packing, report);
@@ -356,9 +363,9 @@ impl Packer {
     /// Updates the status and the gossip fact behind the health warning.
     fn end_round(&mut self) {
         let (mut reasons, mut stalled) = (BTreeMap::new(), None);
-        for (segment, last) in &self.segments {
+        for (scan_range, last) in &self.scan_ranges {
             let Some(reason) = &last.wait_reason else { continue };
-            let bucket = bucket_of(&segment.routing);
+            let bucket = bucket_of(&scan_range.routing);
             reasons.extend(bucket.map(|bucket| (bucket, reason.clone())));
             stalled = stalled.or(bucket.filter(|_| last.failed_scans >= FAILED_SCANS_STALLED));
         }

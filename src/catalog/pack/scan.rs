@@ -1,18 +1,19 @@
-//! The paged search of the job index for the bodies to pack in one [segment](crate::scan_ranges).
+//! The paged search of the job index for the bodies to pack in one [scan
+//! range](crate::jobs::scan_ranges).
 //!
-//! A pack never spans two segments. Reviewing a pack then needs only the replicas of one range, and
-//! the scan that replaces a lost index does not cross unrelated ranges.
+//! A pack never spans two scan ranges. Reviewing a pack then needs only the replicas of one range,
+//! and the scan that replaces a lost index does not cross unrelated ranges.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
+use crate::classes::pack_state::PackSettings;
 use crate::error::CatalogError;
 use crate::jobs::{NEVER, RowForm, ShardWork};
-use crate::pack_state::PackSettings;
 use crate::service::Catalog;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_base::types::{Code, Medium};
 use quorate_cluster::tables::TableId;
 use quorate_registry::settings::StorageClass;
@@ -29,25 +30,25 @@ pub(super) fn qualifies(codes: &PackCodes, form: RowForm) -> bool {
 }
 
 /// A scan in progress.
-pub(super) struct SegmentScan {
-    pub(super) segment: ShardSegment,
+pub(super) struct RangeScan {
+    pub(super) scan_range: ScanRange,
     pub(super) work: ShardWork<PackCodes>,
     /// The table and the sort key of the next page, or `None` if no page remains.
     pub(super) cursor: Option<(TableId, Bytes)>,
     open: BTreeMap<(Code, Medium), Batch>,
     /// The code and the members of each pack that the last page completed.
     pub(super) planned: VecDeque<(Code, Vec<PackMember>)>,
-    /// The time at which the segment needs another scan even without a write.
+    /// The time at which the scan range needs another scan even without a write.
     pub(super) due: u64,
     pub(super) wait_reason: Option<String>,
     /// The number of packs that could not be written.
     pub(super) failures: u32,
 }
 
-impl SegmentScan {
-    pub(super) const fn new(segment: ShardSegment, work: ShardWork<PackCodes>) -> Self {
+impl RangeScan {
+    pub(super) const fn new(scan_range: ScanRange, work: ShardWork<PackCodes>) -> Self {
         Self {
-            segment,
+            scan_range,
             work,
             cursor: None,
             open: BTreeMap::new(),
@@ -58,7 +59,7 @@ impl SegmentScan {
         }
     }
 
-    /// Ends the scan, and leaves the segment to the next round.
+    /// Ends the scan, and leaves the scan range to the next round.
     pub(super) fn postpone(&mut self) {
         (self.cursor, self.due) = (None, 0);
         self.planned.clear();
@@ -69,12 +70,12 @@ impl Catalog {
     /// Reads the next page of `scan`.
     pub(super) async fn scan_page(
         &self,
-        scan: &mut SegmentScan,
+        scan: &mut RangeScan,
         settings: &PackSettings,
     ) -> Result<(), CatalogError> {
         let Some((table, from)) = scan.cursor.take() else { return Ok(()) };
         let (bodies, next) =
-            self.indexed_bodies(&scan.segment, &scan.work.forms, (table, &from)).await?;
+            self.indexed_bodies(&scan.scan_range, &scan.work.forms, (table, &from)).await?;
         let now = self.coordinator.context().time_of_day().0;
         let age = u64::try_from(settings.age.as_millis()).unwrap_or(u64::MAX);
         let (old, young): (Vec<_>, Vec<_>) =

@@ -13,12 +13,12 @@ use crate::objects::{BodySwap, extent_write_params};
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, probe};
 use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, Code, Medium};
 use quorate_blob::{BlobWriteParams, ExtentRef};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome, Repair};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{StorageAmount, StorageClass};
@@ -44,8 +44,8 @@ fn unavailable(reason: String) -> CatalogError {
 impl Catalog {
     /// Returns the reason why this node must not pack or repack now, if there is one.
     pub(crate) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
-        if let Ok(Some(node)) = self.coordinator.member_below(facts::SCALING_REVISION)
-            && !is_planted(Mutation::PackForOldMembers)
+        if let Ok(Some(node)) = self.coordinator.member_without(Feature::Packs)
+            && !has_bug("pack-for-old-members")
         {
             return Some(format!("node {node} runs an earlier release: upgrade it"));
         }
@@ -53,7 +53,7 @@ impl Catalog {
             return Some("repair is paused: run 'quorate repair resume'".to_owned());
         }
         let is_short = self.blobs.used_percent().await.is_ok_and(|used| used >= USED_PERCENT_MAX);
-        (is_short && !is_planted(Mutation::PackOnFullDisks)).then(|| {
+        (is_short && !has_bug("pack-on-full-disks")).then(|| {
             let node = self.coordinator.peers().name_of(self.coordinator.context().node);
             format!("the disks of node {node} are nearly full: delete objects or add capacity")
         })
@@ -76,7 +76,7 @@ impl Catalog {
         layout: &Layout,
         bucket: &BucketRecord,
     ) -> BTreeMap<StorageClass, Code> {
-        if bucket.level != Level::Strong && !is_planted(Mutation::PackAnyLevel) {
+        if bucket.level != Level::Strong && !has_bug("pack-any-level") {
             return BTreeMap::new();
         }
         let policy = self.encoding_policy(layout, &self.classes.placements(layout).target, bucket);
@@ -120,7 +120,7 @@ impl Catalog {
     ) -> Result<StorageAmount, CatalogError> {
         let _buffer = self.packing.buffer.lock().await;
         let may_pack = bucket.level == Level::Strong
-            && self.coordinator.member_below(facts::SCALING_REVISION)?.is_none();
+            && self.coordinator.member_without(Feature::Packs)?.is_none();
         let (bodies, failure) = self.load_from_pack(pack, members).await;
         let mut by_form: BTreeMap<(Option<Code>, Medium), Vec<LoadedBody>> = BTreeMap::new();
         for body in bodies {
@@ -266,7 +266,7 @@ impl Catalog {
             if let Some(code) = next.pack.code.filter(|code| !placements.target.fits(*code)) {
                 return Err(unavailable(format!("a plan leaves too few nodes for {code}")));
             }
-            let started_at = match is_planted(Mutation::PackSwapsLate) {
+            let started_at = match has_bug("pack-swaps-late") {
                 true => self.coordinator.context().now(),
                 false => begun,
             };
@@ -351,7 +351,7 @@ impl Catalog {
                 let reason = "the copy of a body has a different length than its record".into();
                 Err(CatalogError::Internal { reason })
             }
-            [extent] if is_planted(Mutation::PackBeforeFragments) => Ok(extent),
+            [extent] if has_bug("pack-before-fragments") => Ok(extent),
             [extent] if extent.code == params.code => {
                 self.await_all_shares(extent, params.n).await.map(|()| extent)
             }

@@ -1,7 +1,7 @@
 //! The rewrite of a manifest whose form does not match the extents that it lists. An earlier release
 //! or an outage leaves such a manifest. A rewrite of the extents replaces the manifest anyway.
 
-use crate::encoding_policy::{Mismatch, manifest_code};
+use crate::classes::encoding_policy::{Mismatch, manifest_code};
 use crate::error::CatalogError;
 use crate::rows::BodyLocation;
 use crate::service::Catalog;

@@ -1,11 +1,11 @@
 //! The background job that re-encodes stored bodies to match the current form of their storage
 //! class. A form is either replication or a specific erasure code.
 //!
-//! The job works on [segments](super::scan_ranges), and this module calls each of them a shard. A split
-//! replaces a segment with new ones, which are counted from the start.
+//! The job works on [scan ranges](super::jobs::scan_ranges), and this module calls each of them a
+//! shard. A split replaces a scan range with new ones, which are counted from the start.
 //!
 //! The first live replica of each shard is responsible for that shard. The job counts the
-//! shard's bodies that differ from the [policy](super::encoding_policy), rewrites them, and counts
+//! shard's bodies that differ from the [policy](super::classes::encoding_policy), rewrites them, and counts
 //! again.
 //! It finds those bodies in the [job index](super::jobs). Only a shrinking plan makes it scan the
 //! records, because the plan must not depend on the index.

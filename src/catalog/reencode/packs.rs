@@ -1,8 +1,8 @@
-//! The rewrite of a packed body. All members of the pack that are in the same segment and do not
+//! The rewrite of a packed body. All members of the pack that are in the same scan range and do not
 //! match their storage class move together, so that they stay packed if their class still has an
-//! erasure code. Members in other segments are left to the nodes responsible for them.
+//! erasure code. Members in other scan ranges are left to the nodes responsible for them.
 
-use crate::encoding_policy::{ExtentForm, Mismatch};
+use crate::classes::encoding_policy::{ExtentForm, Mismatch};
 use crate::error::CatalogError;
 use crate::pack::{PackMember, PackRef};
 use crate::service::Catalog;
@@ -25,7 +25,7 @@ impl Catalog {
         let pack = PackRef { extent, shard: shard.routing, replication: shard.replication() };
         let mut members = match self.read_pack_index(pack).await? {
             Some(mut index) => {
-                index.entries.retain(|entry| shard.segment.contains(&entry.key));
+                index.entries.retain(|entry| shard.scan_range.contains(&entry.key));
                 self.live_members(pack, &index.entries).await?
             }
             None => vec![member],

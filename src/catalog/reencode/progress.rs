@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
+use crate::jobs::scan_ranges::scan_ranges_of;
 use crate::messages::{CatalogReply, CatalogRequest};
-use crate::scan_ranges::segments_of;
 use crate::service::Catalog;
-use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
+use quorate_base::ring::{DomainLevel, Layout, LayoutVersion, ScanRange};
 use quorate_base::types::{Code, ReencodingProgress};
 use quorate_registry::settings::{StorageAmount, StorageClass};
 use quorate_registry::{BucketRecord, call_peer};
@@ -23,7 +23,7 @@ const BUCKETS_NAMED: usize = 5;
 /// Returns the layout version that started the current plan, if that plan has yet to shorten the
 /// preference lists.
 pub(super) fn shrinking_plan(layout: &Layout) -> Option<LayoutVersion> {
-    layout.course().history.last().filter(|_| layout.is_shrinking()).map(|commit| commit.version)
+    layout.rebalance().history.last().filter(|_| layout.is_shrinking()).map(|commit| commit.version)
 }
 
 /// Returns whether `bucket` has ever used a code that does not fit the target layout.
@@ -42,13 +42,13 @@ impl Catalog {
         &self,
         layout: &Layout,
         bucket: &BucketRecord,
-    ) -> Vec<ShardSegment> {
-        let is_own = |segment: &ShardSegment| {
-            let up = self.live_replicas(layout, bucket, segment).into_iter();
-            up.min_by_key(|node| layout.course().lost.contains(node))
+    ) -> Vec<ScanRange> {
+        let is_own = |scan_range: &ScanRange| {
+            let up = self.live_replicas(layout, bucket, scan_range).into_iter();
+            up.min_by_key(|node| layout.rebalance().lost.contains(node))
                 == Some(self.coordinator.context().node)
         };
-        segments_of(layout, bucket).into_iter().filter(is_own).collect()
+        scan_ranges_of(layout, bucket).into_iter().filter(is_own).collect()
     }
 
     /// Returns this node's re-encoding progress for `layout`.
@@ -75,7 +75,7 @@ impl Catalog {
     fn is_cleared(&self, layout: &Layout, plan: LayoutVersion) -> bool {
         let nodes = layout.target().slots();
         let is_wide = |code: &Code| code.fragments() > nodes;
-        let is_clear = |shard: ShardSegment| {
+        let is_clear = |shard: ScanRange| {
             let has_new_wide_extent = self
                 .backlog
                 .written
@@ -96,8 +96,8 @@ impl Catalog {
         let mut left = self.backlog.census(Some(bucket.id)).pending();
         let Ok(layout) = self.coordinator.layout() else { return left };
         let mut nodes = BTreeSet::new();
-        for segment in segments_of(&layout, bucket) {
-            nodes.extend(self.live_replicas(&layout, bucket, &segment));
+        for scan_range in scan_ranges_of(&layout, bucket) {
+            nodes.extend(self.live_replicas(&layout, bucket, &scan_range));
         }
         nodes.remove(&self.coordinator.context().node);
         let request = CatalogRequest::Reencoding { bucket: bucket.id };
@@ -121,14 +121,23 @@ impl Catalog {
             let new = self.encoding_policy(layout, &after, &bucket);
             for &code in &bucket.settings.codes {
                 let stops_fitting = before.fits(code) && !after.fits(code);
-                if stops_fitting || (before.is_zone_safe(code) && !after.is_zone_safe(code)) {
+                let stops_being_safe = before.is_zone_safe(code) && !after.is_zone_safe(code);
+                let classes = StorageClass::ALL.into_iter();
+                let mut users = classes.filter(|it| old.accepts(*it, code));
+                let upgraded = users.clone().find(|it| new.upgrades(*it, code, u64::MAX));
+                if stops_fitting || stops_being_safe || upgraded.is_some() {
                     let class =
                         StorageClass::ALL.into_iter().find(|it| old.code(*it) == Some(code));
+                    let class = upgraded.or(class).or_else(|| users.next());
                     let destination = new.code(class.unwrap_or(StorageClass::StandardIa));
                     affected.entry((code, destination)).or_default().push(bucket.name.to_string());
                 }
             }
         }
+        let outcome = match target.fragment_level() {
+            DomainLevel::Zone => "no longer survive the loss of a zone",
+            DomainLevel::Server => "not survive the loss of a server",
+        };
         let mut notes = Vec::new();
         for ((code, destination), buckets) in affected {
             let stored = format!("objects stored as {code} (in {})", summarize_buckets(&buckets));
@@ -137,8 +146,12 @@ impl Catalog {
                 |code| code.to_string(),
             );
             notes.push(match after.fits(code) {
+                true if after.is_zone_safe(code) => format!(
+                    "{stored} are re-encoded in the background to {destination}, once the plan has \
+                     finished"
+                ),
                 true => format!(
-                    "{stored} would no longer survive the loss of a zone. Unless their class is configured \
+                    "{stored} would {outcome}. Unless their class is configured \
                      as {code}, they are re-encoded in the background to {destination}"
                 ),
                 false => format!(

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::encoding_policy::Mismatch;
+use crate::classes::encoding_policy::Mismatch;
 use crate::error::CatalogError;
 use crate::objects::{BodySwap, extent_write_params};
 use crate::pack::PackMember;

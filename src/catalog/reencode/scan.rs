@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
+use crate::classes::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::error::CatalogError;
 use crate::jobs::RowForm;
-use crate::row_keys::{object_row, parse_upload_or_part_key, upload_row};
+use crate::model::row_keys::{object_row, parse_upload_or_part_key, upload_row};
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
     VersionRow, VersionState, parse_version_key,
 };
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::codec::decode_format;
-use quorate_base::ring::{Reassignment, ShardSegment};
+use quorate_base::ring::{Reassignment, ScanRange};
 use quorate_base::types::{ByteCount, Key, Medium, UploadId};
 use quorate_blob::{Availability, ExtentRef, RoutedExtent, Share};
 use quorate_cluster::tables::{
@@ -92,7 +92,7 @@ pub(super) struct Shard<'a> {
     pub(super) bucket: &'a BucketRecord,
     pub(super) routing: &'a Bytes,
     /// The keys of the shard that a pass covers.
-    pub(super) segment: &'a ShardSegment,
+    pub(super) scan_range: &'a ScanRange,
     pub(super) policy: &'a EncodingPolicy,
     pub(super) level: Level,
     /// The forms to look up in the job index, or `None` to scan all records.
@@ -211,11 +211,11 @@ impl Catalog {
                 level: shard.level,
                 shown: ScanVisibility::Ordinary,
             };
-            let page = self.coordinator.scan_within(&query, Some(shard.segment)).await?;
+            let page = self.coordinator.scan_within(&query, Some(shard.scan_range)).await?;
             return Ok((page.entries, page.next));
         };
         let (bodies, next) =
-            self.indexed_bodies(shard.segment, forms, (table, &cursor.from)).await?;
+            self.indexed_bodies(shard.scan_range, forms, (table, &cursor.from)).await?;
         let mut entries = Vec::new();
         for body in bodies {
             let record = self.indexed_record(&body.row, &body.entry).await?;
@@ -396,7 +396,7 @@ impl Catalog {
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
         let partition = layout.partition_of(&routing);
         // While a partition moves, a former replica may hold a fragment.
-        if !layout.shift(partition).is_none_or(Reassignment::is_over) {
+        if !layout.reassignment(partition).is_none_or(Reassignment::is_over) {
             return Ok(false);
         }
         let mut fragments = BTreeSet::new();
@@ -406,7 +406,7 @@ impl Catalog {
             match share {
                 Share::Fragment(number) => drop(fragments.insert(number)),
                 Share::Nothing => {}
-                Share::Unknown(_) if layout.course().lost.contains(&node) => {}
+                Share::Unknown(_) if layout.rebalance().lost.contains(&node) => {}
                 Share::Unknown(_) | Share::Copy => return Ok(false),
             }
         }

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use crate::encoding_policy::Mismatch;
+use crate::classes::encoding_policy::Mismatch;
+use crate::classes::reencode_backlog::{MismatchCounts, ShardStatus};
 use crate::jobs::RowForm;
-use crate::reencode_backlog::{MismatchCounts, ShardStatus};
 use quorate_base::env::Monotonic;
 use quorate_base::ring::LayoutVersion;
 use quorate_base::types::ExponentialBackoff;

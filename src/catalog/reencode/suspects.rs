@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
+use crate::classes::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
+use crate::classes::reencode_backlog::MismatchCounts;
 use crate::error::CatalogError;
 use crate::jobs::{
     IndexCursor, IndexEntry, Pace, RowForm, RowKind, UNCHECKED_MANIFESTS, mixed_manifests,
@@ -16,10 +17,9 @@ use crate::jobs::{
 };
 use crate::objects::load_manifest;
 use crate::pack::RowVersion;
-use crate::reencode_backlog::MismatchCounts;
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_cluster::tables::{RowKey, TableId};
 use quorate_registry::bucket_of;
 use quorate_registry::settings::StorageClass;
@@ -77,11 +77,11 @@ impl Catalog {
     /// `forms`. Such bodies can wait for a long time, and each write would otherwise reread them.
     pub(super) async fn count_waiting(
         &self,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         (policy, min_urgency): (&EncodingPolicy, Option<Mismatch>),
         forms: &mut Vec<RowForm>,
     ) -> Result<MismatchCounts, CatalogError> {
-        let (totals, mut counts) = (self.totals_of(segment).await?, MismatchCounts::default());
+        let (totals, mut counts) = (self.totals_of(scan_range).await?, MismatchCounts::default());
         forms.retain(|form| {
             let mismatch = policy.classify(form.class, form.extent);
             let waiting = mismatch.filter(|it| min_urgency.is_none_or(|min| *it < min));

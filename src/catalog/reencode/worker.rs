@@ -8,15 +8,15 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 
-use crate::encoding_policy::{EncodingPolicy, Mismatch};
+use crate::classes::encoding_policy::{EncodingPolicy, Mismatch};
 use crate::error::CatalogError;
 use crate::jobs::{Assignment, Follower, FormWatch, Pace, RowForm, ShardWork, WatchChanges};
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
-use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ShardSegment};
+use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ScanRange};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::{Level, Repair, ReplicaSet};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
@@ -119,9 +119,9 @@ struct Reencoder {
     catalog: Catalog,
     repair: Arc<Repair>,
     watch: FormWatch<EncodingPolicy>,
-    tasks: BTreeMap<ShardSegment, ShardTask>,
-    /// The segments in which the watch has reported bodies that are now gone, with the policy.
-    finished: BTreeMap<ShardSegment, Arc<EncodingPolicy>>,
+    tasks: BTreeMap<ScanRange, ShardTask>,
+    /// The scan ranges in which the watch has reported bodies that are now gone, with the policy.
+    finished: BTreeMap<ScanRange, Arc<EncodingPolicy>>,
     conditions: Conditions,
     review_at: Monotonic,
     retry_manifests_at: Monotonic,
@@ -168,12 +168,13 @@ impl Reencoder {
             return NextStep::after(REVIEW_INTERVAL).with_error_of(&failed);
         }
         let started = self.now();
-        let Some((segment, kind)) = self.most_urgent(started) else {
+        let Some((scan_range, kind)) = self.most_urgent(started) else {
             return NextStep::after(self.review_at.since(started));
         };
-        let Some(mut task) = self.tasks.remove(&segment) else { return NextStep::now() };
+        let Some(mut task) = self.tasks.remove(&scan_range) else { return NextStep::now() };
         let mut pass = task.schedule.take_pass(kind, started);
-        let next = Box::pin(self.work(assignment.layout(), (&segment, &mut task), &mut pass)).await;
+        let next =
+            Box::pin(self.work(assignment.layout(), (&scan_range, &mut task), &mut pass)).await;
         let now = self.now();
         match &next {
             Ok(None) => task.schedule.end(pass, now),
@@ -187,25 +188,25 @@ impl Reencoder {
         let is_routine = kind == PassKind::Count && task.schedule.plan.is_none();
         let pause =
             self.catalog.pause_after(if is_routine { Pace::HALF } else { Pace::FULL }, started);
-        self.publish_status(&segment, &task);
+        self.publish_status(&scan_range, &task);
         if task.schedule.is_idle() && !task.has_suspects {
-            self.finished.insert(segment, task.policy);
+            self.finished.insert(scan_range, task.policy);
         } else {
-            self.tasks.insert(segment, task);
+            self.tasks.insert(scan_range, task);
         }
         NextStep::after(pause + Duration::from_millis(1)).with_error_of(&next)
     }
 
     /// Returns the next shard to process. Shards that block a plan come first. Initial counts
     /// precede rewrites, so that the total is known early.
-    fn most_urgent(&self, now: Monotonic) -> Option<(ShardSegment, PassKind)> {
-        let due = self.tasks.iter().filter_map(|(segment, task)| {
+    fn most_urgent(&self, now: Monotonic) -> Option<(ScanRange, PassKind)> {
+        let due = self.tasks.iter().filter_map(|(scan_range, task)| {
             let schedule = &task.schedule;
             let kind = schedule.due(now, self.conditions.min_urgency(task).0)?;
             let is_counted = schedule.status.census.is_some();
-            Some(((schedule.plan.is_none(), is_counted, kind == PassKind::Count), segment, kind))
+            Some(((schedule.plan.is_none(), is_counted, kind == PassKind::Count), scan_range, kind))
         });
-        due.min_by_key(|(rank, ..)| *rank).map(|(_, segment, kind)| (segment.clone(), kind))
+        due.min_by_key(|(rank, ..)| *rank).map(|(_, scan_range, kind)| (scan_range.clone(), kind))
     }
 
     /// Refreshes the set of shards, their policies and the conditions, and reports the totals.
@@ -233,19 +234,23 @@ impl Reencoder {
             self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_INTERVAL);
         }
         let written = std::mem::take(&mut *self.catalog.backlog.written.lock());
-        for (segment, task) in &mut self.tasks {
-            let Some(written) = written.get(&segment.routing) else { continue };
+        for (scan_range, task) in &mut self.tasks {
+            let Some(written) = written.get(&scan_range.routing) else { continue };
             if written.iter().any(|code| !task.policy.fits(*code)) {
                 task.schedule.record_write(Mismatch::TooWide, self.catalog.monotonic());
             }
         }
-        self.catalog.backlog.shards.lock().retain(|segment, _| self.tasks.contains_key(segment));
-        self.tasks.iter().for_each(|(segment, task)| self.publish_status(segment, task));
+        self.catalog
+            .backlog
+            .shards
+            .lock()
+            .retain(|scan_range, _| self.tasks.contains_key(scan_range));
+        self.tasks.iter().for_each(|(scan_range, task)| self.publish_status(scan_range, task));
         self.report();
         Ok(())
     }
 
-    /// Creates a task for each segment that has suspects or that a plan waits for.
+    /// Creates a task for each scan range that has suspects or that a plan waits for.
     fn assign(&mut self, assignment: &Assignment, mut changes: WatchChanges, now: Monotonic) {
         let layout = &**assignment.layout();
         // A member whose release is too old to read erasure codes would change the meaning of every
@@ -253,10 +258,10 @@ impl Reencoder {
         // have learned its release.
         let is_behind = |node: NodeId| {
             let is_gone =
-                layout.course().lost.contains(&node) && !self.catalog.coordinator.is_live(node);
+                layout.rebalance().lost.contains(&node) && !self.catalog.coordinator.is_live(node);
             !is_gone
-                && !layout.course().is_out(node)
-                && !self.catalog.coordinator.peers().knows_kept(node)
+                && !layout.rebalance().is_out(node)
+                && !self.catalog.coordinator.peer_supports(node, Feature::StorageClasses)
         };
         if layout.members().iter().any(|member| is_behind(member.node)) {
             self.tasks.clear();
@@ -271,19 +276,21 @@ impl Reencoder {
             false => (BTreeMap::new(), BTreeMap::new()),
         };
         // Allow one timeout for assembling a body and one for writing its record.
-        let settle = self.catalog.coordinator.patience().answer * 2;
-        for (segment, ShardWork { bucket, policy, forms }) in
-            self.affected_segments(assignment, &changes)
+        let settle = self.catalog.coordinator.timeouts().answer * 2;
+        for (scan_range, ShardWork { bucket, policy, forms }) in
+            self.affected_scan_ranges(assignment, &changes)
         {
             let plan = plan.filter(|_| may_be_too_wide(layout, &bucket));
-            let is_changed = changes.shards.contains(&segment.routing);
-            if finished.remove(&segment).as_ref() == Some(&policy) && plan.is_none() && !is_changed
+            let is_changed = changes.shards.contains(&scan_range.routing);
+            if finished.remove(&scan_range).as_ref() == Some(&policy)
+                && plan.is_none()
+                && !is_changed
             {
-                self.finished.insert(segment, policy);
+                self.finished.insert(scan_range, policy);
                 continue;
             }
-            self.finished.remove(&segment);
-            let known = before.remove(&segment).or_else(|| self.tasks.remove(&segment));
+            self.finished.remove(&scan_range);
+            let known = before.remove(&scan_range).or_else(|| self.tasks.remove(&scan_range));
             let known = known.filter(|task| task.policy == policy && task.schedule.plan == plan);
             let has_suspects = known.as_ref().is_some_and(|task| task.has_suspects);
             let mut schedule =
@@ -291,23 +298,24 @@ impl Reencoder {
             if is_changed {
                 schedule.record_write(Mismatch::Outdated, now);
             }
-            self.tasks.insert(segment, ShardTask { bucket, policy, forms, has_suspects, schedule });
+            self.tasks
+                .insert(scan_range, ShardTask { bucket, policy, forms, has_suspects, schedule });
         }
     }
 
-    fn affected_segments(
+    fn affected_scan_ranges(
         &self,
         assignment: &Assignment,
         changes: &WatchChanges,
-    ) -> Vec<(ShardSegment, ShardWork<EncodingPolicy>)> {
+    ) -> Vec<(ScanRange, ShardWork<EncodingPolicy>)> {
         let (catalog, layout, mut all) = (&self.catalog, &**assignment.layout(), Vec::new());
         let has_plan = shrinking_plan(layout).is_some();
         let is_awaited = |bucket: &BucketRecord| has_plan && may_be_too_wide(layout, bucket);
         let buckets = if has_plan { catalog.registry.buckets() } else { Vec::new() };
         for bucket in buckets.iter().filter(|bucket| is_awaited(bucket)) {
-            for segment in catalog.shards_to_reencode(layout, bucket) {
-                let work = self.watch.work_of(catalog, &segment.routing);
-                all.extend(work.map(|work| (segment, work)));
+            for scan_range in catalog.shards_to_reencode(layout, bucket) {
+                let work = self.watch.work_of(catalog, &scan_range.routing);
+                all.extend(work.map(|work| (scan_range, work)));
             }
         }
         for shard in self.watch.affected(changes) {
@@ -316,8 +324,8 @@ impl Reencoder {
             else {
                 continue;
             };
-            let own = assignment.own_segments(&shard, work.bucket.n);
-            all.extend(own.into_iter().map(|segment| (segment, work.clone())));
+            let own = assignment.own_scan_ranges(&shard, work.bucket.n);
+            all.extend(own.into_iter().map(|scan_range| (scan_range, work.clone())));
         }
         all
     }
@@ -340,11 +348,11 @@ impl Reencoder {
         };
         let is_all_up = self.tasks.is_empty() || up.len() == layout.members().len();
         let width = if is_all_up { LIST_LENGTH_MAX } else { usable_width(layout, &up) };
-        Conditions { halt, has_plan: layout.course().goal.is_some(), width, up }
+        Conditions { halt, has_plan: layout.rebalance().goal.is_some(), width, up }
     }
 
     /// Publishes the status of a shard to the rest of the node.
-    fn publish_status(&self, segment: &ShardSegment, task: &ShardTask) {
+    fn publish_status(&self, scan_range: &ScanRange, task: &ShardTask) {
         let mut status = task.schedule.status.clone();
         let (min_urgency, reason) = self.conditions.min_urgency(task);
         let is_postponed = |(mismatch, amount): (&Mismatch, &StorageAmount)| {
@@ -355,7 +363,7 @@ impl Reencoder {
         if status.census.iter().flat_map(|census| &census.0).any(is_postponed) {
             status.wait_reason = status.wait_reason.or(reason.map(str::to_owned));
         }
-        self.catalog.backlog.shards.lock().insert(segment.clone(), status);
+        self.catalog.backlog.shards.lock().insert(scan_range.clone(), status);
     }
 
     /// Updates the metrics and the gossip facts behind the health warnings.
@@ -403,22 +411,22 @@ impl Reencoder {
     async fn work(
         &self,
         layout: &Layout,
-        (segment, task): (&ShardSegment, &mut ShardTask),
+        (scan_range, task): (&ScanRange, &mut ShardTask),
         pass: &mut Pass,
     ) -> Result<Option<Cursor>, CatalogError> {
         let (bucket, policy) = (Arc::clone(&task.bucket), Arc::clone(&task.policy));
-        let level = level_of(layout, segment, task, pass.kind);
+        let level = level_of(layout, scan_range, task, pass.kind);
         if task.schedule.plan.is_none() && pass.forms.is_none() {
             let (rules, mut forms) =
                 ((&*policy, self.conditions.min_urgency(task).0), task.forms.clone());
-            pass.found = self.catalog.count_waiting(segment, rules, &mut forms).await?;
+            pass.found = self.catalog.count_waiting(scan_range, rules, &mut forms).await?;
             (pass.forms, task.has_suspects) = (Some(forms), !pass.found.0.is_empty());
         }
         let forms = pass.forms.clone();
         let shard = Shard {
             bucket: &bucket,
-            routing: &segment.routing,
-            segment,
+            routing: &scan_range.routing,
+            scan_range,
             policy: &policy,
             level,
             forms: forms.as_deref(),
@@ -525,10 +533,10 @@ impl Reencoder {
 /// A plan must not miss a write that only one replica holds, and a revision must not leave a
 /// replica with the old body. Both therefore read all replicas, unless the operator has declared
 /// one of them lost.
-fn level_of(layout: &Layout, segment: &ShardSegment, task: &ShardTask, kind: PassKind) -> Level {
-    let replica_set = ReplicaSet::of(layout, segment.partition);
+fn level_of(layout: &Layout, scan_range: &ScanRange, task: &ShardTask, kind: PassKind) -> Level {
+    let replica_set = ReplicaSet::of(layout, scan_range.partition);
     let replicas = replica_set.owners(usize::from(task.bucket.n));
-    let has_lost = replicas.iter().any(|node| layout.course().lost.contains(node));
+    let has_lost = replicas.iter().any(|node| layout.rebalance().lost.contains(node));
     let is_strong = task.bucket.level == Level::Strong;
     let needs_all = match kind {
         PassKind::Count => task.schedule.plan.is_some(),

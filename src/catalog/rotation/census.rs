@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::error::CatalogError;
-use crate::jobs::RowCursor;
-use crate::key_generation::KeyGeneration;
-use crate::key_messages::{
+use crate::encryption::key_generation::KeyGeneration;
+use crate::encryption::key_messages::{
     CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, storage_members,
 };
+use crate::error::CatalogError;
+use crate::jobs::RowCursor;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::tables::{LocalRow, TableId};

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 
 use crate::encryption::Encryption;
+use crate::encryption::key_generation::KeyGeneration;
 use crate::error::CatalogError;
-use crate::key_generation::KeyGeneration;
-use crate::row_keys::parse_upload_or_part_key;
+use crate::model::row_keys::parse_upload_or_part_key;
 use crate::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, parse_version_key};
 use crate::values::{KvRow, KvValue, RegisterRow};
 use quorate_base::codec::{Format, FormatError, decode_format, encode_format};
@@ -42,7 +42,7 @@ impl WrappedPart<'_> {
         match self {
             Self::ObjectKey(encryption) => encryption.kept_by.key_generation(),
             Self::Value(value) => {
-                Some(KeyGeneration::of_cluster(KeyName::usual(), value.generation?))
+                Some(KeyGeneration::of_cluster(KeyName::default_key(), value.generation?))
             }
         }
     }
@@ -156,7 +156,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::check_key_fences;
-    use crate::key_generation::KeyGeneration;
+    use crate::encryption::key_generation::KeyGeneration;
     use crate::values::{KvValue, RegisterRow};
     use quorate_base::codec::encode_format;
     use quorate_base::ring::Partition;
@@ -174,7 +174,7 @@ mod tests {
         let row = RowKey { table: TableId::Registers, routing: Bytes::new(), sort: Bytes::new() };
         let change =
             Change { row: &row, partition: Partition(0), n: 3, before, incoming: after, after };
-        check_key_fences(&[KeyGeneration::of_cluster(KeyName::usual(), 1)], &change).is_ok()
+        check_key_fences(&[KeyGeneration::of_cluster(KeyName::default_key(), 1)], &change).is_ok()
     }
 
     #[test]

@@ -3,9 +3,9 @@
 
 use futures_util::future::join_all;
 
+use crate::encryption::key_generation::KeyGeneration;
+use crate::encryption::key_messages::{KeyRequest, storage_members};
 use crate::error::CatalogError;
-use crate::key_generation::KeyGeneration;
-use crate::key_messages::{KeyRequest, storage_members};
 use quorate_base::env::log;
 use quorate_base::types::{NodeId, OperationId};
 use quorate_registry::{KeyName, RegistryError};

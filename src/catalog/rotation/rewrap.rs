@@ -12,15 +12,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::error::CatalogError;
-use crate::jobs::RowCursor;
-use crate::key_messages::{
+use crate::encryption::key_messages::{
     KeyCallError, KeyReply, KeyRequest, RewrapPage, send_key_request, storage_members,
 };
+use crate::error::CatalogError;
+use crate::jobs::RowCursor;
 use crate::rows::VersionId;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, log};
 use quorate_base::types::{BucketId, NodeId};
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{LocalRow, Outcome, ReplicaSet, Revision};
 use quorate_registry::BucketRecord;
 
@@ -112,7 +113,7 @@ impl KeyRotation<'_> {
     async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
         // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not
         // converge.
-        if let Some(older) = self.catalog.coordinator.member_below(1)? {
+        if let Some(older) = self.catalog.coordinator.member_without(Feature::EncryptionChanges)? {
             let reason =
                 format!("cannot rewrap: node {older} runs an earlier release; upgrade it first");
             return Err(CatalogError::Refused { reason });

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 
+use crate::encryption::key_messages::{KeyCallError, KeyReply, KeyRequest, send_key_request};
 use crate::error::CatalogError;
 use crate::jobs::RowCursor;
-use crate::key_messages::{KeyCallError, KeyReply, KeyRequest, send_key_request};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::ReplicationError;
 

@@ -10,18 +10,18 @@ mod version;
 mod version_state;
 mod withdrawal;
 
-pub(super) use super::version_name::{
+pub(super) use super::model::version_name::{
     VersionId, VersionName, parse_version_key, version_row_of, versions_of_key, versions_prefix,
 };
 pub(super) use field_stamps::LockVector;
-pub(super) use object::{
+pub use object::{
     BodyLocation, ObjectRow, PackedBody, StoredObject, VersionLocation, VersionState,
 };
 pub use outbox::{ChangeSummary, PendingChange};
 pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
 pub(super) use stamps::{ChangeStamp, SourceStamps, Stamps};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
-pub(super) use version::{VersionContents, VersionRow};
+pub use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};
 pub(super) use withdrawal::{Succession, Withdrawal};
 

@@ -2,17 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::checksum::Checksum;
+use crate::body::checksum::Checksum;
 use crate::encryption::Encryption;
-use crate::locks::ObjectLock;
-use crate::records::{ObjectRecord, ObjectSettings, PartMetadata};
-use crate::version_name::{VersionId, VersionName};
+use crate::model::locks::ObjectLock;
+use crate::model::records::{ObjectRecord, ObjectSettings, PartMetadata};
+use crate::model::version_name::{VersionId, VersionName};
 use quorate_base::causality::HybridTime;
+use quorate_base::cipher::stored_length;
 use quorate_base::codec::{
     Crc32c, Format, FormatError, MapField, decode_format, decode_message, map_fields, payload_of,
 };
+use quorate_base::compression::Compression;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_blob::ExtentRef;
 use quorate_cluster::tables::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
 use quorate_registry::BucketRecord;
@@ -22,9 +24,13 @@ use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
 use super::stamps::Stamps;
 use quorate_base::types::{BucketId, ByteCount, Key, UploadId};
 
+/// The format number of an object record or a version row with a compressed body.
+pub(super) const COMPRESSED_FORMAT: u16 = 5;
+
 /// The location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BodyLocation {
+#[doc(hidden)]
+pub enum BodyLocation {
     /// Stored with the object record, in the same batch.
     #[serde(rename = "i")]
     Inline { crc: Crc32c, length: u32 },
@@ -46,19 +52,21 @@ pub(crate) enum BodyLocation {
 
 /// The byte range of a pack that holds one body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PackedBody {
+#[doc(hidden)]
+pub struct PackedBody {
     #[serde(rename = "x")]
-    pub(crate) pack: ExtentRef,
+    pub pack: ExtentRef,
     #[serde(rename = "o")]
-    pub(crate) offset: u64,
-    /// The stored length, which exceeds the object's size if the object is encrypted.
+    pub offset: u64,
+    /// The stored length, after compression and encryption.
     #[serde(rename = "l")]
-    pub(crate) length: u64,
+    pub length: u64,
 }
 
 /// The stored metadata of an existing object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredObject {
+#[doc(hidden)]
+pub struct StoredObject {
     #[serde(rename = "z")]
     pub(crate) size: u64,
     #[serde(rename = "e")]
@@ -74,7 +82,7 @@ pub(crate) struct StoredObject {
     #[serde(rename = "p")]
     pub(crate) parts: Vec<PartMetadata>,
     #[serde(rename = "b")]
-    pub(crate) body: BodyLocation,
+    pub body: BodyLocation,
     /// The upload from which the object was completed. It prevents a resumed completion from
     /// creating the object twice.
     #[serde(rename = "u")]
@@ -98,26 +106,43 @@ pub(crate) struct StoredObject {
     /// The logical stamps of a replica, or of an object in a bucket that is replicated.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub(crate) stamps: Option<Box<Stamps>>,
+    /// The compressed lengths. An encrypted object has one section for each of its first salts.
+    #[serde(rename = "j", default, skip_serializing_if = "Compression::is_empty")]
+    pub compression: Compression,
 }
 
 impl StoredObject {
+    /// Returns the size of the data after compression and before encryption.
+    pub(crate) fn compressed_size(&self) -> u64 {
+        self.compression.stored_size(self.size)
+    }
+
+    /// Returns the size of the data after compression and encryption.
+    pub(crate) fn stored_length(&self) -> u64 {
+        let Some(encryption) = &self.encryption else { return self.compressed_size() };
+        let sizes = self.compression.stored_sizes(encryption.body_sizes(self.size, &self.parts));
+        sizes.into_iter().map(stored_length).sum()
+    }
+
     /// Returns whether the body is replicated and has at most `max` bytes. Such a body is never
     /// erasure-coded on its own, whatever its storage class.
     pub(crate) fn has_small_body(&self, max: ByteCount) -> bool {
         match &self.body {
             BodyLocation::Inline { .. } | BodyLocation::Attached(_) => true,
             BodyLocation::Extents(extents) => {
-                self.size <= max.0 && matches!(&extents[..], [extent] if extent.code.is_none())
+                self.compressed_size() <= max.0
+                    && matches!(&extents[..], [extent] if extent.code.is_none())
             }
             BodyLocation::Manifest(_) | BodyLocation::Packed(_) => false,
         }
     }
 
     /// Returns the format number of a record that holds this object. Each number makes the releases
-    /// that would misread the object reject the record: they would serve ciphertext, or report a
-    /// packed object as corrupt.
+    /// that would misread the object reject the record: they would serve ciphertext or compressed
+    /// data, or report a packed object as corrupt.
     pub(super) fn format_number(&self) -> u16 {
         match self.body {
+            _ if !self.compression.is_empty() => COMPRESSED_FORMAT,
             _ if self.stamps.is_some() => OUTBOX_FORMAT,
             _ if self.encryption.as_deref().is_some_and(Encryption::is_received) => OUTBOX_FORMAT,
             BodyLocation::Packed(_) => 3,
@@ -141,7 +166,7 @@ impl StoredObject {
     }
 
     /// Returns the object's metadata for the frontends.
-    pub(crate) fn to_record(&self, key: &Key, modified: UnixMillis) -> ObjectRecord {
+    pub fn to_record(&self, key: &Key, modified: UnixMillis) -> ObjectRecord {
         self.clone().into_record(key.clone(), modified)
     }
 
@@ -167,7 +192,7 @@ impl StoredObject {
 
 /// The location of the current version's data, tags and locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum VersionLocation {
+pub enum VersionLocation {
     /// The object record itself.
     #[serde(rename = "h")]
     ObjectRecord,
@@ -178,15 +203,16 @@ pub(crate) enum VersionLocation {
 
 /// The versioning state of a key, stored in its object record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct VersionState {
+#[doc(hidden)]
+pub struct VersionState {
     /// The name of the current version.
     #[serde(rename = "c")]
-    pub(crate) name: VersionName,
+    pub name: VersionName,
     /// Whether the current version has the ID `null`.
     #[serde(rename = "n", default, skip_serializing_if = "is_false")]
     pub(crate) is_null: bool,
     #[serde(rename = "p")]
-    pub(crate) location: VersionLocation,
+    pub location: VersionLocation,
     /// The noncurrent version that has the ID `null`, if any.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub(crate) noncurrent_null: Option<VersionName>,
@@ -212,7 +238,8 @@ impl VersionState {
 
 /// An object record or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ObjectRow {
+#[doc(hidden)]
+pub struct ObjectRow {
     #[serde(rename = "v")]
     pub(crate) version: Version,
     #[serde(rename = "k")]
@@ -228,7 +255,7 @@ pub(crate) struct ObjectRow {
     /// The versioning state, set once the bucket is versioned. A record with this state but no
     /// object is a delete marker, and a record with neither is a tombstone.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) version_state: Option<VersionState>,
+    pub version_state: Option<VersionState>,
     /// The pending changes, in a bucket with subscriptions. A deleted key that has any is hidden,
     /// but it is not a tombstone.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
@@ -252,13 +279,11 @@ impl OutboxRow for ObjectRow {
 impl Format for ObjectRow {
     const NAME: &'static str = "object record";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = OUTBOX_FORMAT;
+    const NEWEST: u16 = COMPRESSED_FORMAT;
 
     fn number(&self) -> u16 {
-        match self.outbox {
-            Some(_) => OUTBOX_FORMAT,
-            None => self.object.as_ref().map_or(Self::NUMBER, StoredObject::format_number),
-        }
+        let number = self.object.as_ref().map_or(Self::NUMBER, StoredObject::format_number);
+        if self.outbox.is_some() { number.max(OUTBOX_FORMAT) } else { number }
     }
 }
 
@@ -302,7 +327,7 @@ impl Record for ObjectRow {
     fn is_tombstone(&self) -> bool {
         self.object.is_none()
             && self.version_state.is_none()
-            && (!Outbox::has_entries(self.outbox()) || is_planted(Mutation::PurgePendingDeletion))
+            && (!Outbox::has_entries(self.outbox()) || has_bug("purge-pending-deletion"))
     }
 
     fn emptied(&self) -> Option<Self> {

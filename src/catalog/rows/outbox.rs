@@ -12,11 +12,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::version_name::VersionId;
-use crate::write_context::Requester;
+use crate::changes::write_context::Requester;
+use crate::model::version_name::VersionId;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Record;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, SubscriptionId};
@@ -215,7 +215,7 @@ impl Outbox {
         pending: Vec<SubscriptionId>,
         summary: ChangeSummary,
     ) {
-        self.sequencer = match is_planted(Mutation::SequencerFromClock) {
+        self.sequencer = match has_bug("sequencer-from-clock") {
             true => floor.0,
             false => self.sequencer.saturating_add(1).max(floor.0),
         };
@@ -242,7 +242,7 @@ impl Outbox {
     /// Removes `subscription` from the entries up to the sequencer `through`. Returns whether
     /// anything changed.
     pub(crate) fn acknowledge(&mut self, subscription: SubscriptionId, through: u64) -> bool {
-        let through = if is_planted(Mutation::AcknowledgeAllEntries) { u64::MAX } else { through };
+        let through = if has_bug("acknowledge-all-entries") { u64::MAX } else { through };
         let is_pending = self.pending(subscription).any(|entry| entry.sequencer <= through);
         for entry in self.entries.iter_mut().filter(|entry| entry.sequencer <= through) {
             entry.pending.retain(|id| *id != subscription);

@@ -8,10 +8,10 @@ use super::{
     AttemptProgress, BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState,
     VersionState,
 };
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
+use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
 use crate::encryption::Encryption;
-use crate::locks::ObjectLock;
-use crate::records::{NewObject, ObjectSettings, PartMetadata};
+use crate::model::locks::ObjectLock;
+use crate::model::records::{NewObject, ObjectSettings, PartMetadata};
 use quorate_base::causality::{Actor, HybridTime, Stamp};
 use quorate_base::codec::{
     Crc32c, Field, decode_format, decode_message, encode_format, encode_message,
@@ -166,6 +166,7 @@ fn stored_object(body: BodyLocation) -> StoredObject {
         settings: ObjectSettings::default(),
         data_write: None,
         stamps: None,
+        compression: <_>::default(),
         class: quorate_registry::settings::StorageClass::Standard,
         encryption: None,
     }
@@ -245,6 +246,7 @@ fn samples() -> Vec<(&'static str, Vec<u8>)> {
         body: BodyLocation::Extents(vec![extent]),
         salt: None,
         late_generation: None,
+        compression: <_>::default(),
     };
     let completed = UploadState::Completed {
         metadata: Box::new(stored_object(BodyLocation::Extents(vec![extent]))),
@@ -348,6 +350,22 @@ fn encrypted_record_uses_a_format_that_old_releases_reject() {
     assert_eq!(stored[..2], [2, 0]);
     assert_eq!(decode_format::<ObjectRow>(&stored).unwrap(), row);
     assert!(Field::of::<ObjectRow>(&stored, "v").is_some(), "the version field must be readable");
+}
+
+/// Releases without compression would serve the frames as the object.
+#[test]
+fn compressed_records_use_formats_that_old_releases_reject() {
+    let (_, compression) = quorate_base::compression::compress_body(vec![0; 300_000].into());
+    let object = StoredObject { compression, ..stored_object(BodyLocation::Extents(Vec::new())) };
+    let (metadata, outbox) = (Box::new(object.clone()), Some(Box::default()));
+    let row = ObjectRow { object: Some(object), outbox, ..tombstone(1, 77) };
+    let state = UploadState::Completing { metadata, base: None, aborted: false };
+    let kind = UploadKind::Upload { initiated: UnixMillis(1), object: <_>::default(), state };
+    let (version, bucket) = (row.version.clone(), row.bucket);
+    let upload = UploadRow { version, bucket, bucket_epoch: 1, kind, conditional: <_>::default() };
+
+    assert_eq!(encode_format(&row).unwrap()[..2], [5, 0]);
+    assert_eq!(encode_format(&upload).unwrap()[..2], [3, 0]);
 }
 
 /// If this test fails, a stored format has changed.

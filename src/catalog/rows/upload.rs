@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checksum::Checksum;
+use crate::body::checksum::Checksum;
 use crate::encryption::Encryption;
-use crate::records::{NewObject, PartSummary, UploadSummary};
+use crate::model::records::{NewObject, PartSummary, UploadSummary};
 use quorate_base::cipher::Salt;
 use quorate_base::codec::Format;
+use quorate_base::compression::Compression;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{BucketId, Key, OperationId, UploadId};
 use quorate_cluster::tables::{Record, TableId, Version, VersionOrder};
@@ -94,6 +95,8 @@ pub(crate) enum UploadKind {
         /// after its creation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         late_generation: Option<u32>,
+        #[serde(default, skip_serializing_if = "Compression::is_empty")]
+        compression: Compression,
     },
     /// The permanent tombstone of an upload or a part, written after the upload was closed.
     #[serde(rename = "g")]
@@ -130,15 +133,20 @@ pub(crate) struct UploadRow {
 impl Format for UploadRow {
     const NAME: &'static str = "upload";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 2;
+    const NEWEST: u16 = 3;
 
     fn number(&self) -> u16 {
-        let is_encrypted = match &self.kind {
-            UploadKind::Upload { object, .. } => object.encryption.is_some(),
-            UploadKind::Part { salt, .. } => salt.is_some(),
-            UploadKind::Tombstone => false,
-        };
-        if is_encrypted { Self::NEWEST } else { Self::NUMBER }
+        match &self.kind {
+            UploadKind::Upload {
+                state:
+                    UploadState::Completing { metadata, .. } | UploadState::Completed { metadata, .. },
+                ..
+            } if !metadata.compression.is_empty() => 3,
+            UploadKind::Part { compression, .. } if !compression.is_empty() => 3,
+            UploadKind::Upload { object, .. } if object.encryption.is_some() => 2,
+            UploadKind::Part { salt: Some(_), .. } => 2,
+            _ => Self::NUMBER,
+        }
     }
 }
 

@@ -6,42 +6,49 @@ use serde::{Deserialize, Serialize};
 use crate::encryption::Encryption;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::Format;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{BucketId, UploadId};
-use quorate_cluster::tables::{Record, TableId, Version, VersionOrder};
+use quorate_cluster::tables::{InlineInfo, Record, TableId, Version, VersionOrder};
 use quorate_registry::BucketRecord;
 
-use super::object::{BodyLocation, ObjectRow, StoredObject, VersionState};
+use super::object::{BodyLocation, COMPRESSED_FORMAT, ObjectRow, StoredObject, VersionState};
 use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
 use super::withdrawal::Withdrawal;
 
 /// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct VersionContents {
+pub struct VersionContents {
     /// The object, or `None` for a delete marker.
     #[serde(rename = "o")]
-    pub(crate) object: Option<StoredObject>,
+    pub object: Option<StoredObject>,
     /// Whether the version has the ID `null`.
     #[serde(rename = "n")]
-    pub(crate) is_null: bool,
+    pub is_null: bool,
     /// The time at which the version was written.
     #[serde(rename = "t")]
-    pub(crate) written: HybridTime,
+    pub written: HybridTime,
     /// The inline data of a small object.
     #[serde(rename = "i", default, skip_serializing_if = "Bytes::is_empty")]
-    pub(crate) inline: Bytes,
+    pub inline: Bytes,
 }
 
 impl VersionContents {
     /// Copies the version from an object record.
-    pub(crate) fn of(row: &ObjectRow, version_state: &VersionState, inline: Bytes) -> Self {
+    pub fn of(row: &ObjectRow, version_state: &VersionState, inline: Bytes) -> Self {
         let (is_null, written) = (version_state.is_null, row.written());
         Self { object: row.object.clone(), is_null, written, inline }
+    }
+
+    /// Describes the inline data that was omitted, either for a listing or because it is lost.
+    pub(crate) fn omitted_inline(&self) -> Option<InlineInfo> {
+        let BodyLocation::Inline { crc, length } = self.object.as_ref()?.body else { return None };
+        (self.inline.is_empty() && length > 0).then_some(InlineInfo { length, crc })
     }
 }
 
 /// The row of a noncurrent version, or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct VersionRow {
+pub struct VersionRow {
     #[serde(rename = "v")]
     pub(crate) version: Version,
     #[serde(rename = "k")]
@@ -54,7 +61,7 @@ pub(crate) struct VersionRow {
     pub(crate) source: VersionOrder,
     /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
-    pub(crate) stored: Option<VersionContents>,
+    pub stored: Option<VersionContents>,
     /// The pending changes of this version, or those that overflowed from the object record.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub(crate) outbox: Option<Box<Outbox>>,
@@ -101,13 +108,11 @@ impl VersionRow {
 impl Format for VersionRow {
     const NAME: &'static str = "version";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = OUTBOX_FORMAT;
+    const NEWEST: u16 = COMPRESSED_FORMAT;
 
     fn number(&self) -> u16 {
-        match self.outbox {
-            Some(_) => OUTBOX_FORMAT,
-            None => self.object().map_or(Self::NUMBER, StoredObject::format_number),
-        }
+        let number = self.object().map_or(Self::NUMBER, StoredObject::format_number);
+        if self.outbox.is_some() { number.max(OUTBOX_FORMAT) } else { number }
     }
 }
 
@@ -135,6 +140,11 @@ impl Record for VersionRow {
             stored.inline = Bytes::new();
         }
         self
+    }
+
+    /// Demands the omitted data, so that no replica stores an abridged record.
+    fn inline(&self) -> Option<InlineInfo> {
+        self.stored.as_ref()?.omitted_inline().filter(|_| !has_bug("version-stored-without-data"))
     }
 
     fn is_intact(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Transitions of a key's versioning state, which identifies the current version and the `null`
 //! version. This module performs no I/O.
 
-use crate::version_name::{VersionId, VersionName};
+use crate::model::version_name::{VersionId, VersionName};
 use quorate_base::causality::HybridTime;
 use quorate_registry::Versioning;
 
@@ -23,7 +23,7 @@ pub(crate) struct PendingVersion {
 
 impl VersionState {
     /// Returns the versioning state of an object record, or `None` for a tombstone.
-    pub(crate) fn of(row: &ObjectRow) -> Option<Self> {
+    pub fn of(row: &ObjectRow) -> Option<Self> {
         let before_versions = Self {
             name: VersionName::FIRST,
             is_null: true,
@@ -56,7 +56,7 @@ impl VersionState {
     }
 
     /// Returns whether a version row is still valid. The row of a replaced `null` version is not.
-    pub(crate) fn is_valid_row(&self, name: VersionName, contents: &VersionContents) -> bool {
+    pub fn is_valid_row(&self, name: VersionName, contents: &VersionContents) -> bool {
         !contents.is_null || self.null() == Some(name)
     }
 
@@ -127,7 +127,8 @@ impl PendingVersion {
 /// Returns the summary that the object record stores while the current version is in its own row.
 /// It has all fields that listings show, but no data.
 pub(crate) fn without_data(object: &StoredObject) -> StoredObject {
-    StoredObject { body: BodyLocation::Extents(Vec::new()), ..object.clone() }
+    let body = BodyLocation::Extents(Vec::new());
+    StoredObject { body, compression: <_>::default(), ..object.clone() }
 }
 
 #[cfg(test)]

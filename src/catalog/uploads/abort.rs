@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::CatalogError;
-use crate::row_keys::upload_row;
+use crate::model::row_keys::upload_row;
 use crate::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
 use quorate_base::types::{ExponentialBackoff, Key, UploadId};
 use quorate_cluster::tables::{Outcome, Record, ServiceLevel};

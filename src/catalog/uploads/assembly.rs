@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::checksum::{Checksum, split_by_compatibility};
-use crate::condition::WriteCondition;
+use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
-use crate::records::{NewObject, PartMetadata, PartSummary, UploadSummary};
+use crate::model::condition::WriteCondition;
+use crate::model::records::{NewObject, PartMetadata, PartSummary, UploadSummary};
 use crate::rows::{BodyLocation, StoredObject};
 use quorate_base::cipher::{Salt, WrappingKey};
 use quorate_base::types::Key;
@@ -19,7 +19,7 @@ use super::composite::multipart_etag;
 use super::handle::Uploads;
 use super::lookup::ScannedParts;
 use super::object_checksum::{ExpectedChecksum, object_checksum};
-use super::parts::{CompletedPart, StoredPart};
+use super::parts::{CompletedPart, StoredPart, joined_compression};
 
 /// The minimum size of every part except the last (S3 user guide, multipart limits).
 const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
@@ -109,6 +109,7 @@ impl Uploads<'_> {
             class: object.class.unwrap_or_default(),
             encryption,
             stamps: None,
+            compression: joined_compression(&chosen),
         };
         // The data already counts towards quotas as parts of an open upload, so only the object is
         // added.

@@ -38,13 +38,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::CatalogError;
+use crate::model::records::{NewObject, ObjectRecord};
+use crate::model::row_keys::upload_row;
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::records::{NewObject, ObjectRecord};
-use crate::row_keys::upload_row;
 use crate::rows::{ObjectRow, StoredObject, UploadKind, UploadState};
 use crate::versions::earliest_version_time;
 use quorate_base::causality::{HybridTime, Stamp};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
@@ -321,10 +321,7 @@ impl Uploads<'_> {
             _ if bucket.level == Level::Strong => {
                 self.create_with_paxos(bucket, key, &pending).await?
             }
-            Some(record)
-                if is_created(bucket, &record, &pending)
-                    && !is_planted(Mutation::CompleteAgain) =>
-            {
+            Some(record) if is_created(bucket, &record, &pending) && !has_bug("complete-again") => {
                 let modified = if record.upload == Some(pending.upload) {
                     record.modified
                 } else {
@@ -439,7 +436,7 @@ impl Uploads<'_> {
         let new = RecordUpdate { object: Some(pending.object.clone()), ..RecordUpdate::default() };
         let update = move |current: Option<&ObjectRow>, _: &Bytes| {
             let current_write = current.map(ObjectRow::original_write);
-            match is_planted(Mutation::CompleteAgain) {
+            match has_bug("complete-again") {
                 true => Ok(new.clone()),
                 false if is_same_completion(current, &object) => Err(CatalogError::Superseded),
                 false if current_write != base && needs_base => Err(CatalogError::ConditionFailed),

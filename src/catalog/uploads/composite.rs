@@ -5,8 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::{checksum, checksum_combine};
 
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
-use crate::records::PartMetadata;
+use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+use crate::model::records::PartMetadata;
 use quorate_base::codec::Md5;
 
 /// An error in combining the ETags or checksums of parts.

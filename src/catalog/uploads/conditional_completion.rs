@@ -23,11 +23,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::condition::WriteCondition;
 use crate::error::CatalogError;
+use crate::model::condition::WriteCondition;
+use crate::model::row_keys::upload_row;
 use crate::object_record::{PutReceipt, RecordUpdate};
 use crate::objects::extent_write_params;
-use crate::row_keys::upload_row;
 use crate::rows::{AttemptProgress, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
 use crate::versions::earliest_version_time;
 use quorate_base::causality::HybridTime;

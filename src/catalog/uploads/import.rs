@@ -14,13 +14,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use crate::body::checksum::Checksum;
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
-use crate::checksum::Checksum;
 use crate::error::CatalogError;
+use crate::model::records::NewObject;
 use crate::object_record::RecordUpdate;
 use crate::objects::adopt_checksums;
 use crate::origin::{OriginObject, import_of};
-use crate::records::NewObject;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log};
 use quorate_base::types::{Key, UploadId};
@@ -153,6 +153,7 @@ impl Uploads<'_> {
         let staged = Box::pin(self.join_chunks((bucket, key), upload, &parts, started_at)).await?;
         let mut metadata = object.into_stored(staged.class);
         (metadata.body, metadata.encryption) = (staged.location, staged.encryption);
+        metadata.compression = staged.compression;
         adopt_checksums(&mut metadata, chunks.checksums);
         let new = RecordUpdate { object: Some(metadata), ..RecordUpdate::default() };
         let is_stored =

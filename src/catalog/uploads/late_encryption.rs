@@ -20,18 +20,19 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::StreamExt as _;
 
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
+use crate::encryption::object_keys::require_encryption_support;
 use crate::error::CatalogError;
-use crate::object_keys::require_encryption_support;
+use crate::model::records::{LateKey, NewObject, PartSummary, UploadSummary};
+use crate::model::row_keys::upload_row;
 use crate::object_record::PutReceipt;
 use crate::objects::ByteStream;
-use crate::records::{LateKey, NewObject, PartSummary, UploadSummary};
-use crate::row_keys::upload_row;
 use crate::rows::{UploadKind, UploadState};
 use quorate_base::cipher::Salt;
 use quorate_base::types::{Key, UploadId};
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Outcome;
 use quorate_registry::BucketRecord;
 
@@ -78,16 +79,17 @@ impl Uploads<'_> {
         if bucket.level.is_sloppy() {
             // An older node could complete the upload from a stale row, and serve the encrypted
             // bytes as they are.
-            self.catalog
-                .registry
-                .require_upgraded_members("copying an encrypted part into an unencrypted upload")?;
+            self.catalog.registry.require(
+                Feature::EncryptionChanges,
+                "copying an encrypted part into an unencrypted upload",
+            )?;
         }
         let seed = match object.late_key {
             Some(LateKey::Seed(seed)) => seed,
             // An older release created the upload.
             _ => Salt::new(*upload.as_bytes()),
         };
-        let master_key = self.catalog.registry.usual_key().await?;
+        let master_key = self.catalog.registry.default_key().await?;
         let encryption =
             Some(Box::new(self.catalog.derive_encryption(bucket, &key, &master_key, seed)?));
         let late_key = Some(LateKey::Derived(master_key.generation));
@@ -137,20 +139,16 @@ impl Uploads<'_> {
         self.catalog.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
         let scanned = self.scan_all_parts(bucket, &open.key, open.upload).await?;
         let stored = self.find_parts(bucket, (&open.key, open.upload), scanned, listed).await?;
-        for StoredPart { summary, body, salt, .. } in stored.into_values() {
+        for StoredPart { summary, body, salt, compression, .. } in stored.into_values() {
             let is_listed =
                 |part: &CompletedPart| part.number == summary.number && part.etag == summary.etag;
             if salt.is_some() || !listed.iter().any(is_listed) {
                 continue;
             }
-            let extents = self.catalog.extents_of(bucket, &body).await?;
+            let data = self.catalog.stored_data(bucket, &open.key, body, compression);
             let bytes = match summary.size {
                 0 => futures_util::stream::empty().boxed(),
-                size => {
-                    let bytes =
-                        self.catalog.blobs.reader().read(&extents, usize::from(bucket.n), 0..size);
-                    bytes.map_err(CatalogError::from).boxed()
-                }
+                size => data.read(None, size, 0..size),
             };
             let number = summary.number;
             let mut body = PlaintextPart { bytes, summary, bytes_read: 0, failure: None };

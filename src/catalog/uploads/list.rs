@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use crate::error::CatalogError;
-use crate::records::{PartSummary, UploadSummary};
-use crate::row_keys::{after_upload, parse_upload_key, uploads_prefix};
+use crate::jobs::scan_ranges::slices_of;
+use crate::model::records::{PartSummary, UploadSummary};
+use crate::model::row_keys::{after_upload, parse_upload_key, uploads_prefix};
 use crate::rows::UploadRow;
-use crate::scan_ranges::slices_of;
 use quorate_base::codec::decode_format;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
 use quorate_registry::BucketRecord;
@@ -103,11 +103,11 @@ impl Uploads<'_> {
         self.list_in(bucket, None, request).await
     }
 
-    /// Works like [`Uploads::list`], but only for `segment` if one is given.
+    /// Works like [`Uploads::list`], but only for `scan_range` if one is given.
     pub(crate) async fn list_in(
         self,
         bucket: &BucketRecord,
-        segment: Option<&ShardSegment>,
+        scan_range: Option<&ScanRange>,
         request: &ListUploads,
     ) -> Result<UploadsPage, CatalogError> {
         let prefix = uploads_prefix(&request.prefix);
@@ -123,7 +123,7 @@ impl Uploads<'_> {
         loop {
             let query = ScanQuery {
                 table: TableId::Uploads,
-                slices: slices_of(bucket, segment),
+                slices: slices_of(bucket, scan_range),
                 prefix: prefix.clone(),
                 delimiter: None,
                 from,
@@ -132,7 +132,7 @@ impl Uploads<'_> {
                 level: bucket.level,
                 shown: ScanVisibility::Ordinary,
             };
-            let scanned = self.catalog.coordinator.scan_indexed(&query, segment).await?;
+            let scanned = self.catalog.coordinator.scan_indexed(&query, scan_range).await?;
             page.served.degraded |= scanned.served.degraded;
             for entry in scanned.entries {
                 let Some(summary) = open_upload(&entry)? else {

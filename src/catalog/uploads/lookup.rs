@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
-use crate::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
+use crate::model::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::rows::{UploadKind, UploadRow};
 use crate::service::ReplicationParams;
 use quorate_base::codec::decode_format;
@@ -184,7 +184,7 @@ impl Uploads<'_> {
         if doubt == Doubt::Omitted {
             // A replacement may be on a single node, so all nodes get some time to respond.
             let clock = &*coordinator.context().clock;
-            let until = deadline_in(clock, coordinator.patience().answer / WIDE_SCAN_DIVISOR);
+            let until = deadline_in(clock, coordinator.timeouts().answer / WIDE_SCAN_DIVISOR);
             let search = Box::pin(self.search(bucket, &row, &is_later));
             let is_found = matches!(timeout_at(clock, until, search).await, Some(Ok(Some(_))));
             if is_found || has_bug("silence-confirms-part") {
@@ -292,7 +292,7 @@ impl Uploads<'_> {
         let clock = &*coordinator.context().clock;
         while let Some(&level) = wider.last() {
             let query = ScanQuery { level, ..query.clone() };
-            let until = deadline_in(clock, coordinator.patience().answer / WIDE_SCAN_DIVISOR);
+            let until = deadline_in(clock, coordinator.timeouts().answer / WIDE_SCAN_DIVISOR);
             if let Some(Ok(page)) =
                 timeout_at(clock, until, Box::pin(coordinator.scan(&query))).await
             {
@@ -306,6 +306,8 @@ impl Uploads<'_> {
 
 fn stored_part(number: u16, row: UploadRow) -> Option<StoredPart> {
     let (summary, order) = (row.part(number)?, row.version.order());
-    let UploadKind::Part { body, salt, late_generation, .. } = row.kind else { return None };
-    Some(StoredPart { summary, body, salt, late_generation, order })
+    let UploadKind::Part { body, salt, late_generation, compression, .. } = row.kind else {
+        return None;
+    };
+    Some(StoredPart { summary, body, salt, late_generation, compression, order })
 }

@@ -17,22 +17,23 @@
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::checksum::{Checksum, split_by_compatibility};
+use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::encryption::Encryption;
 use crate::error::CatalogError;
-use crate::locks::ObjectLock;
-use crate::object_record::PutReceipt;
-use crate::objects::StoredBody;
-use crate::quota_ledger::QuotaReservation;
-use crate::records::{
+use crate::model::locks::ObjectLock;
+use crate::model::records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartSummary, UploadSummary,
 };
-use crate::row_keys::{part_row, upload_row};
+use crate::model::row_keys::{part_row, upload_row};
+use crate::object_record::PutReceipt;
+use crate::objects::StoredBody;
 use crate::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
 use crate::site_access::check_client_write;
+use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::{Salt, WrappingKey};
 use quorate_base::codec::decode_format;
+use quorate_base::compression::Compression;
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{RowKey, ServiceLevel, VersionOrder};
 use quorate_registry::BucketRecord;
@@ -72,7 +73,13 @@ pub(crate) struct StoredPart {
     pub(crate) body: BodyLocation,
     pub(crate) salt: Option<Salt>,
     pub(crate) late_generation: Option<u32>,
+    pub(super) compression: Compression,
     pub(super) order: VersionOrder,
+}
+
+/// Returns the compressed lengths of an object that consists of `parts`.
+pub(super) fn joined_compression(parts: &[StoredPart]) -> Compression {
+    Compression::of_bodies(parts.iter().map(|part| (part.summary.size, &part.compression)))
 }
 
 /// A part whose data is stored but whose row is not yet written.
@@ -242,7 +249,7 @@ impl Uploads<'_> {
         let params =
             self.catalog.extent_write_params_for_class(class, bucket, &open.key, started_at)?;
         let encryption = open.object.encryption.clone();
-        let body = self.catalog.stream_part(params, body, encryption).await?;
+        let body = self.catalog.stream_part(bucket, params, body, encryption).await?;
         Ok(UncommittedPart { body, started_at })
     }
 
@@ -264,6 +271,7 @@ impl Uploads<'_> {
             body: stored.body_location,
             salt: stored.encryption.as_deref().and_then(Encryption::salt),
             late_generation: open.object.late_generation(),
+            compression: stored.compression,
         };
         let row = part_row(bucket, key, upload, part);
         let (record, served) = self.write_upload(bucket, &row, kind, started_at).await?;

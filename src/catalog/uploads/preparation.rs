@@ -8,9 +8,9 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, ready, select, try_join};
 
 use crate::error::CatalogError;
+use crate::model::records::UploadSummary;
+use crate::model::row_keys::upload_row;
 use crate::objects::extent_write_params;
-use crate::records::UploadSummary;
-use crate::row_keys::upload_row;
 use crate::rows::{StoredObject, UploadKind, UploadState};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{Monotonic, probe};
@@ -114,7 +114,7 @@ impl Uploads<'_> {
         let (key, upload) = (&summary.key, summary.upload);
         // The minimum read grace period is several times this timeout, so the parts' extents still
         // exist if an attempt finishes within the timeout.
-        let timeout = self.catalog.coordinator.patience().answer;
+        let timeout = self.catalog.coordinator.timeouts().answer;
         for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
             let IntentInputs { parts, base, read_at, started_at } = inputs.await?;
             let (object, extents) =

@@ -3,17 +3,18 @@
 
 use crate::encryption::Encryption;
 use crate::error::CatalogError;
+use crate::model::records::NewObject;
+use crate::model::row_keys::upload_row;
 use crate::objects::extent_write_params;
-use crate::records::NewObject;
-use crate::row_keys::upload_row;
 use crate::rows::{BodyLocation, UploadKind, UploadState};
 use quorate_base::causality::HybridTime;
+use quorate_base::compression::Compression;
 use quorate_base::types::{Key, UploadId};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
 
 use super::handle::Uploads;
-use super::parts::StoredPart;
+use super::parts::{StoredPart, joined_compression};
 
 /// The maximum number of chunks of one object.
 pub(crate) const CHUNKS_MAX: u16 = 10_000;
@@ -23,6 +24,7 @@ pub(crate) struct StagedBody {
     pub(crate) location: BodyLocation,
     pub(crate) class: StorageClass,
     pub(crate) encryption: Option<Box<Encryption>>,
+    pub(crate) compression: Compression,
 }
 
 impl Uploads<'_> {
@@ -66,6 +68,7 @@ impl Uploads<'_> {
             stored.sizes = parts.iter().map(|part| part.summary.size).collect();
             Box::new(stored)
         });
-        Ok(StagedBody { location, class: class.unwrap_or_default(), encryption })
+        let compression = joined_compression(parts);
+        Ok(StagedBody { location, class: class.unwrap_or_default(), encryption, compression })
     }
 }

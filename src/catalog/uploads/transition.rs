@@ -15,7 +15,7 @@ use crate::rows::{UploadKind, UploadRow};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
-use quorate_cluster::membership::facts::SUSTAINED_LOAD_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{HeldBy, NewWrite, ReplicationError, RowKey, ServiceLevel};
 use quorate_registry::BucketRecord;
 
@@ -61,7 +61,7 @@ impl Uploads<'_> {
     pub(super) fn excludes_abort(&self, bucket: &BucketRecord, intent: &ObservedUpload) -> bool {
         (intent.held_by == HeldBy::Quorum || has_bug("completion-ignores-merged-abort"))
             && self.sloppy_level(bucket).is_none()
-            && matches!(self.catalog.coordinator.member_below(SUSTAINED_LOAD_REVISION), Ok(None))
+            && self.catalog.coordinator.supports(Feature::OrderedAborts)
     }
 
     /// Returns whether `abort` proves that every completion reads the upload again.

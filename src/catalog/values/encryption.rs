@@ -4,12 +4,12 @@
 
 use bytes::Bytes;
 
-use crate::encryption_error::EncryptionError;
+use crate::encryption::error::EncryptionError;
+use crate::encryption::object_keys::{cluster_key, require_encryption_support};
 use crate::error::CatalogError;
-use crate::object_keys::{cluster_key, require_encryption_support};
-use quorate_base::cipher::{CannotDecrypt, Salt};
+use quorate_base::cipher::{CannotDecrypt, Salt, WrappingKey};
 use quorate_base::codec::Crc32c;
-use quorate_base::types::{Key, boxed_future};
+use quorate_base::types::{BucketId, Key, boxed_future};
 use quorate_registry::{BucketRecord, KeyName, NamedKey};
 
 use super::handle::{KeyInBucket, KvStore};
@@ -17,8 +17,26 @@ use super::value::KvValue;
 
 /// Returns the associated data for a value's encryption. It never equals the associated data of an
 /// object's data key.
-fn associated_data(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
-    [&bucket.id.as_bytes()[..], b"\0value\0", key.as_bytes()].concat()
+fn associated_data(bucket: BucketId, key: &Key) -> Vec<u8> {
+    [&bucket.as_bytes()[..], b"\0value\0", key.as_bytes()].concat()
+}
+
+/// A lookup of the cluster's default key by its generation.
+pub(super) type KeyLookup<'a> = &'a dyn Fn(u32) -> Result<WrappingKey, CatalogError>;
+
+pub(super) fn decrypt(
+    (bucket, key): (BucketId, &Key),
+    value: &KvValue,
+    keys: KeyLookup<'_>,
+) -> Result<(Crc32c, Bytes), CatalogError> {
+    let missing_data =
+        || CatalogError::Internal { reason: "the value was read without its data".into() };
+    let bytes = value.bytes.as_ref().ok_or_else(missing_data)?;
+    let Some(generation) = value.generation else { return Ok((value.crc, bytes.clone())) };
+    let secret = keys(generation)?;
+    let plaintext = secret.unwrap(bytes, &associated_data(bucket, key));
+    let plaintext = Bytes::from(plaintext.map_err(|CannotDecrypt| EncryptionError::OtherKey)?);
+    Ok((Crc32c::of(&plaintext), plaintext))
 }
 
 impl KvStore<'_> {
@@ -28,7 +46,7 @@ impl KvStore<'_> {
             return Ok(None);
         }
         require_encryption_support(self.coordinator)?;
-        Ok(Some(boxed_future(|| self.registry.usual_key()).await?))
+        Ok(Some(boxed_future(|| self.registry.default_key()).await?))
     }
 
     /// Converts a value to its stored form. Every call uses a new salt.
@@ -42,7 +60,7 @@ impl KvStore<'_> {
             return Ok(KvValue::new(value));
         };
         let salt = Salt::new(self.coordinator.context().entropy.next_id());
-        let wrapped = secret.wrap(&value, &associated_data(bucket, key), salt)?;
+        let wrapped = secret.wrap(&value, &associated_data(bucket.id, key), salt)?;
         Ok(KvValue::encrypted(wrapped.into(), *generation))
     }
 
@@ -57,14 +75,9 @@ impl KvStore<'_> {
         key: &Key,
         value: &KvValue,
     ) -> Result<(Crc32c, Bytes), CatalogError> {
-        let missing_data =
-            || CatalogError::Internal { reason: "the value was read without its data".into() };
-        let bytes = value.bytes.as_ref().ok_or_else(missing_data)?;
-        let Some(generation) = value.generation else { return Ok((value.crc, bytes.clone())) };
-        let secret = cluster_key(self.registry, &KeyName::usual(), generation)?;
-        let plaintext = secret.unwrap(bytes, &associated_data(bucket, key));
-        let plaintext = Bytes::from(plaintext.map_err(|CannotDecrypt| EncryptionError::OtherKey)?);
-        Ok((Crc32c::of(&plaintext), plaintext))
+        decrypt((bucket.id, key), value, &|it| {
+            cluster_key(self.registry, &KeyName::default_key(), it)
+        })
     }
 
     /// Re-encrypts a stored value under the current key generation. Returns whether the value used
@@ -76,14 +89,14 @@ impl KvStore<'_> {
         value: &mut KvValue,
     ) -> Result<bool, CatalogError> {
         let (Some(old), Some(bytes)) = (value.generation, &value.bytes) else { return Ok(false) };
-        let newest = self.registry.newest_key(&KeyName::usual());
+        let newest = self.registry.newest_key(&KeyName::default_key());
         let Some(newest) = newest.filter(|newest| newest.generation > old) else {
-            return cluster_key(self.registry, &KeyName::usual(), old).map(|_| false);
+            return cluster_key(self.registry, &KeyName::default_key(), old).map(|_| false);
         };
         let (_, plaintext) = self.decrypt_value(bucket, key, value)?;
         let wrapped = newest.secret.wrap(
             &plaintext,
-            &associated_data(bucket, key),
+            &associated_data(bucket.id, key),
             Salt::of_wrapped(bytes)?,
         )?;
         let attributes = value.attributes.take();

@@ -3,7 +3,7 @@
 use crate::service::Catalog;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Coordinator;
 use quorate_registry::{BucketRecord, Registry};
 
@@ -37,7 +37,7 @@ impl KvStore<'_> {
     #[doc(hidden)]
     pub fn supports_replication(self) -> bool {
         // Once another node has started to queue the existing entries, no write may go unrecorded.
-        matches!(self.coordinator.member_below(SITE_MERGE_REVISION), Ok(None))
+        self.coordinator.supports(Feature::EntryReplication)
             || !self.registry.document_names(ENTRY_COVERAGE_PREFIX).is_empty()
     }
 }

@@ -5,7 +5,7 @@
 
 use futures_util::future::join_all;
 
-use crate::row_keys::kv_row;
+use crate::model::row_keys::kv_row;
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::ReplicaSet;
 
@@ -25,7 +25,7 @@ impl KvStore<'_> {
         let Ok(layout) = self.coordinator.layout() else { return false };
         let partition = kv_row(bucket, key).partition(&layout);
         // A reassignment can remove a node with hints from the preference list.
-        if layout.shift(partition).is_some() {
+        if layout.reassignment(partition).is_some() {
             return self.are_all_hints_delivered().await;
         }
         let fallbacks = ReplicaSet::of(&layout, partition).fallbacks(bucket.n.into()).to_vec();
@@ -34,11 +34,12 @@ impl KvStore<'_> {
 
     async fn have_no_hints(self, mut nodes: Vec<NodeId>) -> bool {
         let Ok(layout) = self.coordinator.layout() else { return false };
-        nodes.retain(|node| !layout.course().is_out(*node));
+        nodes.retain(|node| !layout.rebalance().is_out(*node));
         if !nodes.iter().all(|node| self.coordinator.is_live(*node)) {
             return false;
         }
-        let queries: Vec<_> = nodes.into_iter().map(|it| self.coordinator.kept_by(it)).collect();
+        let queries: Vec<_> =
+            nodes.into_iter().map(|it| self.coordinator.hint_stats_of(it)).collect();
         let mut replies = join_all(queries).await.into_iter();
         replies
             .all(|reply| reply.is_some_and(|hints| hints.values().all(|it| it.rows <= it.damaged)))

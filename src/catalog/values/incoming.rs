@@ -2,15 +2,19 @@
 //!
 //! The write starts at the sender's ticket, so the replicas reject a state that was delayed beyond
 //! the purge of a later deletion.
+//!
+//! A received sibling keeps its timestamp, which can be below the purge watermark, so the watermark
+//! is compared with its arrival time. If two buckets of one cluster exchange siblings, the row
+//! lists the received actors as foreign, so that no node assigns the same dot in both buckets.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::delivery_marks::Mark;
+use crate::changes::delivery_marks::Mark;
 use crate::error::CatalogError;
-use crate::quota_ledger::QuotaReservation;
-use crate::row_keys::register_row;
+use crate::model::row_keys::register_row;
+use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::{CausalContext, HybridTime, Siblings, VersionVector};
 use quorate_base::codec::{decode_message, encode_format};
 use quorate_base::env::UnixMillis;
@@ -163,7 +167,7 @@ impl KvStore<'_> {
                 false => None,
             };
         let secret = match entry.is_encrypted {
-            true => Some(Box::pin(self.registry.usual_key()).await?),
+            true => Some(Box::pin(self.registry.default_key()).await?),
             false => self.encryption_key().await?,
         };
         for value in state.stored_values() {

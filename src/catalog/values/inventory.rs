@@ -1,13 +1,16 @@
 //! The existing entries of a replicated bucket: their backfill, and their digests for comparisons.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 
+use crate::changes::write_context::Requester;
 use crate::error::CatalogError;
-use crate::row_keys::register_row;
+use crate::model::row_keys::register_row;
 use crate::rows::ChangeSummary;
-use crate::write_context::Requester;
+use quorate_base::causality::VersionVector;
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
@@ -21,8 +24,10 @@ use super::handle::{KeyInBucket, KvStore};
 use super::outgoing::EntrySnapshot;
 use super::register_merge::register_to_change;
 use super::register_row::RegisterRow;
+use super::sibling_update::is_set_marker;
 use super::state::KeyRecord;
 use super::subscribers::{rule_for, selects_entry};
+use super::value::KvType;
 
 /// The number of entries that are queued concurrently.
 const CONCURRENT_KEYS: usize = 16;
@@ -170,6 +175,37 @@ impl KvStore<'_> {
             from = next;
         }
         Ok((digests, from.is_some()))
+    }
+
+    /// Returns the version vector of an entry with siblings, and a digest of the values that `known`
+    /// covers. `known` defaults to that vector. Two clusters get the same digest for the vector of
+    /// the first if the second differs only by additional siblings, members or increments.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn digest_of_known(
+        self,
+        bucket: &BucketRecord,
+        key: &Key,
+        known: Option<&VersionVector>,
+    ) -> Result<Option<(VersionVector, [u8; 16])>, CatalogError> {
+        let record = Box::pin(self.read_snapshot((bucket, key))).await?.record;
+        let KeyRecord::Siblings(row) = &record else { return Ok(None) };
+        let seen = &row.version.seen;
+        let known = known.unwrap_or(seen);
+        if known.iter().any(|(actor, counter)| seen.counter(actor) < counter) {
+            return Ok(None);
+        }
+        let mut writes = BTreeSet::new();
+        // A later update replaces the marker of a set, and the increments of its own actor.
+        for live in record.live(self.now()).iter().filter(|it| !is_set_marker(it.value)) {
+            let counter = if live.value.kind() == KvType::Counter { 1 } else { live.dot.counter };
+            if counter <= known.counter(live.dot.actor) {
+                writes.insert((live.dot.actor, counter));
+            }
+        }
+        Ok(Some((seen.clone(), murmur128(&encode_message(&writes)?).to_le_bytes())))
     }
 
     /// Returns the digest of an entry, and whether a pending change or the clocks can explain a

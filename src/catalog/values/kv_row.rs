@@ -20,7 +20,7 @@ use quorate_base::causality::{
     Actor, CausalContext, Dot, HybridTime, Siblings, Stamp, VersionVector,
 };
 use quorate_base::codec::{Field, Format, decode_message};
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{metrics, probe};
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Record, TableId, Version};
@@ -28,7 +28,7 @@ use quorate_cluster::tables::{Record, TableId, Version};
 use super::data_types::KV_SET_MEMBERS_MAX;
 use super::sibling_update::{SiblingUpdate, is_set_marker};
 use super::value::{ATTRIBUTES_FORMAT, KvType, KvValue, MERGE_FORMAT};
-use crate::delivery_marks::{DeliveryMarks, StateDigest};
+use crate::changes::delivery_marks::{DeliveryMarks, StateDigest};
 
 static REJECTED_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
@@ -102,7 +102,7 @@ impl KvSibling {
 /// The record of a key with siblings. In `version`, the vector covers every write seen, and the
 /// timestamp and dot belong to the greatest write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KvRow {
+pub struct KvRow {
     #[serde(rename = "v")]
     pub(crate) version: Version,
     #[serde(rename = "k")]
@@ -293,7 +293,7 @@ impl Record for KvRow {
         if sibling_set.len() > self.siblings.len().max(other.siblings.len()) {
             probe::sometimes("a merge combines concurrent values");
         }
-        if is_planted(Mutation::DropSiblings) {
+        if has_bug("drop-siblings") {
             let (values, seen) = sibling_set.into_parts();
             sibling_set = Siblings::new(values.into_iter().take(1), seen);
         }

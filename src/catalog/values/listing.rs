@@ -12,6 +12,7 @@ use futures_util::stream::{self, StreamExt as _};
 use crate::error::CatalogError;
 use crate::versions::ListVersions;
 use quorate_base::types::Key;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Level, ReadDetail, ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
@@ -153,7 +154,7 @@ impl KvStore<'_> {
         mut query: ScanQuery,
         listing: &KvListing,
     ) -> Result<ScanPage, CatalogError> {
-        self.registry.require_outbox_support("scans in reverse")?;
+        self.registry.require(Feature::ValueAttributes, "scans in reverse")?;
         let start = self.catalog.estimate_page_start(bucket, &query, listing).await?;
         let mut next = start.filter(|start| *start > query.from);
         query.from = next.clone().unwrap_or(query.from);

@@ -36,14 +36,14 @@ pub use kv::{
     KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
 pub use outgoing::{ENTRY_BYTES_MAX, EntryDelivery, LostEntry, OutgoingEntry};
-pub use state::{KvData, KvItem, KvState, KvTag};
+pub use state::{KeyRecord, KvData, KvItem, KvState, KvTag};
 pub use value::KvType;
 pub use write::{KvChange, KvConditions, KvTags, KvWrite, KvWriteError};
 
 pub(super) use expiry::index_expiry;
-pub(super) use kv_row::KvRow;
+pub use kv_row::KvRow;
 pub use listing::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
 pub(super) use page_start::LastKeysQuery;
-pub(super) use register_row::RegisterRow;
+pub use register_row::RegisterRow;
 pub(super) use state::stored_size;
 pub(super) use value::KvValue;

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::change_stamper::settled_term;
-use crate::delivery_marks::Mark;
+use crate::changes::delivery_marks::Mark;
+use crate::changes::stamper::settled_term;
 use crate::error::CatalogError;
-use crate::row_keys::register_row;
+use crate::model::row_keys::register_row;
 use crate::rows::{Entry, Outbox};
 use crate::service::{ReplicationParams, read_row};
 use quorate_base::causality::{Dot, HybridTime, VersionVector};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::CatalogError;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_cluster::tables::{LastKeys, Outcome, ReplicationError, ScanQuery, TableId};
 use quorate_registry::{BucketRecord, call_peer};
 use quorate_store::next_prefix;
@@ -20,7 +20,7 @@ use super::listing::{KV_PAGE_BYTES_MAX, KvListing};
 /// The maximum number of keys that a replica returns.
 const KEYS_MAX: usize = 2_000;
 
-/// A request for the last keys of a range within one segment.
+/// A request for the last keys of a range within one scan range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LastKeysQuery {
     table: TableId,
@@ -67,15 +67,16 @@ impl Catalog {
         (routing, end): (&Bytes, &Option<Bytes>),
     ) -> Result<LastKeys, CatalogError> {
         let layout = self.coordinator.layout()?;
-        let is_before_end = |it: &ShardSegment| end.as_ref().is_none_or(|end| it.start < *end);
-        let Some(segment) = layout.segments_of_shard(routing).into_iter().rfind(is_before_end)
+        let is_before_end = |it: &ScanRange| end.as_ref().is_none_or(|end| it.start < *end);
+        let Some(scan_range) =
+            layout.scan_ranges_of_shard(routing).into_iter().rfind(is_before_end)
         else {
             return Ok(LastKeys::default());
         };
         let request = LastKeysQuery {
             table: query.table,
             routing: routing.clone(),
-            start: query.from.clone().max(segment.start.clone()),
+            start: query.from.clone().max(scan_range.start.clone()),
             end: end.clone(),
             prefix: query.prefix.clone(),
             delimiter: query.delimiter.clone(),
@@ -83,7 +84,7 @@ impl Catalog {
             max: if query.delimiter.is_some() { query.max } else { query.max / 8 + 8 },
         };
         let me = self.coordinator.context().node;
-        let mut replicas = self.live_replicas(&layout, bucket, &segment);
+        let mut replicas = self.live_replicas(&layout, bucket, &scan_range);
         replicas.sort_by_key(|node| *node != me);
         for node in replicas {
             let reply = match node == me {
@@ -94,8 +95,8 @@ impl Catalog {
                 }
             };
             if let Some(CatalogReply::LastKeys(mut last)) = reply {
-                // The keys of earlier segments are unknown.
-                let boundary = (segment.start > query.from).then_some(segment.start);
+                // The keys of earlier scan ranges are unknown.
+                let boundary = (scan_range.start > query.from).then_some(scan_range.start);
                 last.stopped_at = last.stopped_at.max(boundary);
                 return Ok(last);
             }
@@ -110,11 +111,11 @@ impl Catalog {
         query: LastKeysQuery,
     ) -> Result<CatalogReply, CatalogError> {
         let LastKeysQuery { table, routing, start, end, prefix, delimiter, max } = query;
-        let segment = self.coordinator.layout()?.segment_of_key(&routing, &start);
-        if self.coordinator.is_rebuilding(segment.partition) {
+        let scan_range = self.coordinator.layout()?.scan_range_of_key(&routing, &start);
+        if self.coordinator.is_rebuilding(scan_range.partition) {
             return Err(ReplicationError::Moved.into());
         }
-        let range = ShardSegment { start, end, ..segment };
+        let range = ScanRange { start, end, ..scan_range };
         let replica = self.coordinator.replica();
         let last = replica.last_keys(table, &range, (prefix, delimiter), max.min(KEYS_MAX)).await;
         Ok(CatalogReply::LastKeys(last.map_err(ReplicationError::from)?))

@@ -7,9 +7,9 @@
 //! 3. A state of a later term does not replace a write that its sender has yet to receive. The
 //!    delivery of that write finds the conflict first, and sets the write aside.
 
-use crate::change_stamper::term_of;
+use crate::changes::stamper::term_of;
+use crate::changes::write_context::Requester;
 use crate::rows::{ChangeStamp, ChangeSummary, OutboxRow as _};
-use crate::write_context::Requester;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;

@@ -17,7 +17,7 @@ use crate::rows::{ChangeStamp, Outbox, OutboxRow, PendingChange};
 
 /// A register's value or tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RegisterRow {
+pub struct RegisterRow {
     #[serde(rename = "v")]
     pub(crate) version: Version,
     #[serde(rename = "k")]

@@ -13,10 +13,10 @@ use std::convert::Infallible;
 use bytes::Bytes;
 
 use crate::error::CatalogError;
-use crate::row_keys::register_row;
+use crate::model::row_keys::register_row;
 use crate::service::Catalog;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, boxed_future};
 use quorate_cluster::membership::ConfirmedTime;
@@ -124,7 +124,7 @@ fn evaluate(
 
 fn has_expired(row: Option<&RegisterRow>, now: ConfirmedTime) -> bool {
     row.and_then(|row| row.value.as_ref()).is_some_and(|value| value.is_expired(now.get()))
-        && !is_planted(Mutation::ExpiryNotRecorded)
+        && !has_bug("expiry-not-recorded")
 }
 
 /// Maps a lost race to `SlowDown`. The precondition was never evaluated, so the client can simply

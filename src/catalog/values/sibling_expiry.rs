@@ -12,8 +12,8 @@
 use std::time::Duration;
 
 use crate::error::CatalogError;
-use crate::row_keys::kv_row;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use crate::model::row_keys::kv_row;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, deadline_in, probe, timeout_at};
 use quorate_cluster::tables::{Level, ReplicaSet, ServiceLevel};
 use quorate_registry::BucketRecord;
@@ -71,7 +71,7 @@ impl KvStore<'_> {
             }
         };
         if let Some(row) = row.as_mut().filter(|row| has_only_expired(row, now))
-            && !is_planted(Mutation::ExpiryNotRecorded)
+            && !has_bug("expiry-not-recorded")
             && Box::pin(self.confirm_expiry(name, row, now)).await
             && has_only_expired(row, now)
         {

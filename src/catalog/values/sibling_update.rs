@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::{Dot, Siblings};
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_cluster::tables::Version;
 
@@ -64,7 +64,7 @@ impl SiblingUpdate {
     pub(super) fn apply(self, request: KvRow, current: Option<&KvRow>, version: Version) -> KvRow {
         let own = current.map(KvRow::sibling_set).unwrap_or_default();
         let mut seen = request.version.seen.clone();
-        if is_planted(Mutation::UpdateRemovesUnobserved) {
+        if has_bug("update-removes-unobserved") {
             seen.merge(own.seen());
         }
         let retained = self.retained.into_iter().map(|it| (it.dot, it));
@@ -118,9 +118,8 @@ impl SiblingUpdate {
 impl CounterSum {
     /// Returns whether the actor that has assigned the version of `row` may use this sum.
     fn is_applicable(&self, row: &KvRow, live: &BTreeSet<Dot>) -> bool {
-        let is_own = |dot: &Dot| {
-            dot.actor == row.version.dot.actor || is_planted(Mutation::SumForeignIncrements)
-        };
+        let is_own =
+            |dot: &Dot| dot.actor == row.version.dot.actor || has_bug("sum-foreign-increments");
         self.dots.iter().all(|dot| is_own(dot) && live.contains(dot))
     }
 }

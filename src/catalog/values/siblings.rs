@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::delivery_marks::Mark;
+use crate::changes::delivery_marks::Mark;
 use crate::error::CatalogError;
-use crate::row_keys::kv_row;
+use crate::model::row_keys::kv_row;
 use crate::service::{ReplicationParams, read_row};
 use quorate_base::causality::{CausalContext, Dot, HybridTime};
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_cluster::membership::ConfirmedTime;
+use quorate_cluster::membership::{ConfirmedTime, Feature};
 use quorate_cluster::tables::{
     Level, NewWrite, Outcome, ReadDetail, ReplicationError, ServiceLevel,
 };
@@ -158,7 +158,9 @@ impl KvStore<'_> {
         });
         let mut removed: BTreeSet<Dot> = copies.map(|copy| copy.dot).collect();
         let has_hidden = !removed.is_empty() || !row.disposable(now).is_empty();
-        if !has_hidden || self.registry.require_outbox_support("merging siblings").is_err() {
+        if !has_hidden
+            || self.registry.require(Feature::ValueAttributes, "merging siblings").is_err()
+        {
             return Ok(None);
         }
         let context = write.context().cloned().unwrap_or_default();

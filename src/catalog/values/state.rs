@@ -5,16 +5,18 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::encryption_error::EncryptionError;
+use crate::encryption::error::EncryptionError;
+use crate::encryption::object_keys::cluster_key;
 use crate::error::CatalogError;
 use quorate_base::causality::{CausalContext, Dot, Stamp};
 use quorate_base::codec::{Crc32c, FormatError, decode_format, murmur128};
 use quorate_base::env::UnixMillis;
-use quorate_base::types::Key;
+use quorate_base::types::{BucketId, Key};
 use quorate_cluster::tables::{Outcome, ServiceLevel, TableId};
-use quorate_registry::BucketRecord;
+use quorate_registry::{BucketRecord, KeyName};
 
 use super::data_types::{decode_amount, decode_members, encode_members, member_of};
+use super::encryption::{KeyLookup, decrypt};
 use super::handle::KvStore;
 use super::kv::KvValueRead;
 use super::kv_row::KvRow;
@@ -125,7 +127,8 @@ pub(super) struct LiveValue<'a> {
 
 /// The record of a key in either kind of bucket.
 #[derive(Clone, Debug)]
-pub(super) enum KeyRecord {
+#[doc(hidden)]
+pub enum KeyRecord {
     Missing,
     Siblings(KvRow),
     Register(RegisterRow),
@@ -248,11 +251,24 @@ impl KvStore<'_> {
         record: &KeyRecord,
         (now, served): (UnixMillis, ServiceLevel),
     ) -> Result<KvState, CatalogError> {
-        let live = record.live(now);
+        let keys = |generation| cluster_key(self.registry, &KeyName::default_key(), generation);
+        record.decrypted_state((bucket.id, key), (now, served), &keys)
+    }
+}
+
+impl KeyRecord {
+    /// Returns the state of the key `name` at `now`, with the values that `keys` can decrypt.
+    pub fn decrypted_state(
+        &self,
+        name: (BucketId, &Key),
+        (now, served): (UnixMillis, ServiceLevel),
+        keys: KeyLookup<'_>,
+    ) -> Result<KvState, CatalogError> {
+        let live = self.live(now);
         let (mut items, mut undecryptable) = (Vec::new(), None);
         let (mut counter, mut set) = (Vec::new(), Vec::new());
         for &one in &live {
-            match (self.decrypt_value(bucket, key, one.value), one.value.kind()) {
+            match (decrypt(name, one.value, keys), one.value.kind()) {
                 (Ok((crc, bytes)), KvType::Bytes) => add_opaque(&mut items, (one, crc, bytes)),
                 (Ok((crc, bytes)), KvType::Counter) => counter.push((one, crc, bytes)),
                 (Ok((crc, bytes)), KvType::Set) => set.push((one, crc, bytes)),
@@ -264,10 +280,10 @@ impl KvStore<'_> {
         }
         // A partial sum or set would look like a valid value.
         if undecryptable.is_none() {
-            items.extend(combine(record, &counter)?);
-            items.extend(combine(record, &set)?);
+            items.extend(combine(self, &counter)?);
+            items.extend(combine(self, &set)?);
         }
-        let (deletions, context, tag) = (record.deletions(), record.context(), tag_of(&live));
+        let (deletions, context, tag) = (self.deletions(), self.context(), tag_of(&live));
         Ok(KvState { items, deletions, context, tag, undecryptable, served })
     }
 }

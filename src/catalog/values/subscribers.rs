@@ -1,13 +1,12 @@
 //! The rules that decide where an entry may be written, and which subscriptions receive it.
 
-use std::sync::Arc;
-
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::error::CatalogError;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
@@ -107,20 +106,15 @@ impl KvStore<'_> {
         selected.filter(is_passed_on).map(|it| it.id).collect()
     }
 
-    /// Records the sites whose release cannot receive entries.
-    #[doc(hidden)]
-    pub fn set_older_sites(self, sites: Vec<String>) {
-        self.catalog.outbox.older_sites.store(Arc::new(sites));
-    }
-
     /// Returns whether this site and all other sites can exchange entries, as far as is known.
     #[doc(hidden)]
     pub fn can_replicate_to_all_sites(self) -> bool {
-        self.supports_replication() && self.catalog.outbox.older_sites.load().is_empty()
+        self.supports_replication()
+            && self.coordinator.sites_without(Feature::EntryReplication).is_empty()
     }
 
     pub(super) fn can_replicate_to_copies(self, bucket: &BucketRecord) -> bool {
-        let older = self.catalog.outbox.older_sites.load();
+        let older = self.coordinator.sites_without(Feature::EntryReplication);
         self.supports_replication()
             && bucket.settings.subscriptions.of(Purpose::Site).all(|it| !older.contains(&it.target))
     }

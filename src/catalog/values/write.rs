@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::error::CatalogError;
-use crate::quota_ledger::QuotaReservation;
 use crate::site_access::check_client_write;
+use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::CausalContext;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, boxed_future};
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{KvMode, StorageAmount};
@@ -219,14 +220,17 @@ impl KvStore<'_> {
     async fn attributes_of(self, write: &KvWrite) -> Result<Attributes, CatalogError> {
         let kind = write.change.kind();
         if kind != KvType::Bytes || write.ttl.is_some() {
-            self.registry.require_outbox_support("expiring values, counters and sets")?;
+            self.registry
+                .require(Feature::ValueAttributes, "expiring values, counters and sets")?;
         }
         // Most HTTP clients always send a content type, so their writes must not fail during an
         // upgrade. The type is dropped until then, as the older release does.
         let content_type = match &write.change {
-            KvChange::Put { content_type: Some(content_type), .. } => {
-                self.registry.require_outbox_support("content types").ok().map(|()| content_type)
-            }
+            KvChange::Put { content_type: Some(content_type), .. } => self
+                .registry
+                .require(Feature::ValueAttributes, "content types")
+                .ok()
+                .map(|()| content_type),
             _ => None,
         };
         let mut expires = None;

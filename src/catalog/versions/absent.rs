@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use crate::change_stamper::is_replicated;
+use crate::changes::stamper::is_replicated;
 use crate::error::CatalogError;
 use crate::rows::{ObjectRow, OutboxRow, VersionId, VersionName, VersionRow, VersionState};
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_registry::BucketRecord;
 
 use super::remove::DeletionRequest;
@@ -56,7 +56,7 @@ impl Catalog {
         }
         let can_record = id != VersionId::Null
             && deletion.condition.is_always()
-            && self.coordinator.member_below(VERIFIED_COPY_REVISION)?.is_none();
+            && self.coordinator.member_without(Feature::Withdrawals)?.is_none();
         let failed = bucket.settings.placement.as_deref().and_then(|it| it.failed.keys().next());
         if let Some(site) = failed.filter(|_| !can_record || bucket.lock.is_some()) {
             let reason = format!(

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::change_stamper::is_replicated;
+use crate::changes::stamper::is_replicated;
 use crate::error::CatalogError;
+use crate::model::row_keys::{object_row, upload_row};
 use crate::object_record::{PutReceipt, RecordUpdate, UpdateRecordFn};
-use crate::row_keys::{object_row, upload_row};
 use crate::rows::{
     ObjectRow, PendingVersion, StoredObject, UploadKind, UploadRow, UploadState, VersionContents,
     VersionName, VersionRow, VersionState,
 };
 use crate::service::{Catalog, ReplicationParams, RowRead};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::ReadDetail;
@@ -64,7 +64,7 @@ impl Catalog {
                 Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
                     bucket = self.registry.refresh_bucket(&bucket).await?;
                 }
-                added => return added,
+                added => return added.map_err(CatalogError::after_deadline),
             }
         }
     }
@@ -142,7 +142,7 @@ impl Catalog {
             }
             // Only the record that was read above has been checked and copied to a version row.
             let has_changed = current.map(|row| row.version.first_order()) != expected_write;
-            if has_changed && !is_planted(Mutation::SwapUnstored) {
+            if has_changed && !has_bug("swap-unstored") {
                 return Err(CatalogError::Overtaken);
             }
             Ok(RecordUpdate { version_state: Some(version_state), ..new })

@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use crate::change_recorder::Effect;
 use crate::error::CatalogError;
-use crate::locks::ObjectLock;
+use crate::model::locks::ObjectLock;
+use crate::model::records::ObjectSettings;
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::records::ObjectSettings;
 use crate::rows::{
     ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionRow,
     VersionState,
@@ -60,7 +60,7 @@ impl Catalog {
                 Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
                     bucket = self.registry.refresh_bucket(&bucket).await?;
                 }
-                changed => return changed.map_err(CatalogError::without_condition),
+                changed => return changed.map_err(|it| it.after_deadline().without_condition()),
             }
         }
     }

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::error::CatalogError;
+use crate::jobs::scan_ranges::slices_of;
 use crate::rows::{VersionName, VersionRow, parse_version_key, versions_of_key, versions_prefix};
-use crate::scan_ranges::slices_of;
 use crate::service::ReplicationParams;
 use quorate_base::codec::decode_format;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_blob::ObjectName;
 use quorate_cluster::tables::{Coordinator, ScanEntry, ScanQuery, ScanVisibility, TableId};
 use quorate_registry::BucketRecord;
@@ -20,8 +20,8 @@ const PAGE_ROWS: usize = 64;
 /// A position in the table of noncurrent versions.
 pub(crate) struct VersionCursor {
     query: ScanQuery,
-    /// The segment to which the cursor is restricted, if any.
-    segment: Option<ShardSegment>,
+    /// The scan range to which the cursor is restricted, if any.
+    scan_range: Option<ScanRange>,
     /// The first sort key that has not been read, or `None` if the scan is finished.
     from: Option<Bytes>,
     buffered: VecDeque<(Bytes, VersionRow)>,
@@ -36,16 +36,17 @@ impl VersionCursor {
         Self::new(vec![object.routing.clone()], prefix, replication, PAGE_ROWS)
     }
 
-    /// Creates a cursor over the keys that start with `prefix`, in `segment` or in the whole bucket.
+    /// Creates a cursor over the keys that start with `prefix`, in `scan_range` or in the whole
+    /// bucket.
     pub(super) fn of_keys(
         bucket: &BucketRecord,
-        segment: Option<&ShardSegment>,
+        scan_range: Option<&ScanRange>,
         prefix: &[u8],
         page: usize,
     ) -> Self {
-        let (slices, replication) = (slices_of(bucket, segment), ReplicationParams::of(bucket));
+        let (slices, replication) = (slices_of(bucket, scan_range), ReplicationParams::of(bucket));
         let cursor = Self::new(slices, versions_prefix(prefix), replication, page);
-        Self { segment: segment.cloned(), ..cursor }
+        Self { scan_range: scan_range.cloned(), ..cursor }
     }
 
     fn new(slices: Vec<Bytes>, prefix: Bytes, replication: ReplicationParams, max: usize) -> Self {
@@ -61,7 +62,7 @@ impl VersionCursor {
             shown: ScanVisibility::Ordinary,
         };
         let (from, buffered) = (Some(prefix), VecDeque::new());
-        Self { query, segment: None, from, buffered, is_degraded: false }
+        Self { query, scan_range: None, from, buffered, is_degraded: false }
     }
 
     /// Returns the next version of `key`. Keys must be requested in ascending order.
@@ -101,7 +102,7 @@ impl VersionCursor {
             let has_not_passed = |from: &mut Bytes| *from < prefix || from.starts_with(&prefix);
             let Some(from) = self.from.take_if(has_not_passed) else { return Ok(None) };
             self.query.from = from.max(start.clone());
-            let page = coordinator.scan_within(&self.query, self.segment.as_ref()).await?;
+            let page = coordinator.scan_within(&self.query, self.scan_range.as_ref()).await?;
             self.is_degraded |= page.served.degraded;
             self.from = page.next;
             for entry in page.entries {

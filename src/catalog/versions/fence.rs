@@ -10,9 +10,9 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use crate::changes::outbox_rows::row_to_change;
 use crate::error::CatalogError;
-use crate::outbox_rows::row_to_change;
-use crate::row_keys::object_row;
+use crate::model::row_keys::object_row;
 use crate::rows::{ObjectRow, VersionState};
 use crate::service::Catalog;
 use quorate_base::codec::{decode_format, encode_format};

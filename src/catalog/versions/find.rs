@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::delivery_state::DeliveryState;
+use crate::changes::delivery_state::DeliveryState;
 use crate::error::CatalogError;
+use crate::model::records::ObjectRecord;
+use crate::model::row_keys::{object_name, object_row};
 use crate::origin::{OriginRead, OriginReader, import_of, is_vacant};
-use crate::records::ObjectRecord;
-use crate::row_keys::{object_name, object_row};
 use crate::rows::{
     ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
 };

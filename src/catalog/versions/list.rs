@@ -3,20 +3,20 @@
 
 use bytes::Bytes;
 
-use crate::condition::WriteCondition;
 use crate::error::CatalogError;
+use crate::jobs::scan_ranges::slices_of;
+use crate::model::condition::WriteCondition;
+use crate::model::pagination::page_start;
+use crate::model::records::ObjectRecord;
 use crate::origin::{OriginEntry, OriginQuery, import_of};
-use crate::pagination::page_start;
-use crate::records::ObjectRecord;
 use crate::rows::{
     ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionRow, VersionState,
     Withdrawal, versions_of_key,
 };
-use crate::scan_ranges::slices_of;
 use crate::service::Catalog;
 use quorate_base::codec::decode_format;
 use quorate_base::env::UnixMillis;
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
@@ -189,24 +189,24 @@ impl Catalog {
         Ok(if page.entries.len() > max { page.truncated(max) } else { page })
     }
 
-    /// Works like [`Catalog::list_versions`], but only for `segment` if one is given.
+    /// Works like [`Catalog::list_versions`], but only for `scan_range` if one is given.
     pub(crate) async fn list_versions_in(
         &self,
         bucket: &BucketRecord,
-        segment: Option<&ShardSegment>,
+        scan_range: Option<&ScanRange>,
         request: &ListVersions,
     ) -> Result<VersionsPage, CatalogError> {
         let after = request.after_version.map(|version| (request.after_key.clone(), version));
         let start = page_start(&request.prefix, request.delimiter.as_ref(), &request.after_key);
         let mut from = if after.is_some() { request.after_key.clone() } else { start };
-        let rows = || VersionCursor::of_keys(bucket, segment, &request.prefix, request.max);
+        let rows = || VersionCursor::of_keys(bucket, scan_range, &request.prefix, request.max);
         let served = ServiceLevel { level: bucket.level, degraded: false };
         let page = VersionsPage { entries: Vec::new(), next: None, served };
         let mut builder = PageBuilder { page, max: request.max, rows: rows(), after };
         loop {
             let query = ScanQuery {
                 table: TableId::Objects,
-                slices: slices_of(bucket, segment),
+                slices: slices_of(bucket, scan_range),
                 prefix: request.prefix.clone(),
                 delimiter: request.delimiter.clone(),
                 from,
@@ -215,9 +215,9 @@ impl Catalog {
                 level: bucket.level,
                 shown: ScanVisibility::All,
             };
-            let mut object_rows = self.coordinator.scan_within(&query, segment).await?;
-            // No client sees the listing of a segment.
-            if segment.is_none()
+            let mut object_rows = self.coordinator.scan_within(&query, scan_range).await?;
+            // No client sees the listing of a scan range.
+            if scan_range.is_none()
                 && Box::pin(self.fence_scanned(bucket, &object_rows.entries)).await?
             {
                 object_rows = self.coordinator.scan(&query).await?;

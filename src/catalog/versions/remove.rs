@@ -5,18 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::change_recorder::Effect;
-use crate::condition::WriteCondition;
 use crate::error::CatalogError;
-use crate::locks::Bypass;
+use crate::model::condition::WriteCondition;
+use crate::model::locks::Bypass;
+use crate::model::row_keys::{object_name, object_row, upload_row};
 use crate::object_record::RecordUpdate;
-use crate::row_keys::{object_name, object_row, upload_row};
 use crate::rows::{
     ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionContents, VersionId,
     VersionLocation, VersionName, VersionRow, VersionState, Withdrawal, without_data,
 };
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel, VersionOrder};
@@ -311,7 +311,7 @@ impl Catalog {
         let (deletion, now) = (deletion.clone(), self.time_for_locks()?);
         let update = move |row: Option<&VersionRow>| {
             let check_row = |row: &VersionRow| match &row.stored {
-                Some(_) if is_planted(Mutation::LockUnasked) => Ok(()),
+                Some(_) if has_bug("lock-unasked") => Ok(()),
                 Some(stored) => deletion.check_allowed(stored, now),
                 None => Err(CatalogError::Superseded),
             };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::change_recorder::ChangeRecorder;
 use crate::error::CatalogError;
-use crate::row_keys::{object_name, object_row};
+use crate::model::row_keys::{object_name, object_row};
 use crate::rows::{
     ObjectRow, OutboxRow, StoredObject, VersionContents, VersionId, VersionName, VersionRow,
     VersionState, version_row_of,

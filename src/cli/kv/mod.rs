@@ -5,7 +5,7 @@ mod documents;
 mod export;
 mod import;
 mod operations;
-mod records;
+pub(super) mod records;
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use quorate_base::codec::{decode_format, decode_message, encode_format, encode_message};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, Monotonic, Tasks, blocking, deadline_in};
 use quorate_base::ring::{Capacity, Layout, LayoutVersion, Member, PartitionCount};
 use quorate_base::types::{ClusterId, NodeId, Zone};
@@ -26,6 +27,7 @@ use quorate_store::{Disk, StoreError};
 use super::bootstrap_error::{BootstrapError, MEMBERS_MAX, MEMBERS_MAX_IPV6};
 use super::confirmation::Confirmation;
 use super::conflicts::find_node_conflict;
+use super::disk_sizes::first_members;
 use super::facts;
 use super::gossip::{Gossip, Liveness, PeerState};
 use super::identity::Identity;
@@ -327,7 +329,7 @@ impl Membership {
                         return Err(conflict.into());
                     }
                 }
-                None if up.len() == expected => return Ok(up.iter().map(member_of).collect()),
+                None if up.len() == expected => return Ok(first_members(&up)),
                 None if up.len() > expected => {
                     return Err(BootstrapError::TooMany {
                         seen: up.len(),
@@ -500,11 +502,15 @@ pub(super) fn name_of(peer: &PeerState) -> String {
 #[must_use]
 pub fn member_of(peer: &PeerState) -> Member {
     let fact = |name: &str| peer.facts.get(name).cloned().unwrap_or_default();
-    Member {
+    let member = Member {
         node: peer.node,
         zone: Zone::new(fact(facts::ZONE)),
         capacity: Capacity(fact(facts::CAPACITY).parse().unwrap_or(0)),
         tags: Vec::new(),
+    };
+    match peer.facts.get(facts::SERVER).filter(|_| !has_bug("placement-ignores-servers")) {
+        Some(server) => member.with_server(server),
+        None => member,
     }
 }
 

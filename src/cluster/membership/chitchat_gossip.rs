@@ -65,7 +65,7 @@ pub struct GossipConfig {
 }
 
 impl GossipConfig {
-    /// The default time between gossip rounds. Only tests override it.
+    /// The default time between gossip rounds. A server with many disks uses a longer one.
     pub const INTERVAL: Duration = Duration::from_millis(250);
     /// The phi value above which a node is considered down. The detector estimates the mean time
     /// between heartbeats from two samples and chitchat's prior of five intervals. That mean stays
@@ -197,6 +197,10 @@ impl Gossip for ChitchatGossip {
         self.shared.peers.lock().clone()
     }
 
+    fn round_interval(&self) -> Duration {
+        self.shared.config.interval
+    }
+
     fn duplicate(&self) -> Option<SocketAddr> {
         *self.shared.duplicate.lock()
     }
@@ -244,6 +248,7 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
     let mut duplicates = DuplicateNodeIds::default();
     let mut next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
     let mut was_near_capacity = false;
+    let mut listed = ListedVersions::default();
     loop {
         let (peers, duplicate_address) = {
             let mut chitchat = chitchat.lock().await;
@@ -253,8 +258,13 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
             let incarnations = chitchat.node_states().len();
             warn_near_capacity(chitchat.node_states().keys(), &mut was_near_capacity);
             INCARNATIONS.set(i64::try_from(incarnations).unwrap_or(i64::MAX));
-            (list_peers(&chitchat, shared.config.node), duplicate_address(&chitchat))
+            let peers = listed.update(&chitchat).then(|| list_peers(&chitchat, shared.config.node));
+            (peers, duplicate_address(&chitchat))
         };
+        *shared.duplicate.lock() = duplicate_address;
+        if let Some(peers) = peers {
+            shared.replace(peers);
+        }
         if clock.monotonic() >= next_reconnect {
             next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
             if let Some(address) = duplicates.observe(duplicate_address) {
@@ -265,16 +275,37 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
                      restart it"
                 );
             }
-            if let Some(address) = unlisted.next(&peers) {
+            if let Some(address) = unlisted.next(&shared.peers.lock()) {
                 // This fails only if gossip has terminated, in which case the node stops.
                 drop(handle.gossip(address));
             }
         }
-        *shared.duplicate.lock() = duplicate_address;
-        shared.replace(peers);
         let pause = clock.sleep(shared.config.interval / 2);
         let published = std::pin::pin!(shared.published.notified());
         futures_util::future::select(published, pause).await;
+    }
+}
+
+/// The state from which the peer list was last built. Building the list copies all facts of all
+/// nodes, whereas most rounds change only heartbeats.
+#[derive(Default)]
+struct ListedVersions {
+    facts: Vec<(ChitchatId, (u64, u64))>,
+    live: Vec<ChitchatId>,
+}
+
+impl ListedVersions {
+    /// Records the current state, and returns whether it may differ from the last one.
+    fn update(&mut self, chitchat: &Chitchat) -> bool {
+        let facts = || chitchat.node_states().iter().map(|(id, it)| (id, it.monotonic_property()));
+        if facts().eq(self.facts.iter().map(|(id, versions)| (id, *versions)))
+            && chitchat.live_nodes().eq(&self.live)
+        {
+            return false;
+        }
+        self.facts = facts().map(|(id, versions)| (id.clone(), versions)).collect();
+        self.live = chitchat.live_nodes().cloned().collect();
+        true
     }
 }
 

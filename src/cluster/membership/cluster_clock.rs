@@ -20,7 +20,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, UnixMillis, log};
 use quorate_base::types::NodeId;
 
@@ -190,7 +190,7 @@ impl ClusterClock {
     /// Returns the reason why this node must not delete anything by time.
     pub fn confirmed(&self) -> Result<ConfirmedTime, TimeFault> {
         let snapshot = self.snapshot();
-        let fault = snapshot.fault().filter(|_| !is_planted(Mutation::BelieveOwnClock));
+        let fault = snapshot.fault().filter(|_| !has_bug("believe-own-clock"));
         fault.map_or_else(|| Ok(ConfirmedTime(snapshot.earliest())), Err)
     }
 

@@ -35,8 +35,9 @@ const DOWN_MEMBER_WAIT: Duration = Duration::from_secs(1);
 const LIVE_MEMBER_WAIT: Duration = Duration::from_secs(6);
 /// The time that gossip has to reveal the original of a possible clone.
 const ORIGINAL_WAIT: Duration = Duration::from_secs(3);
-/// The time after which a duplicate cannot be a former incarnation that still appears up.
-const DUPLICATE_AGE_MIN: Duration = Duration::from_secs(5);
+/// The number of gossip rounds after which a duplicate cannot be a former incarnation that still
+/// appears up.
+const DUPLICATE_ROUNDS_MIN: u32 = 20;
 /// The time that other messages have to carry a vote's commit number, before one is sent for it.
 const NOTIFY_DELAY: Duration = Duration::from_millis(25);
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -185,8 +186,9 @@ impl Membership {
 
     async fn stop_for_rollback(&self, peer: NodeId, evidence: &str) {
         let reason = format!(
-            "{evidence} (reported by {}). The node may have lost acknowledged writes: stop it, \
-             empty its data directory and all node.disks, and start it once with --rebuild",
+            "{evidence} (reported by {}). The node may have lost acknowledged writes. If other \
+             nodes hold replicas, empty its data directory and all node.disks, and start it once \
+             with --rebuild. Otherwise keep them and run 'quorate salvage'",
             self.name(peer)
         );
         self.stop_permanently(reason).await;
@@ -262,7 +264,7 @@ impl Membership {
         };
         let now = self.env.clock.monotonic();
         let age = now.since(*self.confirmation.lock().duplicate_since.get_or_insert(now));
-        if age >= DUPLICATE_AGE_MIN {
+        if age >= self.env.gossip.round_interval() * DUPLICATE_ROUNDS_MIN {
             self.stop_permanently(super::clones::clone_message(address)).await;
         }
         true

@@ -12,6 +12,10 @@ pub const VALUE_BYTES_MAX: usize = 2_048;
 pub const NAME: &str = "name";
 /// The node's zone.
 pub const ZONE: &str = "zone";
+/// The node's server. It is absent unless `node.server` is set.
+pub const SERVER: &str = "server";
+/// The node's data directory, which is published together with [`SERVER`].
+pub const DATA_DIR: &str = "data_dir";
 /// The node's capacity in GiB.
 pub const CAPACITY: &str = "capacity";
 /// The node's cluster ID, which is empty before `cluster init`.
@@ -36,25 +40,10 @@ pub const CLASSES: &str = "classes";
 pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
-/// The feature revision of this release. Raise it for a feature that older members would ignore or
-/// misread.
-pub const CURRENT_REVISION: u32 = VERIFIED_COPY_REVISION;
-/// The revision in which backups and site copies verify and repair their bodies.
-pub const VERIFIED_COPY_REVISION: u32 = 11;
-/// The revision that introduced the batches, streams and indexes that keep up with sustained load.
-pub const SUSTAINED_LOAD_REVISION: u32 = 10;
-/// The revision that tolerates a member with a wrong clock, a rolled-back or hung disk, or a slow link.
-pub const GRAY_FAILURE_REVISION: u32 = 9;
-/// The feature revision that introduced the protocol changes that save round trips in small writes.
-pub const SMALL_REQUEST_REVISION: u32 = 8;
-/// The feature revision that introduced storage media, and the indexes and messages that keep
-/// background work proportional to changes.
-pub const LARGE_NODE_REVISION: u32 = 7;
-/// The feature revision that introduced the current rules for merging changes between sites.
-pub const SITE_MERGE_REVISION: u32 = 6;
-/// The feature revision that introduced the policy actions for annotations and for the default
-/// storage class.
-pub const POLICY_ACTIONS_REVISION: u32 = 5;
+/// The feature revision of this release. `features.rs` lists the features of each revision.
+pub const CURRENT_REVISION: u32 = 12;
+/// The revision of version 0.2.2, the earliest release to which a cluster can roll back.
+pub const ROLLBACK_REVISION_MIN: u32 = OUTBOX_REVISION;
 /// The feature revision that introduced the outbox, targets, sites, and the expiry and data types of
 /// the key-value API.
 pub const OUTBOX_REVISION: u32 = 4;

@@ -49,6 +49,12 @@ pub trait Gossip: Send + Sync + 'static {
         None
     }
 
+    /// Returns the time between gossip rounds, to which failure detection is proportional.
+    #[doc(hidden)]
+    fn round_interval(&self) -> std::time::Duration {
+        super::chitchat_gossip::GossipConfig::INTERVAL
+    }
+
     /// Returns a counter that increments whenever a node appears, disappears or changes a fact.
     fn changes(&self) -> watch::Receiver<u64>;
 }

@@ -46,8 +46,9 @@ pub enum IdentityError {
     /// The data directory was rolled back to an earlier state.
     #[error(
         "the data directory was rolled back to an earlier state than its peers have seen, so it \
-         may have lost acknowledged writes; wipe the data directory and start this node once \
-         with --rebuild"
+         may have lost acknowledged writes; if other nodes hold replicas, start this node once \
+         with --rebuild on an empty data directory; otherwise keep the directory and run 'quorate \
+         salvage'"
     )]
     Outdated,
     /// The identity file is invalid, or disk I/O failed.
@@ -121,8 +122,14 @@ impl Identity {
 
     /// Returns whether the data directory is intact or being rebuilt.
     #[must_use]
-    pub const fn folder(&self) -> DataDirectoryState {
+    #[doc(hidden)]
+    pub const fn directory_state(&self) -> DataDirectoryState {
         if self.rebuilding { DataDirectoryState::Rebuilding } else { DataDirectoryState::Whole }
+    }
+
+    #[doc(hidden)]
+    pub const fn folder(&self) -> DataDirectoryState {
+        self.directory_state()
     }
 
     fn read(disk: &Arc<dyn Disk>) -> Result<Self, StoreError> {

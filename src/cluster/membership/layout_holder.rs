@@ -10,7 +10,8 @@ use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::ring::{Layout, LayoutVersion};
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
-const LAYOUT_KEY: &[u8] = b"layout";
+/// The key of the active layout in the local column family.
+pub const LAYOUT_KEY: &[u8] = b"layout";
 
 /// A lock that a [`LayoutPreparer`] holds until the layout is active.
 pub(crate) type ActivationGuard = Option<OwnedMutexGuard<()>>;

@@ -19,7 +19,9 @@ mod clones;
 mod cluster_clock;
 mod confirmation;
 mod conflicts;
+mod disk_sizes;
 pub mod facts;
+mod features;
 mod gossip;
 mod gossip_admission;
 mod identity;
@@ -47,12 +49,14 @@ pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
 pub use clones::{clone_message, find_original};
 pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault};
 pub use conflicts::{NodeConflict, find_node_conflict};
+pub use disk_sizes::{DiskSize, new_member, usable_space};
+pub use features::Feature;
 pub use gossip::{Gossip, Liveness, PeerState};
 pub use identity::{IDENTITY_FILE, Identity, IdentityError};
 pub use incarnations::{DataDirectoryState, IncarnationRecord, StartupState};
 pub use layout_delta::LAYOUT_BYTES_MAX;
-pub use layout_holder::LayoutHolder;
 pub(crate) use layout_holder::{ActivationGuard, LayoutPreparer};
+pub use layout_holder::{LAYOUT_KEY, LayoutHolder};
 pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
 pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,

@@ -1,6 +1,11 @@
 //! The witness, which remembers the commits that peers have reported as durable, and checks this
 //! node's data directory against what the peers remember.
 //!
+//! A coordinator reports its own copy of a write shortly after the write, so that commit is briefly
+//! unwitnessed. A machine that is reverted with its memory escapes detection if it has run for
+//! longer than the lost period by its first exchange, and either 4,096 commits have followed or the
+//! response is lost.
+//!
 //! # Invariants
 //! 1. A node processes the testimony of a message before the message. An acknowledgement is thus
 //!    witnessed before it counts, and a rolled-back node never votes for one of its witnesses.

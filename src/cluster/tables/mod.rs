@@ -67,7 +67,7 @@ pub use repair::anti_entropy::{
     ReplicationFactorRange, Verification, VerificationState,
 };
 pub use repair::hints::{ExtentPusher, Hints};
-pub use replica::catch_up::{CatchUpState, METADATA_PARTITION};
+pub use replica::catch_up::{CatchUpState, METADATA_PARTITION, had_caught_up};
 pub use replica::damage::LossRecorder;
 pub use replica::digest::Digest;
 pub use replica::error::{Outcome, ReplicationError};
@@ -85,12 +85,13 @@ pub use replica::read::RowContents;
 pub use replica::rebuild::RebuildProgress;
 pub use replica::replica_set::ReplicaSet;
 pub use replica::revision::{LocalRow, Revision};
-pub use replica::row_format::leaf_key;
+pub use replica::row_format::{leaf_key, record_in};
 pub use replica::row_key::RowKey;
 pub use replica::status::{LocalStatus, PartitionStatus};
 pub use replica::table::{InlineInfo, Record, TableId, Tables};
 pub use replica::version::{Version, VersionOrder};
 pub use replica::votes::learner::{TableSnapshot, UndecidedRows};
+pub use replica::watermarks::stored_watermark;
 
 #[cfg(test)]
 #[path = "../../../tests/fuzz/replication.rs"]

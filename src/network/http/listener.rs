@@ -22,6 +22,7 @@ use super::bulk::BulkState;
 use super::connection::Connection;
 use super::limits::Limits;
 use super::request_limiter::RequestLimiter;
+use super::shared::SharedPort;
 use super::slots::Slots;
 use super::tls::Tls;
 
@@ -91,10 +92,24 @@ pub struct Environment {
 /// A bound port that is not accepting connections yet.
 pub struct Listener {
     name: &'static str,
-    socket: TcpListener,
+    socket: Socket,
     address: SocketAddr,
     limits: Limits,
     tls: Option<Tls>,
+}
+
+enum Socket {
+    Exclusive(TcpListener),
+    Shared(SharedPort),
+}
+
+impl Socket {
+    async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Self::Exclusive(socket) => socket.accept().await,
+            Self::Shared(port) => port.accept().await,
+        }
+    }
 }
 
 /// Binds a socket like `TcpListener::bind`, except that `[::]` always includes IPv4, regardless of
@@ -127,7 +142,14 @@ impl Listener {
         };
         let socket = listen(address).map_err(bind_error)?;
         let address = socket.local_addr().map_err(bind_error)?;
-        Ok(Self { name, socket, address, limits, tls })
+        Ok(Self { name, socket: Socket::Exclusive(socket), address, limits, tls })
+    }
+
+    /// Creates a listener on a port that another process has bound.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared(name: &'static str, port: SharedPort, limits: Limits, tls: Option<Tls>) -> Self {
+        Self { name, address: port.address, socket: Socket::Shared(port), limits, tls }
     }
 
     /// Serves every request with `service` until the returned server is stopped or dropped.
@@ -241,7 +263,7 @@ struct AcceptLoop {
 }
 
 impl AcceptLoop {
-    async fn run<S, F>(self, service: S)
+    async fn run<S, F>(mut self, service: S)
     where
         S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Response<Body>> + Send + 'static,

@@ -20,6 +20,18 @@ use webpki::{EndEntityCert, KeyUsage};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{counted, decode_text};
 
+const HOUR: u64 = 3_600;
+const DAY: u64 = 24 * HOUR;
+
+/// The encoded object identifiers of key types that ring cannot sign with, or not at every size.
+const UNSUPPORTED_KEYS: &[(&[u8], &str)] = &[
+    (b"\x06\x05\x2b\x81\x04\x00\x23", "ECDSA P-521"),
+    (b"\x06\x05\x2b\x81\x04\x00\x0a", "ECDSA secp256k1"),
+    (b"\x06\x03\x2b\x65\x71", "Ed448"),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a", "RSA-PSS"),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01", "RSA with this size or exponent"),
+];
+
 /// An error from loading or generating a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -38,7 +50,7 @@ pub enum TlsError {
     Pem {
         /// The path of the file.
         path: PathBuf,
-        /// The required section: "certificate" or "private key".
+        /// The required section, such as "certificate" or "private key".
         wanted: &'static str,
         /// The error from the PEM parser.
         reason: String,
@@ -86,8 +98,7 @@ impl Tls {
         if chain.is_empty() {
             return Err(pem_error(certificate, "certificate", "no CERTIFICATE section found"));
         }
-        let private = PrivateKeyDer::from_pem_slice(&read(key)?)
-            .map_err(|error| pem_error(key, "private key", &error.to_string()))?;
+        let private = read_key(key)?;
         let unusable = |source| TlsError::Unfit { path: certificate.to_owned(), source };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let certified = CertifiedKey::from_der(chain, private, &provider).map_err(unusable)?;
@@ -112,10 +123,10 @@ impl Tls {
     }
 
     /// Describes a problem with the certificate's validity period: it is not valid yet, has
-    /// expired, or expires within a week of `now`. Returns `None` if there is no such problem.
+    /// expired, or expires within a week of `now` and is in the last quarter of that period.
+    /// Returns `None` if there is no such problem.
     #[must_use]
     pub fn fault_of_time(&self, now: UnixMillis) -> Option<String> {
-        const DAY: u64 = 86_400;
         let (seconds, current) = (now.0 / 1_000, self.current.0.load_full());
         let certificate = EndEntityCert::try_from(current.cert.first()?).ok()?;
         let error_at = |seconds| {
@@ -125,19 +136,27 @@ impl Tls {
             // fails after that check.
             certificate.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
         };
-        match (error_at(seconds), error_at(seconds + 7 * DAY)) {
-            (Some(webpki::Error::CertNotValidYet { .. }), _) => Some("is not valid yet".to_owned()),
-            (_, Some(webpki::Error::CertExpired { not_after, .. })) => {
-                let (end, days) =
-                    (not_after.as_secs(), not_after.as_secs().abs_diff(seconds) / DAY);
-                let days = counted(days, "day");
-                Some(match end < seconds {
-                    true => format!("expired {days} ago"),
-                    false => format!("expires in {days}"),
-                })
-            }
-            _ => None,
+        let start = match error_at(0) {
+            Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
+            _ => 0,
+        };
+        if seconds < start {
+            return Some("is not valid yet".to_owned());
         }
+        let webpki::Error::CertExpired { not_after, .. } = error_at(seconds + 7 * DAY)? else {
+            return None;
+        };
+        let end = not_after.as_secs();
+        let distance = match end.abs_diff(seconds) {
+            short @ ..HOUR => counted(short / 60, "minute"),
+            medium @ HOUR..DAY => counted(medium / HOUR, "hour"),
+            long => counted(long / DAY, "day"),
+        };
+        if end < seconds {
+            return Some(format!("expired {distance} ago"));
+        }
+        // ACME clients renew a certificate when a third of its lifetime remains, or earlier.
+        (end - seconds <= end.saturating_sub(start) / 4).then(|| format!("expires in {distance}"))
     }
 
     /// Loads `cert.pem` and `key.pem` from `directory`. If either file is missing, first generates
@@ -149,24 +168,59 @@ impl Tls {
     pub fn self_signed(directory: &Path, names: &[String]) -> Result<Self, TlsError> {
         let (certificate, key) = (directory.join("cert.pem"), directory.join("key.pem"));
         if !certificate.exists() || !key.exists() {
-            let mut covered: Vec<String> =
-                ["localhost", "127.0.0.1", "::1"].iter().map(|name| (*name).to_owned()).collect();
-            for name in names {
-                // The wildcard covers virtual-hosted-style requests to `bucket.name`.
-                covered.extend([name.clone(), format!("*.{name}")]);
-            }
-            let generated = rcgen::generate_simple_self_signed(covered)?;
+            let [certificate_text, key_text] = Self::generate_pem(names)?;
             fs::create_dir_all(directory)
                 .map_err(|source| file_error("create", directory, source))?;
-            write(&key, 0o600, &generated.signing_key.serialize_pem())?;
-            write(&certificate, 0o644, &generated.cert.pem())?;
+            write(&key, 0o600, &key_text)?;
+            write(&certificate, 0o644, &certificate_text)?;
         }
         Self::from_files(&certificate, &key)
+    }
+
+    /// Returns a new certificate like that of [`Self::self_signed`], followed by its key.
+    #[doc(hidden)]
+    pub fn generate_pem(names: &[String]) -> Result<[String; 2], TlsError> {
+        let mut covered: Vec<String> =
+            ["localhost", "127.0.0.1", "::1"].iter().map(|name| (*name).to_owned()).collect();
+        for name in names {
+            // The wildcard covers virtual-hosted-style requests to `bucket.name`.
+            covered.extend([name.clone(), format!("*.{name}")]);
+        }
+        let generated = rcgen::generate_simple_self_signed(covered)?;
+        Ok([generated.cert.pem(), generated.signing_key.serialize_pem()])
     }
 
     pub(super) fn acceptor(&self) -> &TlsAcceptor {
         &self.acceptor
     }
+}
+
+/// Reads a private key. rustls reports every key that it cannot use as unparsable, so this function
+/// finds the cause.
+fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let contains = |bytes: &[u8], part: &[u8]| bytes.windows(part.len()).any(|it| it == part);
+    let unsupported = |reason: &str| pem_error(path, "private key of a supported type", reason);
+    let text = read(path)?;
+    let key = PrivateKeyDer::from_pem_slice(&text).map_err(|error| {
+        if contains(&text, b"ENCRYPTED") {
+            return unsupported(
+                "a key with a passphrase is unsupported; decrypt it with \
+                 'openssl pkey -in FILE -out NEW_FILE'",
+            );
+        }
+        pem_error(path, "private key", &error.to_string())
+    })?;
+    if rustls::crypto::ring::sign::any_supported_type(&key).is_ok() {
+        return Ok(key);
+    }
+    let cause = match UNSUPPORTED_KEYS.iter().find(|(id, _)| contains(key.secret_der(), id)) {
+        Some((_, name)) => format!("{name} is unsupported"),
+        None => "the key has an unsupported algorithm or size, or is corrupt".to_owned(),
+    };
+    Err(unsupported(&format!(
+        "{cause}; reissue the certificate with an ECDSA P-256 or P-384 key, an Ed25519 key, or an \
+         RSA key of 2048, 3072 or 4096 bits"
+    )))
 }
 
 fn file_error(action: &'static str, path: &Path, source: io::Error) -> TlsError {
@@ -227,17 +281,37 @@ mod tests {
         Tls::from_files(&certificate, &key).unwrap();
     }
 
-    #[test]
-    fn expiry_is_reported_a_week_in_advance() {
+    /// Returns a certificate that is valid from the start of 2030 until a day of that year.
+    fn valid_until(month: u8, day: u8) -> Tls {
         let directory = tempfile::tempdir().unwrap();
         let mut parameters = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         parameters.not_before = rcgen::date_time_ymd(2030, 1, 1);
-        parameters.not_after = rcgen::date_time_ymd(2030, 3, 1);
+        parameters.not_after = rcgen::date_time_ymd(2030, month, day);
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = parameters.self_signed(&key).unwrap();
         let path = directory.path().join("both.pem");
         std::fs::write(&path, certificate.pem() + &key.serialize_pem()).unwrap();
-        let tls = Tls::from_files(&path, &path).unwrap();
+        Tls::from_files(&path, &path).unwrap()
+    }
+
+    #[test]
+    fn a_short_lived_certificate_is_reported_only_when_its_renewal_is_overdue() {
+        let tls = valid_until(1, 7);
+        let start = u64::try_from(rcgen::date_time_ymd(2030, 1, 1).unix_timestamp()).unwrap();
+
+        let faults = [0, 97, 108, 139, 146].map(|hour: u64| {
+            tls.fault_of_time(UnixMillis((start + hour * 3_600) * 1_000)).unwrap_or_default()
+        });
+
+        assert_eq!(
+            faults,
+            ["", "", "expires in 1 day", "expires in 5 hours", "expired 2 hours ago"]
+        );
+    }
+
+    #[test]
+    fn expiry_is_reported_a_week_in_advance() {
+        let tls = valid_until(3, 1);
 
         let at = |year, month, day| {
             let time = rcgen::date_time_ymd(year, month, day).unix_timestamp();

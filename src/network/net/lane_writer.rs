@@ -5,6 +5,11 @@
 //! run. The writer then passes all queued requests and responses to QUIC together, so that they
 //! share packets and one system call.
 //!
+//! A batch is only a sequence of ordinary frames, each with its own deadline and outcome. One
+//! message with one response would make every request wait for the slowest. Successive batches take
+//! turns on the lanes, so that one lost packet does not stall all requests. QUIC's ACK frequency
+//! extension would save further packets, but no measurable CPU time.
+//!
 //! # Invariants
 //! 1. A frame never waits for a timer, or for the response to another request.
 //! 2. Every sender wakes the writer from its own thread, so a blocked thread does not hold back the

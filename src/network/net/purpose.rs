@@ -6,6 +6,9 @@
 //! 9000 §7.2). A connection whose id has no known prefix is treated as a control connection, whose
 //! windows also work for bulk data. The id is not authenticated, but no stream is read before the
 //! peer's certificate is verified.
+//!
+//! The windows follow the shortest round trip measured so far, so a node that is very busy at
+//! startup may classify a nearby peer as distant.
 
 use std::time::Duration;
 

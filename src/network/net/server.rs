@@ -1,5 +1,9 @@
 //! Server side of a peer connection. It reads requests, dispatches them to the handler and sends
 //! the responses.
+//!
+//! Requests that arrive together run concurrently in one task, so that their writes join one group
+//! commit. A large batch is divided among tasks to use several cores. A request that waits for a
+//! disk or a lock does not delay the others, and a panic fails only its own request.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;

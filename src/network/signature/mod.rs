@@ -1,4 +1,4 @@
-//! Request authentication: AWS Signature Version 4 in all its forms, and Version 2 for presigned
+//! Request authentication: AWS Signature Versions 4 and 2, in headers, presigned
 //! URLs and browser forms. The S3 and key-value frontends use this module to verify signatures, and
 //! the clients in this crate use it to sign requests. It has no knowledge of buckets or operations.
 //!
@@ -14,6 +14,7 @@ mod canonical;
 mod credential_scope;
 pub mod dates;
 mod error;
+mod header_v2;
 mod host;
 mod key_cache;
 mod lookup;

@@ -109,28 +109,54 @@ pub(super) fn authenticate<L: KeyLookup>(
         return Err(expired(end, now));
     }
     let credential = find.find(id, session_token(request)?)?;
-    let key = hmac::Key::new(
-        hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-        credential.secret_access_key().as_bytes(),
-    );
-    let text = string_to_sign(request, expires).ok_or_else(|| {
-        let message = "The query string of this presigned URL is ambiguous.";
-        AuthError::with(AuthCode::AccessDenied, message)
-    })?;
-    let tag = STANDARD.decode(signature).unwrap_or_default();
-    if hmac::verify(&key, text.as_bytes(), &tag).is_err() {
-        return Err(AuthError::new(AuthCode::SignatureDoesNotMatch)
-            .detail("AWSAccessKeyId", id)
-            .detail("StringToSign", text));
-    }
+    let path = percent::encode_path(&request.path);
+    verify(request, &*credential, &SignedFields { time: expires, path: &path, signature })?;
     Ok(Authenticated { credential, payload: Payload::Unsigned })
 }
 
+/// The parts of a Version 2 signature whose source differs between a URL and a header.
+pub(super) struct SignedFields<'a> {
+    /// The expiry time of a URL, or the `Date` header.
+    pub(super) time: &'a str,
+    /// The percent-encoded path.
+    pub(super) path: &'a str,
+    /// The signature, in Base64.
+    pub(super) signature: &'a str,
+}
+
+/// Checks that `credential` has signed `request`.
+pub(super) fn verify(
+    request: &RequestParts,
+    credential: &impl SigningCredential,
+    fields: &SignedFields<'_>,
+) -> Result<(), AuthError> {
+    let secret = credential.secret_access_key().as_bytes();
+    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret);
+    let tag = STANDARD.decode(fields.signature).unwrap_or_default();
+    let verifies = |text: &str| hmac::verify(&key, text.as_bytes(), &tag).is_ok();
+    let text = string_to_sign(request, fields, "=").ok_or_else(|| {
+        AuthError::with(AuthCode::AccessDenied, "The query string of this request is ambiguous.")
+    })?;
+    // Some clients send `?uploads=` and sign `?uploads`, which has the same meaning.
+    if verifies(&text) || string_to_sign(request, fields, "").is_some_and(|it| verifies(&it)) {
+        return Ok(());
+    }
+    Err(AuthError::new(AuthCode::SignatureDoesNotMatch)
+        .detail("AWSAccessKeyId", credential.access_key_id())
+        .detail("StringToSign", text))
+}
+
 /// Returns the string to sign, or `None` if a different request could produce the same string.
-fn string_to_sign(request: &RequestParts, expires: &str) -> Option<String> {
+/// `empty` follows the name of a parameter whose value is empty.
+fn string_to_sign(
+    request: &RequestParts,
+    fields: &SignedFields<'_>,
+    empty: &str,
+) -> Option<String> {
+    let SignedFields { time, path, .. } = fields;
     let header = |name| request.header(name).unwrap_or_default();
     let mut text = format!(
-        "{}\n{}\n{}\n{expires}\n",
+        "{}\n{}\n{}\n{time}\n",
         request.method,
         header("content-md5"),
         header("content-type")
@@ -141,12 +167,15 @@ fn string_to_sign(request: &RequestParts, expires: &str) -> Option<String> {
     if let Some(bucket) = &request.host_bucket {
         let _ = write!(text, "/{bucket}");
     }
-    text.push_str(&percent::encode_path(&request.path));
+    text.push_str(path);
     let mut separator = '?';
     for name in SIGNED_PARAMETERS {
         let found = request.query.pairs.iter().find(|(other, _)| other == name);
         match found {
             Some((_, Some(value))) if embeds_signed_parameter(value) => return None,
+            Some((_, Some(value))) if value.is_empty() => {
+                let _ = write!(text, "{separator}{name}{empty}");
+            }
             Some((_, Some(value))) => drop(write!(text, "{separator}{name}={value}")),
             Some((_, None)) => drop(write!(text, "{separator}{name}")),
             None => continue,

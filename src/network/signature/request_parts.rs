@@ -46,6 +46,8 @@ pub struct RequestParts {
     pub method: Method,
     /// The percent-decoded path, used in signatures and error bodies.
     pub path: String,
+    /// The path as the client encoded it, if the `Authorization` header has a Version 2 signature.
+    pub header_v2_path: Option<Box<str>>,
     /// The query parameters.
     pub query: Query,
     /// The request headers.
@@ -76,9 +78,12 @@ impl RequestParts {
         let query = Query::parse(parts.uri.query().unwrap_or_default())?;
         let host_bucket = bucket_of_host(&host);
         let tls_version = parts.extensions.get::<TlsVersion>().copied();
+        let authorization = parts.headers.get(header::AUTHORIZATION);
+        let is_version_2 = authorization.is_some_and(|it| it.as_bytes().starts_with(b"AWS "));
         Ok(Self {
             method: parts.method,
             path,
+            header_v2_path: is_version_2.then(|| parts.uri.path().into()),
             query,
             headers: parts.headers,
             host,

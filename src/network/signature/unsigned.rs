@@ -29,23 +29,28 @@ pub fn unsigned_payload(request: &RequestParts) -> Result<Option<Payload>, AuthE
     if is_signed {
         return Ok(None);
     }
+    unsigned_framing(request).map(Some)
+}
+
+/// Returns the payload framing of a request that has no key for chunk signatures.
+pub(super) fn unsigned_framing(request: &RequestParts) -> Result<Payload, AuthError> {
     // SDKs omit `x-amz-content-sha256` from anonymous requests, so only `Content-Encoding` reveals
     // the framing.
     let framed = request.header("content-encoding").is_some_and(|codings| {
         codings.split(',').any(|coding| coding.trim().eq_ignore_ascii_case("aws-chunked"))
     });
     match request.header("x-amz-content-sha256") {
-        None if framed => Ok(Some(Payload::Chunked { signer: None, trailers: true })),
-        None | Some("UNSIGNED-PAYLOAD") => Ok(Some(Payload::Unsigned)),
+        None if framed => Ok(Payload::Chunked { signer: None, trailers: true }),
+        None | Some("UNSIGNED-PAYLOAD") => Ok(Payload::Unsigned),
         Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => {
-            Ok(Some(Payload::Chunked { signer: None, trailers: true }))
+            Ok(Payload::Chunked { signer: None, trailers: true })
         }
         Some(hash) => {
             let mut sum = [0; 32];
-            let message = "A request without a signature cannot have a signed body.";
+            let message = "A request without a Version 4 signature cannot have a signed body.";
             hex::decode_to_slice(hash, &mut sum)
                 .map_err(|_| AuthError::with(AuthCode::InvalidRequest, message))?;
-            Ok(Some(Payload::Signed(sum)))
+            Ok(Payload::Signed(sum))
         }
     }
 }

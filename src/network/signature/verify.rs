@@ -1,6 +1,7 @@
 //! Signature verification, which runs before any other processing of a request.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::header;
 
@@ -9,6 +10,7 @@ use super::canonical::{self, HeaderTransit};
 use super::credential_scope::{ALGORITHM, S3_SERVICE, Scope, SignatureFields};
 use super::dates;
 use super::error::{AuthCode, AuthError, expired};
+use super::header_v2;
 use super::key_cache::KeyCache;
 use super::lookup::{KeyLookup, session_token};
 use super::presigned_v2;
@@ -24,13 +26,23 @@ pub(super) const EXPIRES_SECONDS_MAX: i64 = 7 * 86_400;
 pub struct Authenticator {
     region: Option<String>,
     pub(super) keys: KeyCache,
+    accepts_version_2_headers: AtomicBool,
 }
 
 impl Authenticator {
     /// Creates an authenticator that accepts signatures for `region`, or for any region if it is
     /// `None`.
     pub fn new(region: Option<&str>) -> Self {
-        Self { region: region.map(str::to_owned), keys: KeyCache::default() }
+        Self {
+            region: region.map(str::to_owned),
+            keys: KeyCache::default(),
+            accepts_version_2_headers: AtomicBool::new(false),
+        }
+    }
+
+    /// Accepts Signature Version 2 in the `Authorization` header from now on.
+    pub fn accept_version_2_headers(&self) {
+        self.accepts_version_2_headers.store(true, Ordering::Relaxed);
     }
 
     /// Verifies the signature of `request` at time `now` (Unix seconds). `find` looks up a
@@ -71,7 +83,12 @@ impl Authenticator {
         find: L,
     ) -> Result<Authenticated<L::Credential>, AuthError> {
         if !value.starts_with(ALGORITHM) {
-            return Err(unsupported(value));
+            return match value.strip_prefix("AWS ") {
+                Some(rest) if self.accepts_version_2_headers.load(Ordering::Relaxed) => {
+                    header_v2::authenticate(request, rest, now, find)
+                }
+                _ => Err(unsupported(value)),
+            };
         }
         let fields = SignatureFields::from_header(value, S3_SERVICE)?;
         self.check_region(request, &fields, AuthCode::AuthorizationHeaderMalformed)?;
@@ -199,28 +216,31 @@ fn multiple_mechanisms() -> AuthError {
 pub(super) fn unsupported(value: &str) -> AuthError {
     let message = "The authorization mechanism you have provided is not supported. Please use \
                    AWS4-HMAC-SHA256.";
-    let known = value.starts_with("AWS ") || value.starts_with("AWS4-");
-    match known {
+    if value.starts_with("AWS ") {
+        // Clients such as s3cmd compare the whole message before they switch to Version 4.
+        let remedy = "To accept Signature Version 2 in the S3 API, set s3.signature_v2 = true.";
+        return AuthError::with(AuthCode::InvalidRequest, message).detail("Remedy", remedy);
+    }
+    match value.starts_with("AWS4-") {
         true => AuthError::with(AuthCode::InvalidRequest, message),
         false => AuthError::argument("Authorization", "", "Unsupported Authorization Type"),
     }
 }
 
+pub(super) fn missing_date() -> AuthError {
+    let message = "AWS authentication requires a valid Date or x-amz-date header";
+    AuthError::with(AuthCode::AccessDenied, message)
+}
+
 /// Returns the request date in ISO 8601 basic format and in Unix seconds, from `x-amz-date` if
 /// present and otherwise from `Date`.
 pub(super) fn header_date(request: &RequestParts) -> Result<(String, i64), AuthError> {
-    let missing = || {
-        AuthError::with(
-            AuthCode::AccessDenied,
-            "AWS authentication requires a valid Date or x-amz-date header",
-        )
-    };
     if let Some(date) = request.header("x-amz-date") {
-        return Ok((date.to_owned(), dates::parse_basic(date).ok_or_else(missing)?));
+        return Ok((date.to_owned(), dates::parse_basic(date).ok_or_else(missing_date)?));
     }
-    let date = request.header("date").ok_or_else(missing)?;
+    let date = request.header("date").ok_or_else(missing_date)?;
     let seconds = dates::parse_http(date).or_else(|| dates::parse_basic(date));
-    seconds.and_then(dates::basic).zip(seconds).ok_or_else(missing)
+    seconds.and_then(dates::basic).zip(seconds).ok_or_else(missing_date)
 }
 
 pub(super) fn check_skew(date: i64, now: i64) -> Result<(), AuthError> {

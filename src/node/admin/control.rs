@@ -4,14 +4,13 @@
 //! sibling modules.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::AtomicBool;
 
 use async_trait::async_trait;
 
-use crate::peer_readiness::PeerReadiness;
-use crate::reloader::Reloader;
-use crate::secrets::Secrets;
+use crate::cluster::peer_readiness::PeerReadiness;
+use crate::process::reloader::Reloader;
+use crate::process::secrets::Secrets;
 use crate::start::Node;
 use quorate_admin::admin_api::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
@@ -36,15 +35,13 @@ use quorate_registry::Registry;
 use quorate_registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
 use quorate_registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId};
 use quorate_sync::bucket_replication::Replicator;
-use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
+use quorate_topology::{
+    HealingReport, LayoutInfo, PlanPreview, PlanReport, StageRequest, Transfers,
+};
 
 use super::history::format_timestamp;
-use super::limits::updated_quota;
 use super::owners::with_secret;
 use super::traffic::TrafficHistory;
-
-/// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
-const VOTE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The admin API's handle to a running node.
 pub(crate) struct AdminBackend {
@@ -61,38 +58,12 @@ pub(crate) struct AdminBackend {
     pub(crate) secrets: Secrets,
     pub(crate) reloader: Arc<Reloader>,
     pub(crate) peers: Arc<PeerReadiness>,
-    pub(crate) drain: crate::drain::Drain,
+    pub(crate) drain: crate::process::drain::Drain,
+    pub(crate) supervision: crate::process::supervision::Supervision,
     pub(crate) stop_cache: super::stop_check::StopCache,
 }
 
 impl AdminBackend {
-    /// Returns the reason why this node cannot serve requests, if there is one.
-    pub(crate) fn unavailable_reason(&self) -> Option<String> {
-        self.non_member_reason().or_else(|| {
-            let stopped = self.node.stopped_disk().map(|error| error.to_string());
-            let time =
-                || self.node.coordinator.context().check_clock().err().map(|it| it.to_string());
-            stopped
-                .or_else(|| self.node.hang_reason())
-                .or_else(time)
-                .or_else(|| self.node.registry().unready())
-        })
-    }
-
-    /// Returns a reason for being unready while a restarted node cannot vote yet.
-    ///
-    /// A rolling restart must not proceed to the next node until this node counts toward majorities
-    /// again. The wait is bounded, so a node whose peers are down still serves the requests that it
-    /// can.
-    fn vote_wait_reason(&self) -> Option<String> {
-        let since = self.peers.connected().unwrap_or(self.started);
-        let is_starting = self.node.environment().clock.monotonic().since(since) < VOTE_WAIT_MAX;
-        let is_waiting = is_starting && !*self.node.membership.confirmed().borrow();
-        is_waiting.then(|| {
-            "the other members have not confirmed yet that this node's data directory is current".to_owned()
-        })
-    }
-
     pub(super) fn bucket_record(&self, name: &str) -> Result<Arc<BucketRecord>, AdminError> {
         self.node.registry().bucket(name).ok_or_else(|| {
             AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"))
@@ -213,18 +184,7 @@ impl ClusterControl for AdminBackend {
     }
 
     fn unready(&self) -> Option<String> {
-        let is_provisioning = || !self.is_provisioned.load(Ordering::Relaxed);
-        let has_sloppy_bucket =
-            || self.node.registry().buckets().iter().any(|it| it.level.is_sloppy());
-        let reason = "the root credential and the initial buckets are still being created";
-        self.unavailable_reason()
-            .or_else(|| self.drain.unready_reason())
-            .or_else(|| {
-                self.peers
-                    .unready_reason(self.node.environment().clock.monotonic(), has_sloppy_bucket)
-            })
-            .or_else(|| is_provisioning().then(|| reason.to_owned()))
-            .or_else(|| self.vote_wait_reason())
+        self.own_unready_reason().or_else(|| self.supervision.unready_reason())
     }
 
     async fn ring(&self) -> Result<RingReport, AdminError> {
@@ -285,18 +245,11 @@ impl ClusterControl for AdminBackend {
     }
 
     async fn plan(&self, extra_changes: StageRequest) -> Result<PlanReport, AdminError> {
-        self.current_layout()?;
-        self.node.topology.await_newcomers(&extra_changes).await;
-        let layout = self.current_layout()?;
-        self.node
-            .topology
-            .plan_with(&layout, &extra_changes)
-            .map_err(|error| self.topology_error(error))
+        Ok(self.preview_members(Some(extra_changes)).await?.report)
     }
 
-    async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
-        let layout = self.current_layout()?;
-        self.node.topology.cancel_plan(&layout).map_err(|error| self.topology_error(error))
+    async fn preview_plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
+        self.preview_members(more).await
     }
 
     async fn transfers(&self) -> Result<Transfers, AdminError> {
@@ -418,10 +371,8 @@ impl ClusterControl for AdminBackend {
             let changed = registry.change_settings(&bucket, SettingsChange::Class(class)).await;
             bucket = changed.map_err(|error| self.registry_error(error))?;
         }
-        let quota = bucket.settings.quota;
-        let new_quota = updated_quota(quota, request.max_bytes, request.max_objects);
-        if new_quota != quota {
-            let changed = registry.change_settings(&bucket, SettingsChange::Quota(new_quota)).await;
+        if request.max_bytes.is_some() || request.max_objects.is_some() {
+            let changed = self.change_bucket_quota(&bucket, &request).await;
             bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         if let Some(level) = request.level {
@@ -586,9 +537,7 @@ impl ClusterControl for AdminBackend {
         request: SetKeyRequest,
     ) -> Result<KeyInfo, AdminError> {
         let credential = self.credential(access_key_id)?;
-        let current = self.node.registry().quota_of(&credential.owner).unwrap_or_default().1;
-        let quota = updated_quota(current, request.max_bytes, request.max_objects);
-        let changed = self.node.registry().set_quota(access_key_id, quota).await;
+        let changed = self.change_account_quota(&credential, &request).await;
         changed.map_err(|error| self.registry_error(error))?;
         self.key(access_key_id).await
     }

@@ -1,17 +1,18 @@
 //! The backend of `quorate disk`: lists, retires and replaces the disks of this node, and reports
 //! the usage of the cluster.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::disks::normalized_path;
-use crate::media::PublishedMedia;
 use crate::start::Node;
+use crate::storage::disks::normalized_path;
+use crate::storage::media::PublishedMedia;
 use quorate_admin::admin_api::{
     AdminError, ClassUsage, DiskChange, DiskInfo, DisksOverview, DisksReport, ErrorKind,
     MediumUsage, UsageReport,
 };
 use quorate_base::types::{ByteCount, Medium};
-use quorate_cluster::membership::Liveness;
+use quorate_cluster::membership::{DiskSize, Liveness, facts};
 use quorate_registry::settings::StorageClass;
 use quorate_store::{DiskChangeError, DiskDetails};
 
@@ -98,13 +99,24 @@ impl Node {
         let mut media = Medium::ALL.map(|medium| MediumUsage { medium, ..MediumUsage::default() });
         let (peers, layout) = (self.peers(), self.membership.holder().current());
         let (mut metadata, mut unreported) = (0_u64, Vec::new());
+        let mut file_systems = BTreeSet::new();
         for member in layout.iter().flat_map(|layout| layout.members()) {
             let peer =
                 peers.iter().find(|it| it.node == member.node && it.liveness == Liveness::Up);
-            let Some(published) = peer.and_then(PublishedMedia::of) else {
+            let Some(mut published) = peer.and_then(PublishedMedia::of) else {
                 unreported.push(self.coordinator.peers().name_of(member.node));
                 continue;
             };
+            let file_system = peer
+                .and_then(|it| Some((it.facts.get(facts::SERVER)?, DiskSize::of(it)?.file_system)));
+            if file_system.is_some_and(|it| !file_systems.insert(it)) {
+                // Another node of the same server has reported this space.
+                published.media = published.media.map(|it| MediumUsage {
+                    total: ByteCount(0),
+                    free: ByteCount(0),
+                    ..it
+                });
+            }
             metadata = metadata.saturating_add(published.metadata);
             media.iter_mut().zip(&published.media).for_each(|(sum, usage)| sum.absorb(usage));
         }

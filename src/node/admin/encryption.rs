@@ -51,9 +51,9 @@ fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
         let more = lines.split_off(ERROR_LINES_MAX).len();
         lines.push(format!("and {more} more: quorate encryption list --full"));
     }
-    let lines = lines.join("\n  ");
+    let lines = lines.join("; ");
     let message =
-        format!("cannot retire generation {generation} of key '{name}': {cause}\n  {lines}");
+        format!("cannot retire generation {generation} of key '{name}': {cause} ({lines})");
     let next = format!("{remedy}; --lose-what-it-opens retires it anyway and loses those records");
     AdminError::new(kind, message).next(next)
 }

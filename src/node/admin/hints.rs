@@ -37,7 +37,7 @@ impl Node {
         nodes.extend(up.map(|peer| peer.node));
         let responses = join_all(nodes.into_iter().map(|node| async move {
             let clock = &*self.environment().clock;
-            let request = self.coordinator.kept_by(node);
+            let request = self.coordinator.hint_stats_of(node);
             let responses = timeout_at(clock, deadline_in(clock, RESPONSE_TIMEOUT), request).await;
             (node, responses.flatten())
         }));

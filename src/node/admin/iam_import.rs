@@ -35,6 +35,7 @@ pub(super) async fn run(
     let changed = Box::pin(registry.change_account(&owner, |edit| {
         let rejected = apply(edit, &request);
         if rejected.is_empty() && !request.dry_run {
+            discarded = None;
             return Ok(());
         }
         discarded = Some(rejected);

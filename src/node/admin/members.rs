@@ -8,7 +8,10 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::ring::Layout;
 use quorate_cluster::tables::Outcome;
-use quorate_topology::{DangerPolicy, HealingReport, LayoutInfo, MemberSelector, TopologyError};
+use quorate_topology::{
+    DangerPolicy, HealingReport, LayoutInfo, MemberSelector, PlanPreview, StageRequest,
+    TopologyError,
+};
 
 use super::control::AdminBackend;
 use super::init::{any_peer_has_layout, init_advice};
@@ -36,7 +39,7 @@ impl AdminBackend {
     }
 
     /// Returns the current layout, or an error with advice if this node has no layout.
-    pub(super) fn current_layout(&self) -> Result<Arc<Layout>, AdminError> {
+    pub(crate) fn current_layout(&self) -> Result<Arc<Layout>, AdminError> {
         self.node.membership.holder().current().ok_or_else(|| {
             let peers = self.node.membership.gossip().peers();
             match any_peer_has_layout(&peers) {
@@ -52,6 +55,22 @@ impl AdminBackend {
                 .next(init_advice(&peers)),
             }
         })
+    }
+
+    /// Previews a commit with `more` changes, or without them a cancellation.
+    pub(super) async fn preview_members(
+        &self,
+        more: Option<StageRequest>,
+    ) -> Result<PlanPreview, AdminError> {
+        let (layout, topology) = (self.current_layout()?, &self.node.topology);
+        let preview = match more {
+            None => topology.preview_cancellation(&layout),
+            Some(more) => {
+                topology.await_joining_nodes(&more).await;
+                topology.preview_with(&*self.current_layout()?, &more)
+            }
+        };
+        preview.map_err(|error| self.topology_error(error))
     }
 
     pub(super) async fn change_members(

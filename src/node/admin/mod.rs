@@ -6,6 +6,7 @@
 //! status` are in `health`.
 
 mod backlogs;
+mod compression;
 pub(super) mod control;
 mod diagnostics;
 mod disks;
@@ -23,7 +24,9 @@ mod object_health;
 mod owners;
 mod partitions;
 pub(super) mod peer_queries;
+mod readiness;
 mod rebuild_approval;
+mod rebuild_state;
 mod repair;
 pub(super) mod routes;
 mod secret_rotation;
@@ -32,9 +35,11 @@ mod sites;
 pub(super) mod status;
 mod stop_check;
 mod stop_evidence;
+mod storage;
 mod survival;
 mod targets;
 mod time;
 pub(super) mod traffic;
 mod upgrade;
 mod workers;
+pub use sites::cipher_of_secret;

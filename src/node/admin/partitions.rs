@@ -32,7 +32,8 @@ impl Node {
                 replica_set.owners(DEFAULT_REPLICATION_FACTOR).iter().map(&mut index_of).collect()
             };
             let owners = replicas_in(layout);
-            let goal = layout.course().goal.as_deref().map(replicas_in).filter(|it| *it != owners);
+            let goal =
+                layout.rebalance().goal.as_deref().map(replicas_in).filter(|it| *it != owners);
             let verified_at = verification_times.get(&partition).copied().flatten();
             let proof_seconds = verified_at.map(|at| now.saturating_sub(at.millis()) / 1_000);
             PartitionInfo { owners, goal, proof_seconds }

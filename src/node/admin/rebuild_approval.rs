@@ -8,14 +8,37 @@ use quorate_cluster::membership::{ApprovalError, REBUILD_APPROVAL_LIFETIME};
 use super::control::AdminBackend;
 
 impl AdminBackend {
-    /// Approves the rebuild of the member with this name or id.
+    /// Approves the rebuild of the member with this name or id, or of all disks of this server.
     pub(super) fn record_rebuild_approval(
         &self,
         name: &str,
     ) -> Result<RebuildApproval, AdminError> {
-        let id = self.member_to_rebuild(name)?;
+        let unknown = match self.member_to_rebuild(name) {
+            Ok(id) => return self.approve_member(name, id),
+            Err(error) => error,
+        };
+        let layout = self.current_layout()?;
+        let disks = || layout.members().iter().filter(|member| member.server() == Some(name));
+        if disks().any(|disk| self.node.coordinator.is_live(disk.node)) {
+            let message = format!("cannot rebuild {name}: the server is running");
+            return Err(AdminError::new(ErrorKind::Conflict, message).next(
+                "to rebuild one of its disks, run on that server: quorate disk replace PATH",
+            ));
+        }
+        let approvals = disks().map(|disk| self.approve_member(name, disk.node));
+        let last = approvals.collect::<Result<Vec<_>, _>>()?.pop().ok_or(unknown)?;
+        Ok(RebuildApproval { name: name.to_owned(), ..last })
+    }
+
+    fn approve_member(&self, name: &str, id: NodeId) -> Result<RebuildApproval, AdminError> {
+        let layout = self.current_layout()?;
+        let has_sources = layout.members().iter().any(|it| it.node != id && it.capacity.owns());
         self.node.membership.approve_rebuild(id).map_err(|error| {
             let next = match error {
+                ApprovalError::Running if !has_sources => {
+                    "keep its data directory, which holds the only copy; if it is damaged, stop \
+                     the node and run 'quorate salvage export'"
+                }
                 ApprovalError::Running => {
                     "stop that node, empty its data directory, wait until 'quorate status' shows \
                      it as down, and repeat this command"
@@ -36,7 +59,7 @@ impl AdminBackend {
 
     /// Resolves a name or id to a member. Non-members are ignored, because a node that started
     /// empty while no peer responded has the same name under a new id.
-    fn member_to_rebuild(&self, name: &str) -> Result<NodeId, AdminError> {
+    pub(super) fn member_to_rebuild(&self, name: &str) -> Result<NodeId, AdminError> {
         let (layout, names) = (self.current_layout()?, self.node.names());
         let matches_name = |id: &NodeId| {
             names.get(id).is_some_and(|known| known == name)

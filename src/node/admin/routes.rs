@@ -12,8 +12,21 @@ pub(crate) fn handlers() -> Routes<AdminBackend> {
         .serve(endpoints::SET_ZONE_MAINTENANCE, async |call| {
             call.control.set_maintenance(MemberSelector::Zone(&call.path[0]), call.input?).await
         })
+        .serve(endpoints::REBUILD_STATE, async |call| {
+            call.control.rebuild_state(&call.path[0]).await
+        })
         .serve(endpoints::CONFIRM_TIME, async |call| {
             call.control.node.confirm_time(call.input?).await
+        })
+        .serve(endpoints::GET_COMPRESSION, async |call| {
+            call.control.compression_report(&call.path[0]).await
+        })
+        .serve(endpoints::SET_COMPRESSION, async |call| {
+            call.control.change_compression(&call.path[0], call.input?).await
+        })
+        .serve(endpoints::SERVER, async |call| call.control.supervision.report())
+        .serve(endpoints::CHANGE_SERVER_DISK, async |call| {
+            call.control.change_server_disk(call.input?).await
         })
         .serve(endpoints::UPGRADE_STATUS, async |call| call.control.upgrade_status())
         .serve(endpoints::HOLD_UPGRADE, async |call| call.control.hold_upgrade().await)
@@ -29,6 +42,12 @@ pub(crate) fn handlers() -> Routes<AdminBackend> {
             Ok(report)
         })
         .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
+        .serve(endpoints::STORAGE, async |call| {
+            Ok(call.control.node.storage_report(&call.control.reloader.initial.node))
+        })
+        .serve(endpoints::BUCKET_SURVIVAL, async |call| {
+            call.control.node.bucket_survival(&call.path[0])
+        })
         .serve(endpoints::BACKLOGS, async |call| Ok(call.control.node.backlogs_report()))
         .serve(endpoints::LINKS, async |call| Ok(call.control.node.links_report().await))
         .serve(endpoints::SETTINGS, async |call| Ok(call.control.settings_report().await))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use crate::config::{GeneratedSettings, GeneratedSettingsError};
-use crate::secrets::Secrets;
+use crate::process::secrets::Secrets;
 use quorate_admin::admin_api::{
     AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport,
 };
@@ -124,7 +124,7 @@ impl AdminBackend {
     async fn secret_report(&self) -> Result<SecretReport, AdminError> {
         let (layout, names) = (self.current_layout()?, &self.node.names());
         let members = layout.members().iter().map(|member| member.node);
-        let members = members.filter(|node| !layout.course().lost.contains(node));
+        let members = members.filter(|node| !layout.rebalance().lost.contains(node));
         let queries = members.map(|node| async move {
             let name = name_of(names, node);
             match self.node.registry().secret_state_of(node).await {
@@ -168,7 +168,8 @@ impl AdminBackend {
     }
 
     async fn generate_secret(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
-        if report.nodes.len() > 1 {
+        if report.nodes.len() > 1 && !report.nodes.iter().all(|it| self.supervision.runs(&it.name))
+        {
             let message = "cannot generate a secret: the cluster has several members, and all of them need \
                  the same new secret";
             let next = "generate a secret with 'openssl rand -hex 32', set it as cluster.secret, and \
@@ -186,6 +187,7 @@ impl AdminBackend {
             GeneratedSettings::replace_secret(&it.data_dir, &it.current, &*entropy)
         };
         self.with_stored_secrets(generate).await?;
+        self.share_generated_settings().await?;
         Ok(SecretReport {
             stage: RotationStage::Restarting,
             summary: "A new secret was saved in the data directory. The node does not use it yet."
@@ -210,6 +212,7 @@ impl AdminBackend {
                 "cannot drop the previous secret: this node's data directory does not store it";
             return Err(AdminError::new(ErrorKind::Conflict, message).next(report.next));
         }
+        self.share_generated_settings().await?;
         let summary = "The previous secret was removed from the data directory. The node accepts it until it restarts.";
         Ok(SecretReport { summary: summary.to_owned(), ..report })
     }

@@ -14,8 +14,8 @@ use quorate_network::http::Tls;
 
 use super::control::AdminBackend;
 use super::peer_queries::PeerQuery;
-use crate::certificates;
-use crate::reloader::{Reloader, is_reloadable};
+use crate::ports::certificates;
+use crate::process::reloader::{Reloader, is_reloadable};
 
 /// One node's settings. The node removes its secrets before it sends them.
 #[derive(Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl AdminBackend {
         self.run_reload_step(|reloader, certificate| {
             reloader.check()?;
             if certificate.is_some() {
-                certificates::read(&reloader.initial.config).map_err(|error| error.to_string())?;
+                certificates::read(&reloader.initial).map_err(|error| error.to_string())?;
             }
             Ok(NodeReload::default())
         })
@@ -71,7 +71,7 @@ impl AdminBackend {
         self.run_reload_step(|reloader, certificate| {
             let reloaded = reloader.reload()?;
             let certificate_changed =
-                certificate.is_some_and(|it| certificates::renew(&reloader.initial.config, it));
+                certificate.is_some_and(|it| certificates::renew(&reloader.initial, it));
             Ok(NodeReload { certificate_changed, ..reloaded })
         })
         .await

@@ -35,6 +35,6 @@ impl Node {
 }
 
 /// Returns the cipher for stored secrets that a cluster with this `cluster.secret` uses.
-pub(super) fn cipher_of_secret(cluster_secret: &str) -> Option<SecretBox> {
+pub fn cipher_of_secret(cluster_secret: &str) -> Option<SecretBox> {
     SecretBox::new(&ClusterSecret::parse(cluster_secret).ok()?.derive(STORED_SECRETS)).ok()
 }

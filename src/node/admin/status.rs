@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::disk_watcher;
 use crate::start::{DEFAULT_REPLICATION_FACTOR, Node};
+use crate::storage::disk_watcher;
 use quorate_admin::admin_api::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, MemberState, NodeStatus, RingNode,
-    RingReport,
+    RingReport, StorageServer,
 };
 use quorate_base::ring::{Capacity, Layout, Member};
 use quorate_base::types::{ByteCount, NodeId, Zone};
@@ -15,11 +15,11 @@ use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::{Level, ReplicaSet};
 use quorate_topology::is_removed;
 
-use super::health::advice::{FailureState, stalled_plan};
+use super::health::advice::{FailureState, protect_last_replicas, stalled_plan};
 use super::health::availability::QuorumAvailability;
 use super::health::codes::HealthCode;
 use super::health::repair::RepairHealth;
-use super::health::{healing, node_checks};
+use super::health::{healing, node_checks, servers};
 use super::init::{any_peer_has_layout, no_layout_finding, removed_finding};
 
 fn fact<'a>(peer: &'a PeerState, name: &str) -> Option<&'a str> {
@@ -111,7 +111,13 @@ impl Node {
         let peers = self.peers();
         let layout = self.membership.holder().current();
         let nodes = self.node_statuses(&peers, layout.as_deref());
-        let mut findings = self.node_findings(&peers, &nodes);
+        let servers = self.storage_servers(&nodes, &peers, layout.as_deref());
+        let mut findings = self.node_findings(&peers, &nodes, &servers);
+        protect_last_replicas(&mut findings, &|name| {
+            let mut named = nodes.iter().filter(|node| node.name == name);
+            layout.as_ref().is_some_and(|layout| layout.storage_nodes() == 1)
+                || named.any(|node| self.holds_last_replica(layout.as_deref(), node.node_id))
+        });
         let availability = layout.as_deref().map(|layout| self.quorum_availability(layout, &peers));
         let name = |id: NodeId| {
             let node = nodes.iter().find(|node| node.node_id == id);
@@ -120,7 +126,8 @@ impl Node {
         let without_quorum =
             availability.as_ref().map(|availability| availability.named(&name)).unwrap_or_default();
         match &availability {
-            None => findings.insert(0, no_layout_finding(&self.settings.name, &peers)),
+            None => findings
+                .insert(0, no_layout_finding(machine_name(&servers, &self.settings.name), &peers)),
             Some(availability) => findings.extend(availability.findings(&without_quorum)),
         }
         let local_node = self.coordinator.context().node;
@@ -128,7 +135,10 @@ impl Node {
         let members = layout.as_deref().map(|layout| self.topology.healing_report(layout).members);
         let members = members.unwrap_or_default();
         findings.extend(members.iter().filter_map(healing::finding));
-        let failure_state = FailureState::of(&nodes, layout.as_deref()).with_healing(&members);
+        servers::translate(&mut findings, &servers);
+        let failure_state = FailureState::of(&nodes, layout.as_deref())
+            .with_healing(&members)
+            .with_servers(&servers);
         findings.extend(
             failure_state.findings(&|node| self.holds_last_replica(layout.as_deref(), node)),
         );
@@ -136,8 +146,12 @@ impl Node {
         let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
         findings.extend(self.import_findings());
         findings.extend(plan.as_ref().and_then(stalled_plan));
-        let mut health =
-            health(&nodes, layout.as_deref().zip(availability.as_ref()), findings, repair_health);
+        let mut health = health(
+            liveness_counts(&nodes, &servers),
+            layout.as_deref().zip(availability.as_ref()),
+            findings,
+            repair_health,
+        );
         failure_state.adapt_next_steps(&mut health.findings);
         let next = health.findings.first().map(|finding| finding.next.clone());
         ClusterStatus {
@@ -151,7 +165,7 @@ impl Node {
             without_quorum,
             plan,
             answered_by: local_node,
-            next: next.or_else(|| add_nodes_advice(&nodes)),
+            next: next.or_else(|| add_nodes_advice(&nodes, &servers)),
             nodes,
         }
     }
@@ -165,11 +179,17 @@ impl Node {
     /// available.
     pub(super) fn step_to_restore_majority(&self) -> Option<String> {
         let layout = self.membership.holder().current();
-        let nodes = self.node_statuses(&self.peers(), layout.as_deref());
-        FailureState::of(&nodes, layout.as_deref()).restore_majority()
+        let peers = self.peers();
+        let nodes = self.node_statuses(&peers, layout.as_deref());
+        let servers = self.storage_servers(&nodes, &peers, layout.as_deref());
+        FailureState::of(&nodes, layout.as_deref()).with_servers(&servers).restore_majority()
     }
 
-    fn node_statuses(&self, peers: &[PeerState], layout: Option<&Layout>) -> Vec<NodeStatus> {
+    pub(super) fn node_statuses(
+        &self,
+        peers: &[PeerState],
+        layout: Option<&Layout>,
+    ) -> Vec<NodeStatus> {
         let members = layout.map(Layout::members).unwrap_or_default();
         let mut nodes: Vec<NodeStatus> = peers
             .iter()
@@ -264,7 +284,7 @@ impl Node {
 
     /// Returns the names of all nodes that this node has ever seen, including nodes that gossip no
     /// longer lists.
-    pub(super) fn names(&self) -> BTreeMap<NodeId, String> {
+    pub(crate) fn names(&self) -> BTreeMap<NodeId, String> {
         self.coordinator.peers().names()
     }
 
@@ -308,7 +328,7 @@ pub(crate) fn name_of(peer: &PeerState) -> String {
 }
 
 fn state_of_member(layout: &Layout, node: NodeId) -> MemberState {
-    let target = layout.course().goal.as_deref();
+    let target = layout.rebalance().goal.as_deref();
     match target.is_some_and(|target| target.member(node).is_none()) {
         true => MemberState::Leaving,
         false => MemberState::Member,
@@ -327,22 +347,39 @@ fn member_state(peer: &PeerState, layout: Option<&Layout>, peers: &[PeerState]) 
     }
 }
 
+/// Returns the name of the server that supervises the node `name`, or else `name`.
+fn machine_name<'a>(servers: &'a [StorageServer], name: &'a str) -> &'a str {
+    servers::disk_named(servers, name).map_or(name, |(server, _)| server.name.as_str())
+}
+
+/// Returns the first parts of the health line, which count the servers, disks and other nodes.
+fn liveness_counts(nodes: &[NodeStatus], servers: &[StorageServer]) -> Vec<String> {
+    let is_counted = |node: &&NodeStatus| {
+        node.member.is_member() && servers::disk_named(servers, &node.name).is_none()
+    };
+    let members: Vec<&NodeStatus> = nodes.iter().filter(is_counted).collect();
+    let up = members.iter().filter(|node| node.liveness == Liveness::Up).count();
+    let mut parts = Vec::from_iter(servers::headline(servers));
+    if parts.is_empty() || !members.is_empty() {
+        parts.push(format!("{up}/{} nodes up", members.len()));
+    }
+    parts
+}
+
 /// Returns the command that adds the waiting nodes, or `None` if no node is waiting.
-fn add_nodes_advice(nodes: &[NodeStatus]) -> Option<String> {
+fn add_nodes_advice(nodes: &[NodeStatus], servers: &[StorageServer]) -> Option<String> {
     let waiting = nodes.iter().filter(|node| node.member == MemberState::Waiting);
-    let names: Vec<&str> = waiting.map(|node| node.name.as_str()).collect();
+    let mut names: Vec<&str> = waiting.map(|node| machine_name(servers, &node.name)).collect();
+    names.dedup();
     (!names.is_empty()).then(|| format!("quorate node add {}", names.join(" ")))
 }
 
 fn health(
-    nodes: &[NodeStatus],
+    mut parts: Vec<String>,
     layout: Option<(&Layout, &QuorumAvailability)>,
     mut findings: Vec<Finding>,
     repair_health: Option<&RepairHealth>,
 ) -> Health {
-    let members = || nodes.iter().filter(|node| node.member.is_member());
-    let up = members().filter(|node| node.liveness == Liveness::Up).count();
-    let mut parts = vec![format!("{up}/{} nodes up", members().count())];
     match layout {
         None => parts.push("no layout yet".to_owned()),
         Some((layout, availability)) => {
@@ -350,7 +387,11 @@ fn health(
             let served = partitions.saturating_sub(availability.without_paxos_majority.count());
             parts.push(format!("{served}/{partitions} partitions readable and writable (quorum)"));
             if layout.range_count() > 0 {
-                parts.push(format!("{} of them are index ranges", layout.range_count()));
+                let failing = match availability.without_paxos_majority.range_count() {
+                    0 => String::new(),
+                    count => format!(" ({count} without a quorum)"),
+                };
+                parts.push(format!("{} of them are index ranges{failing}", layout.range_count()));
             }
             parts.push(format!("layout version {}", layout.version().0));
         }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, join3};
 
-use crate::drain::is_draining;
-use crate::quorum::ability;
+use crate::cluster::quorum::ability;
+use crate::process::drain::is_draining;
 use crate::start::Node;
 use quorate_admin::admin_api::{
     AdminError, ErrorKind, HintsReport, StopObstacle, StopReport, StopRequest,
@@ -43,7 +43,10 @@ impl AdminBackend {
     pub(super) async fn check_stop(&self, request: StopRequest) -> Result<StopReport, AdminError> {
         let layout = self.current_layout()?;
         let names = request.nodes.iter().map(|name| MemberSelector::Name(name));
-        let own = self.node.coordinator.context().node.to_string();
+        // The disks of a server stop together.
+        let me = self.node.coordinator.context().node;
+        let server = layout.member(me).and_then(|member| member.server());
+        let own = server.map_or_else(|| me.to_string(), str::to_owned);
         let mut selectors: Vec<_> =
             names.chain(request.zone.as_deref().map(MemberSelector::Zone)).collect();
         if selectors.is_empty() {
@@ -102,8 +105,8 @@ impl Node {
         } else if obstacles.is_empty() {
             obstacles.extend(self.link_obstacle(&layout, (nodes, &absent), &evidence, ignored));
         }
-        let course = layout.course();
-        if course.goal.is_some() || course.shifts.values().any(|it| course.waits_for(it)) {
+        let rebalance = layout.rebalance();
+        if rebalance.goal.is_some() || rebalance.shifts.values().any(|it| rebalance.waits_for(it)) {
             let summary = "a layout change is moving data between nodes".to_owned();
             obstacles.push(obstacle("REBALANCING", summary, "quorate transfers --watch"));
         }
@@ -142,7 +145,7 @@ impl Node {
     ) -> Vec<StopObstacle> {
         let mut buckets = self.registry().buckets();
         buckets.retain(|bucket| !ignored.contains(&bucket.name.to_string()));
-        let (voters, mut has_majority) = (layout.deciders().nodes, true);
+        let (voters, mut has_majority) = (layout.voters().nodes, true);
         let alone =
             ClusterView { layout, down: nodes.clone(), uncounted: UncountedReplicas::new() };
         let now = ClusterView {

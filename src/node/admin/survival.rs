@@ -6,12 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::quorum::ability;
+use crate::cluster::quorum::ability;
 use crate::start::Node;
-use quorate_admin::admin_api::{BucketPart, BucketRedundancy, Survival, Tolerance};
+use quorate_admin::admin_api::{
+    AdminError, BucketPart, BucketRedundancy, BucketSurvival, ErrorKind, PartSurvival, Survival,
+    Tolerance,
+};
 use quorate_base::consensus::majority;
-use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::{Code, NodeId, Zone};
+use quorate_base::ring::{FailuresSurvived, Layout, Partition};
+use quorate_base::types::{Code, NodeId};
 use quorate_blob::fragment_write_quorum;
 use quorate_cluster::tables::{Level, METADATA_PARTITION, ReplicaSet};
 use quorate_registry::settings::KvMode;
@@ -31,13 +34,42 @@ pub(super) struct ClusterView<'a> {
     pub(super) uncounted: UncountedReplicas,
 }
 
-fn smaller(one: Option<Tolerance>, other: Option<Tolerance>) -> Option<Tolerance> {
-    let (one, other) = one.zip(other)?;
-    Some(Tolerance { nodes: one.nodes.min(other.nodes), zones: one.zones.min(other.zones) })
+/// The figures of a [`Survival`], which also count servers.
+#[derive(Clone, Copy)]
+struct Margins {
+    available: Option<FailuresSurvived>,
+    durable: Option<FailuresSurvived>,
+    recent_writes: Option<FailuresSurvived>,
 }
 
-fn weaker(one: Survival, other: Survival) -> Survival {
-    Survival {
+impl Margins {
+    fn in_nodes(self) -> Survival {
+        // A preference list has at most 20 nodes.
+        let convert =
+            |it: FailuresSurvived| Tolerance { nodes: it.disks as u8, zones: it.zones as u8 };
+        Survival {
+            available: self.available.map(convert),
+            durable: self.durable.map(convert),
+            recent_writes: self.recent_writes.map(convert),
+        }
+    }
+}
+
+/// One way in which a bucket stores data.
+struct Part {
+    name: String,
+    survives: Margins,
+}
+
+fn smaller(
+    one: Option<FailuresSurvived>,
+    other: Option<FailuresSurvived>,
+) -> Option<FailuresSurvived> {
+    Some(one?.weaker(other?))
+}
+
+fn weaker(one: Margins, other: Margins) -> Margins {
+    Margins {
         available: smaller(one.available, other.available),
         durable: smaller(one.durable, other.durable),
         recent_writes: smaller(one.recent_writes, other.recent_writes),
@@ -51,30 +83,19 @@ impl ClusterView<'_> {
         partition: Partition,
         nodes: &[NodeId],
         needed: usize,
-    ) -> Option<Tolerance> {
+    ) -> Option<FailuresSurvived> {
         let is_live = |node: &&NodeId| {
             !self.down.contains(node)
                 && self.uncounted.get(node).is_none_or(|it| !it.contains(&partition))
         };
-        let mut zones: BTreeMap<&Zone, usize> = BTreeMap::new();
-        for member in nodes.iter().filter(is_live).filter_map(|node| self.layout.member(*node)) {
-            *zones.entry(&member.zone).or_default() += 1;
-        }
-        let mut loads: Vec<usize> = zones.into_values().collect();
-        loads.sort_unstable();
-        let spare = loads.iter().sum::<usize>().checked_sub(needed)?;
-        let remaining = loads.iter().rev().scan(spare, |left, load| {
-            *left = left.checked_sub(*load)?;
-            Some(())
-        });
-        // A preference list has at most 20 nodes.
-        Some(Tolerance { nodes: spare as u8, zones: remaining.count() as u8 })
+        let live = nodes.iter().filter(is_live).filter_map(|node| self.layout.member(*node));
+        FailuresSurvived::of(&live.collect::<Vec<_>>(), needed)
     }
 
     /// Evaluates replicated bodies, which any one replica can serve.
-    fn replicas(&self, partition: Partition, n: usize, level: Level) -> Survival {
+    fn replicas(&self, partition: Partition, n: usize, level: Level) -> Margins {
         if n == 1 && self.layout.absences().sole_holders_of(partition).next().is_some() {
-            return Survival { available: None, durable: None, recent_writes: None };
+            return Margins { available: None, durable: None, recent_writes: None };
         }
         let set = ReplicaSet::of(self.layout, partition);
         let replicas = set.owners(n);
@@ -82,11 +103,11 @@ impl ClusterView<'_> {
         let unwritten = writers.len().saturating_sub(level.writes(replicas.len()));
         let durable = self.tolerance(partition, replicas, 1);
         let recent_writes = smaller(durable, self.tolerance(partition, writers, unwritten + 1));
-        Survival { available: durable, durable, recent_writes }
+        Margins { available: durable, durable, recent_writes }
     }
 
     /// Evaluates records, which also need their read and write quorums.
-    fn records(&self, partition: Partition, n: usize, level: Level) -> Survival {
+    fn records(&self, partition: Partition, n: usize, level: Level) -> Margins {
         let set = ReplicaSet::of(self.layout, partition);
         let count = set.owners(n).len();
         let level = level.widened(n, count);
@@ -94,7 +115,7 @@ impl ClusterView<'_> {
         let quorum =
             self.tolerance(partition, serving, level.reads(count).max(level.writes(count)));
         let stored = self.replicas(partition, n, level);
-        Survival { available: smaller(stored.available, quorum), ..stored }
+        Margins { available: smaller(stored.available, quorum), ..stored }
     }
 
     /// Evaluates the bodies in `code`. Returns `None` if the partition has too few nodes for it.
@@ -104,7 +125,7 @@ impl ClusterView<'_> {
         code: Code,
         n: usize,
         level: Level,
-    ) -> Option<Survival> {
+    ) -> Option<Margins> {
         let set = ReplicaSet::of(self.layout, partition);
         let nodes = set.all().get(..code.fragments())?;
         // A write waits for all fragments if the loss of a zone would leave none to spare.
@@ -113,11 +134,11 @@ impl ClusterView<'_> {
         let written = if is_tight { nodes.len() } else { fragment_write_quorum(code, level) };
         let durable = self.tolerance(partition, nodes, code.data());
         let recent_writes = self.tolerance(partition, nodes, nodes.len() - written + code.data());
-        Some(Survival { available: durable, durable, recent_writes })
+        Some(Margins { available: durable, durable, recent_writes })
     }
 
     /// Evaluates the object records and the key-value entries of a bucket.
-    fn metadata(&self, bucket: &BucketRecord) -> Option<Survival> {
+    fn metadata(&self, bucket: &BucketRecord) -> Option<Margins> {
         let (n, level) = (usize::from(bucket.n), bucket.level);
         let kv_level = if bucket.settings.kv == KvMode::Strong { Level::Strong } else { level };
         let index = shards(bucket).into_iter().flat_map(|it| self.layout.partitions_of_shard(&it));
@@ -165,16 +186,16 @@ impl ClusterView<'_> {
 
     /// Returns `data` with the tolerance of the metadata voters, if they tolerate less. Nodes serve
     /// requests without a majority of the voters only for `cluster.auth_stale_max`.
-    fn limit_by_voters(&self, data: Survival) -> Option<Survival> {
-        let voters = self.layout.deciders().nodes;
+    fn limit_by_voters(&self, data: Margins) -> Option<Margins> {
+        let voters = self.layout.voters().nodes;
         let available = self.tolerance(METADATA_PARTITION, &voters, majority(voters.len()));
         // Requests still succeed for a while after the majority is lost.
-        let available = available.or(Some(Tolerance { nodes: 0, zones: 0 }));
+        let available = Some(available.unwrap_or_default());
         (smaller(data.available, available) != data.available)
-            .then_some(Survival { available, ..data })
+            .then_some(Margins { available, ..data })
     }
 
-    fn parts(&self, bucket: &BucketRecord) -> Vec<BucketPart> {
+    fn parts(&self, bucket: &BucketRecord) -> Vec<Part> {
         let (layout, n, level) = (self.layout, usize::from(bucket.n), bucket.level);
         let bodies = layout.ring_partitions().map(|it| self.replicas(it, n, level));
         let mut parts = vec![
@@ -188,23 +209,45 @@ impl ClusterView<'_> {
         }
         let data = parts.iter().filter_map(|(_, survives)| *survives).reduce(weaker);
         parts.push((VOTERS.to_owned(), data.and_then(|it| self.limit_by_voters(it))));
-        let part =
-            |(name, survives): (String, Option<_>)| Some(BucketPart { name, survives: survives? });
+        let part = |(name, survives): (String, Option<_>)| Some(Part { name, survives: survives? });
         parts.into_iter().filter_map(part).collect()
     }
 }
 
 impl Node {
+    fn cluster_view<'a>(&self, layout: &'a Layout) -> ClusterView<'a> {
+        let (peers, members) = (self.peers(), layout.members().iter().map(|member| member.node));
+        let down = members.filter(|node| ability(&peers, *node) == NodeAbility::Down).collect();
+        ClusterView { layout, down, uncounted: self.topology.uncounted(layout) }
+    }
+
+    /// Reports the failures of disks and servers that a bucket survives.
+    pub(super) fn bucket_survival(&self, name: &str) -> Result<BucketSurvival, AdminError> {
+        let missing =
+            || AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"));
+        let bucket = self.registry().bucket(name).ok_or_else(missing)?;
+        let Some(layout) = self.membership.holder().current().filter(|it| it.has_servers()) else {
+            return Ok(BucketSurvival::default());
+        };
+        let parts = self.cluster_view(&layout).parts(&bucket);
+        let whole = parts.iter().map(|part| part.survives).reduce(weaker);
+        let whole = whole.map(|survives| Part { name: "whole bucket".to_owned(), survives });
+        let parts = whole.into_iter().chain(parts).map(|Part { name, survives }| PartSurvival {
+            name,
+            available: survives.available.map(Into::into),
+            durable: survives.durable.map(Into::into),
+            recent_writes: survives.recent_writes.map(Into::into),
+        });
+        Ok(BucketSurvival { parts: parts.collect() })
+    }
+
     /// Reports the redundancy of a bucket, or `None` if the bucket or the layout does not exist.
     pub(super) fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
         let (bucket, layout) = (self.registry().bucket(name)?, self.membership.holder().current()?);
-        let (peers, members) = (self.peers(), layout.members().iter().map(|member| member.node));
-        let down = members.filter(|node| ability(&peers, *node) == NodeAbility::Down).collect();
-        let view =
-            ClusterView { layout: &layout, down, uncounted: self.topology.uncounted(&layout) };
+        let view = self.cluster_view(&layout);
         let parts = view.parts(&bucket);
         let survives = parts.iter().map(|part| part.survives).reduce(weaker)?;
-        let nodes = |survival: Survival| survival.available.map(|it| it.nodes);
+        let nodes = |survival: Margins| survival.available.map(|it| it.disks);
         let limits = parts
             .iter()
             .filter(|part| nodes(part.survives) == nodes(survives) || part.name == VOTERS);
@@ -215,9 +258,12 @@ impl Node {
             metadata_replicas_wanted: replicas_needed(&layout, &bucket) as u8,
             narrow_because: self.narrow_metadata(&layout, &bucket).map(|cause| cause.reason),
             nodes_down: view.down.len() as u32,
-            survives,
+            survives: survives.in_nodes(),
             limited_by: limits.map(|part| part.name.clone()).collect(),
-            parts,
+            parts: parts
+                .iter()
+                .map(|it| BucketPart { name: it.name.clone(), survives: it.survives.in_nodes() })
+                .collect(),
         })
     }
 }

@@ -83,10 +83,10 @@ fn still_in_use(name: &str, uses: &[TargetUse]) -> AdminError {
          rules of these buckets:"
     );
     for TargetUse { bucket, purpose, pending, .. } in uses.iter().take(LISTED_USES_MAX) {
-        message += &format!("\n  {bucket} ({}, {pending} pending)", purpose.name());
+        message += &format!(" {bucket} ({}, {pending} pending)", purpose.name());
     }
     if uses.len() > LISTED_USES_MAX {
-        message += &format!("\n  and {} more", uses.len() - LISTED_USES_MAX);
+        message += &format!(" and {} more", uses.len() - LISTED_USES_MAX);
     }
     AdminError::new(ErrorKind::Dangerous, message).next(format!(
         "to keep the backlog, change the address with 'quorate target set {name} --url URL'; to \

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::cluster::upgrade::SUPPORTED_FACT;
 use crate::start::Node;
-use crate::upgrade::{ROLLBACK_REVISION_MIN, SUPPORTED_FACT};
 use quorate_admin::admin_api::{
     AdminError, ApiResult, ErrorKind, FinalizeRequest, Finding, MemberRelease, UpgradeReport,
     UpgradeStage,
@@ -11,7 +11,7 @@ use quorate_admin::admin_api::{
 use quorate_base::env::log;
 use quorate_base::ring::{Layout, Member};
 use quorate_base::types::name_of;
-use quorate_cluster::membership::facts::{self, CURRENT_REVISION};
+use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
 use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_registry::UpgradeHold;
 

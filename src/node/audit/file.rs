@@ -10,7 +10,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -35,8 +35,21 @@ struct LogFile {
 }
 
 impl LogFile {
+    /// Opens and locks the file, which the nodes of one server share.
     fn open(&self) -> io::Result<File> {
-        OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(&self.path)
+        loop {
+            let file =
+                OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(&self.path)?;
+            // A file system without locks must still receive the log.
+            drop(file.lock());
+            let opened = file.metadata()?;
+            // Another node may have rotated the file during the wait for the lock.
+            if !opened.is_file()
+                || fs::metadata(&self.path).is_ok_and(|it| it.ino() == opened.ino())
+            {
+                return Ok(file);
+            }
+        }
     }
 
     /// Creates the file if necessary, and ends its last line.
@@ -54,10 +67,12 @@ impl LogFile {
     }
 
     fn append(&self, batch: &[u8]) -> io::Result<()> {
+        let mut file = self.open()?;
         if self.must_rotate(batch.len() as u64) {
             self.rotate()?;
+            drop(file);
+            file = self.open()?;
         }
-        let mut file = self.open()?;
         let before = file.metadata()?;
         let written = file.write_all(batch);
         if written.is_err() && before.is_file() {

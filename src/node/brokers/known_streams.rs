@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::env::log;
 use quorate_catalog::Catalog;
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::Feature;
 use quorate_registry::{RegistryError, Target};
 
 const DOCUMENT: &str = "local/nats-streams";
@@ -45,8 +45,7 @@ impl KnownStream {
     /// Records that the target has a stream. After a failure, the next message tries again.
     pub(super) async fn record(&self) {
         let Ok(_writer) = self.writer.try_lock() else { return };
-        let older = || self.catalog.coordinator().member_below(facts::VERIFIED_COPY_REVISION);
-        if self.exists() || !matches!(older(), Ok(None)) {
+        if self.exists() || !self.catalog.coordinator().supports(Feature::KnownStreams) {
             return;
         }
         let registry = self.catalog.registry();

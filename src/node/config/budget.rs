@@ -6,8 +6,8 @@ use toml::Table;
 
 use quorate_base::types::ByteCount;
 
-use super::extensions::ExtendedConfig;
-use crate::memory::default_budget;
+use super::sections::Config;
+use crate::process::memory::default_budget;
 
 /// The smallest budget. Its shares are above the minimums of their keys.
 pub(super) const BUDGET_MIN: ByteCount = ByteCount::mib(64);
@@ -20,12 +20,13 @@ const BYTES_PER_REQUEST: u64 = 1 << 20;
 const REQUESTS_MIN: u32 = 512;
 const REQUESTS_MAX: u32 = 4_096;
 
-/// The keys with a computed default whose exported fields cannot be empty. An embedded node
-/// has none, because its program supplies every field.
+/// The keys with a computed default that the operator has not set. An embedded node has none,
+/// because its program supplies every field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UnsetKeys {
     pub(crate) write_buffers: bool,
     pub(crate) drain_time: bool,
+    pub(crate) capacity: bool,
     body_bytes: bool,
     requests: bool,
 }
@@ -37,31 +38,44 @@ impl UnsetKeys {
         Self {
             write_buffers: lacks("store", "write_buffers"),
             drain_time: lacks("node", "drain_time"),
+            capacity: lacks("node", "capacity"),
             body_bytes: lacks("limits", "body_bytes"),
             requests: lacks("limits", "requests"),
         }
     }
 }
 
-impl ExtendedConfig {
+impl Config {
+    /// Reduces the memory and the repair rate of a server to the share of one of its `nodes`.
+    pub fn divide_among(&mut self, nodes: u64) {
+        // A value below the minimum stays as it is, so that validation rejects it.
+        let share = |total: ByteCount, min| ByteCount(total.0 / nodes.max(1)).max(total.min(min));
+        let optional = |total: Option<ByteCount>| total.map(|it| share(it, ByteCount::mib(1)));
+        let budget = self.limits.memory.unwrap_or_else(|| default_budget().max(BUDGET_MIN));
+        self.limits.memory = Some(share(budget, BUDGET_MIN));
+        self.limits.read_cache = optional(self.limits.read_cache);
+        self.store.block_cache = optional(self.store.block_cache);
+        self.store.write_buffers = share(self.store.write_buffers, ByteCount::mib(4));
+        self.limits.body_bytes = share(self.limits.body_bytes, ByteCount::mib(8));
+        self.repair.fetch_rate = optional(self.repair.fetch_rate);
+    }
+
     /// Fills in `limits.memory` and every unset key that depends on it.
     #[must_use]
     pub fn with_memory_shares(mut self) -> Self {
-        let Self { config, extensions } = &mut self;
-        let budget =
-            *extensions.limits.memory.get_or_insert_with(|| default_budget().max(BUDGET_MIN));
+        let budget = *self.limits.memory.get_or_insert_with(|| default_budget().max(BUDGET_MIN));
         let (quarter, eighth) = (ByteCount(budget.0 / 4), ByteCount(budget.0 / 8));
-        config.store.block_cache.get_or_insert(quarter);
-        extensions.limits.read_cache.get_or_insert(eighth);
-        if extensions.unset.write_buffers {
-            config.store.write_buffers = eighth.min(WRITE_BUFFERS_MAX);
+        self.store.block_cache.get_or_insert(quarter);
+        self.limits.read_cache.get_or_insert(eighth);
+        if self.unset.write_buffers {
+            self.store.write_buffers = eighth.min(WRITE_BUFFERS_MAX);
         }
-        if extensions.unset.body_bytes {
-            config.limits.body_bytes = quarter.min(BODY_BYTES_MAX);
+        if self.unset.body_bytes {
+            self.limits.body_bytes = quarter.min(BODY_BYTES_MAX);
         }
-        if extensions.unset.requests {
+        if self.unset.requests {
             let requests = u32::try_from(budget.0 / BYTES_PER_REQUEST).unwrap_or(u32::MAX);
-            config.limits.requests = requests.clamp(REQUESTS_MIN, REQUESTS_MAX);
+            self.limits.requests = requests.clamp(REQUESTS_MIN, REQUESTS_MAX);
         }
         self
     }
@@ -69,16 +83,16 @@ impl ExtendedConfig {
 
 #[cfg(test)]
 mod tests {
-    use super::ExtendedConfig;
+    use super::Config;
 
     /// Returns the block cache, write buffers, read cache and bodies in MiB, and the requests.
     fn shares(text: &str) -> ([u64; 4], u32) {
-        let loaded = ExtendedConfig::from_table(text.parse().unwrap()).unwrap();
-        let ExtendedConfig { config, extensions } = loaded.with_memory_shares();
+        let loaded = Config::from_table(text.parse().unwrap()).unwrap();
+        let config = loaded.with_memory_shares();
         let sizes = [
             config.store.block_cache.unwrap(),
             config.store.write_buffers,
-            extensions.limits.read_cache.unwrap(),
+            config.limits.read_cache.unwrap(),
             config.limits.body_bytes,
         ];
         (sizes.map(|size| size.0 >> 20), config.limits.requests)

@@ -7,9 +7,7 @@ use std::time::Duration;
 use quorate_base::types::ByteCount;
 use quorate_cluster::membership::MEMBERS_MAX;
 
-use super::admin::AdminExtensions;
 use super::budget::BUDGET_MIN;
-use super::extensions::Extensions;
 use super::load::ConfigError;
 use super::sections::Config;
 use super::values::{Secret, log_filter};
@@ -48,20 +46,14 @@ impl Config {
     /// # Errors
     /// Returns [`ConfigError::Unusable`] with all faults that were found.
     pub fn check(&self) -> Result<(), ConfigError> {
-        self.check_with(&Extensions::default())
-    }
-
-    /// Works like [`check`](Self::check) for a node that also has `extensions`.
-    #[doc(hidden)]
-    pub fn check_with(&self, extensions: &Extensions) -> Result<(), ConfigError> {
         let mut faults = Faults(Vec::new());
         self.check_names(&mut faults);
         self.check_addresses(&mut faults);
-        self.check_tls(&extensions.admin, &mut faults);
-        self.check_read_only_token(&extensions.admin, &mut faults);
+        self.check_tls(&mut faults);
+        self.check_read_only_token(&mut faults);
         self.check_cluster_numbers(&mut faults);
         self.check_numeric_limits(&mut faults);
-        if let Some(memory) = extensions.limits.memory.filter(|memory| *memory < BUDGET_MIN) {
+        if let Some(memory) = self.limits.memory.filter(|memory| *memory < BUDGET_MIN) {
             faults.add("limits.memory", format!("{memory} is below the minimum of {BUDGET_MIN}"));
         }
         faults.0.extend(self.oidc.faults());
@@ -82,6 +74,9 @@ impl Config {
         let name_rule = "must consist of 1 to 64 letters, digits, '-', '_' or '.'";
         if !is_valid_name(&self.node.name) {
             faults.add("node.name", name_rule);
+        }
+        if !self.node.server.as_deref().is_none_or(is_valid_name) {
+            faults.add("node.server", name_rule);
         }
         if !is_valid_name(&self.node.zone) {
             faults.add("node.zone", name_rule);
@@ -157,6 +152,7 @@ impl Config {
             ("console.tls_listen", self.console.tls_listen),
             ("website.listen", self.website.listen),
             ("website.tls_listen", self.website.tls_listen),
+            ("admin.tls_listen", self.admin.tls_listen),
         ];
         listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect()
     }
@@ -164,7 +160,7 @@ impl Config {
     /// Returns whether bulk transfers may use TCP. They may not if `peer.tcp` is off, or if an HTTP
     /// listener uses the peer port number.
     #[must_use]
-    pub fn has_pipes(&self) -> bool {
+    pub fn allows_bulk_tcp(&self) -> bool {
         self.peer.tcp && !self.http_ports().iter().any(|(_, it)| collide(*it, self.peer.listen))
     }
 
@@ -175,10 +171,11 @@ impl Config {
             || self.kv.tls_listen.is_some()
             || self.console.tls_listen.is_some()
             || self.website.tls_listen.is_some()
+            || self.admin.tls_listen.is_some()
     }
 
-    fn check_read_only_token(&self, admin: &AdminExtensions, faults: &mut Faults) {
-        let Some(token) = &admin.read_only_token else { return };
+    fn check_read_only_token(&self, faults: &mut Faults) {
+        let Some(token) = &self.admin.read_only_token else { return };
         check_token(faults, "admin.read_only_token", Some(token));
         let powerful = [&self.admin.token, &self.cluster.secret, &self.cluster.previous_secret];
         if powerful.into_iter().flatten().any(|it| it.reveal().trim() == token.reveal().trim()) {
@@ -189,19 +186,15 @@ impl Config {
         }
     }
 
-    fn check_tls(&self, admin: &AdminExtensions, faults: &mut Faults) {
-        for (other, address) in
-            self.http_ports().into_iter().chain([("peer.listen", self.peer.listen)])
-        {
-            if admin.tls_listen.is_some_and(|it| collide(it, address)) {
-                faults.add("admin.tls_listen", format!("uses the same port as {other}"));
-            }
+    fn check_tls(&self, faults: &mut Faults) {
+        if self.admin.tls_listen.is_some_and(|it| collide(it, self.peer.listen)) {
+            faults.add("admin.tls_listen", "uses the same port as peer.listen");
         }
         let s3 = &self.s3;
         if s3.tls_cert.is_some() != s3.tls_key.is_some() {
             faults.add("s3.tls_cert", "s3.tls_cert and s3.tls_key must be set together");
         }
-        if s3.tls_cert.is_some() && !self.serves_https() && admin.tls_listen.is_none() {
+        if s3.tls_cert.is_some() && !self.serves_https() {
             faults.add(
                 "s3.tls_cert",
                 "is unused, because no HTTPS listener is configured: set s3.tls_listen",
@@ -278,6 +271,10 @@ impl Config {
         let is_deadline_valid = limits.request_deadline >= Duration::from_secs(1);
         if !is_deadline_valid {
             faults.add("limits.request_deadline", "must be at least 1s");
+        }
+        for origin in self.s3.cors_origins.iter().filter(|it| !super::values::is_origin_pattern(it))
+        {
+            faults.add("s3.cors_origins", format!("'{origin}' is not * or SCHEME://HOST[:PORT]"));
         }
         if self.s3.lifecycle_day < Duration::from_secs(1) {
             faults.add("s3.lifecycle_day", "must be at least 1s");

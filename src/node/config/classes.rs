@@ -6,7 +6,7 @@ use std::fmt;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 
 use quorate_base::types::Medium;
-use quorate_catalog::{ClassMedia, ClassSettings, RedundancyScheme};
+use quorate_catalog::{AutomaticClasses, ClassMedia, ClassSettings, RedundancyScheme};
 use quorate_registry::settings::StorageClass;
 
 /// The `[classes]` section: replication or an erasure code for each S3 storage class.
@@ -14,7 +14,14 @@ use quorate_registry::settings::StorageClass;
 /// A class is set either as `STANDARD_IA = "4+2"`, or in its own table, `[classes.STANDARD_IA]`,
 /// with `code = "4+2"`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Classes(pub ClassSettings);
+pub struct Classes {
+    /// The scheme of each class that sets one.
+    pub schemes: ClassSettings,
+    /// The medium of each class that sets one.
+    pub media: ClassMedia,
+    /// The classes with `code = "auto"`.
+    pub automatic: AutomaticClasses,
+}
 
 const NAMES: [&str; StorageClass::ALL.len()] = {
     let mut names = [""; StorageClass::ALL.len()];
@@ -28,41 +35,43 @@ const NAMES: [&str; StorageClass::ALL.len()] = {
 
 impl<'de> Deserialize<'de> for Classes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer
-            .deserialize_struct("Classes", &NAMES, SectionVisitor)
-            .map(|(schemes, _)| Self(schemes))
+        deserializer.deserialize_struct("Classes", &NAMES, SectionVisitor)
     }
-}
-
-/// Deserializes the media in the `[classes]` section, which [`Classes`] cannot hold.
-pub(super) fn media<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ClassMedia, D::Error> {
-    deserializer.deserialize_struct("Classes", &NAMES, SectionVisitor).map(|(_, media)| media)
 }
 
 struct SectionVisitor;
 
 impl<'de> Visitor<'de> for SectionVisitor {
-    type Value = (ClassSettings, ClassMedia);
+    type Value = Classes;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("storage classes")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let (mut schemes, mut media) = (ClassSettings::default(), ClassMedia::default());
+        let mut classes = Classes::default();
         while let Some(name) = map.next_key::<String>()? {
             let class: StorageClass = name.parse().map_err(de::Error::custom)?;
             let Setting { scheme, medium } = map.next_value()?;
-            schemes.0.extend(scheme.map(|scheme| (class, scheme)));
-            media.0.extend(medium.map(|medium| (class, medium)));
+            match scheme {
+                Some(Scheme::Fixed(scheme)) => drop(classes.schemes.0.insert(class, scheme)),
+                Some(Scheme::Automatic) => drop(classes.automatic.0.insert(class)),
+                None => {}
+            }
+            classes.media.0.extend(medium.map(|medium| (class, medium)));
         }
-        Ok((schemes, media))
+        Ok(classes)
     }
+}
+
+enum Scheme {
+    Fixed(RedundancyScheme),
+    Automatic,
 }
 
 #[derive(Default)]
 struct Setting {
-    scheme: Option<RedundancyScheme>,
+    scheme: Option<Scheme>,
     medium: Option<Medium>,
 }
 
@@ -78,7 +87,7 @@ impl<'de> Visitor<'de> for SettingVisitor {
     type Value = Setting;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an erasure code such as \"4+2\", or \"copies\"")
+        f.write_str("an erasure code such as \"4+2\", \"auto\" or \"copies\"")
     }
 
     /// Parses a scheme, a medium, or both as in `4+2 fast`. A variable cannot hold a table.
@@ -109,20 +118,22 @@ impl<'de> Visitor<'de> for SettingVisitor {
     }
 }
 
-fn parse_scheme<E: de::Error>(text: &str) -> Result<RedundancyScheme, E> {
-    text.trim()
-        .parse()
-        .map_err(|error| E::custom(format!("{error}; for replication, specify \"copies\"")))
+fn parse_scheme<E: de::Error>(text: &str) -> Result<Scheme, E> {
+    let hint = "for replication, specify \"copies\", and to let the cluster choose, \"auto\"";
+    match text.trim() {
+        "auto" => Ok(Scheme::Automatic),
+        text => text.parse().map(Scheme::Fixed).map_err(|it| E::custom(format!("{it}; {hint}"))),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::config::ExtendedConfig;
+    use crate::config::Config;
 
     #[test]
     fn a_class_sets_a_scheme_or_a_medium_or_both() {
         let parse = |value: &str| {
-            ExtendedConfig::from_table(format!("classes.STANDARD = {value}").parse().unwrap())
+            Config::from_table(format!("classes.STANDARD = {value}").parse().unwrap())
         };
         for (value, schemes, media) in [
             ("'4+2'", "STANDARD=4+2", ""),
@@ -132,9 +143,12 @@ mod tests {
             ("{ code = 'copies', media = 'regular' }", "STANDARD=copies", "STANDARD=regular"),
         ] {
             let parsed = parse(value).unwrap();
-            assert_eq!(parsed.config.classes.0.to_string(), schemes);
-            assert_eq!(parsed.extensions.classes.to_string(), media);
-            assert_eq!(parsed.into_config().is_ok(), media.is_empty(), "a medium is never ignored");
+            assert_eq!(parsed.classes.schemes.to_string(), schemes);
+            assert_eq!(parsed.classes.media.to_string(), media);
+        }
+        for value in ["'auto'", "'auto fast'", "{ code = 'auto' }"] {
+            let parsed = parse(value).unwrap();
+            assert_eq!(parsed.classes.automatic.to_string(), "STANDARD=auto");
         }
         for value in ["{}", "{ media = 'ssd' }", "{ code = 'fast' }", "'4+2 ssd'"] {
             assert!(parse(value).is_err(), "{value}");

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_admin::admin_api::{HIDDEN, redact_urls};
 
-use super::extensions::ExtendedConfig;
 use super::normalized::file;
 use super::oidc::OidcIssuer;
+use super::sections::Config;
 use super::values::Secret;
 
-impl ExtendedConfig {
+impl Config {
     /// Returns every key with its value, in which secrets are hidden. An unset key has an empty value.
     pub(crate) fn redacted(&self) -> BTreeMap<String, String> {
         let mut values = self.plain_values();
@@ -32,28 +32,24 @@ impl ExtendedConfig {
     }
 
     fn plain_values(&self) -> BTreeMap<String, String> {
-        let media = vec![("classes.*.media", self.extensions.classes.to_string())];
-        let settings = [self.config.settings(), self.extensions.settings(), media].concat();
-        let issuers = self.config.oidc.issuers.iter().enumerate().flat_map(issuer_fields);
+        let mut settings = self.settings();
+        settings.extend(self.unset.capacity.then(|| ("node.capacity", String::new())));
+        let issuers = self.oidc.issuers.iter().enumerate().flat_map(issuer_fields);
         settings.into_iter().map(|(key, value)| (key.to_owned(), value)).chain(issuers).collect()
     }
 
     fn secrets(&self) -> Vec<(&'static str, Option<&Secret>)> {
-        let config = &self.config;
         vec![
-            ("cluster.secret", config.cluster.secret.as_ref()),
-            ("cluster.previous_secret", config.cluster.previous_secret.as_ref()),
-            ("admin.token", config.admin.token.as_ref()),
-            ("admin.read_only_token", self.extensions.admin.read_only_token.as_ref()),
+            ("cluster.secret", self.cluster.secret.as_ref()),
+            ("cluster.previous_secret", self.cluster.previous_secret.as_ref()),
+            ("admin.token", self.admin.token.as_ref()),
+            ("admin.read_only_token", self.admin.read_only_token.as_ref()),
             // The Vault client follows its token file, so a new token there needs no restart.
-            (
-                "vault.token",
-                config.vault.token.as_ref().filter(|_| config.vault.token_file.is_none()),
-            ),
-            ("oidc.console_client_secret", config.oidc.console_client_secret.as_ref()),
-            ("ldap.bind_password", config.ldap.bind_password.as_ref()),
-            ("audit.webhook_url", config.audit.webhook_url.as_ref()),
-            ("audit.webhook_authorization", config.audit.webhook_authorization.as_ref()),
+            ("vault.token", self.vault.token.as_ref().filter(|_| self.vault.token_file.is_none())),
+            ("oidc.console_client_secret", self.oidc.console_client_secret.as_ref()),
+            ("ldap.bind_password", self.ldap.bind_password.as_ref()),
+            ("audit.webhook_url", self.audit.webhook_url.as_ref()),
+            ("audit.webhook_authorization", self.audit.webhook_authorization.as_ref()),
         ]
     }
 }
@@ -78,12 +74,12 @@ fn issuer_fields((index, issuer): (usize, &OidcIssuer)) -> Vec<(String, String)>
 
 #[cfg(test)]
 mod tests {
-    use crate::config::ExtendedConfig;
+    use crate::config::Config;
     use crate::config::keys::{keys_of, sections};
 
     #[test]
     fn every_key_is_listed() {
-        let listed = ExtendedConfig::default().redacted();
+        let listed = Config::default().redacted();
         for section in sections().iter().filter(|section| **section != "classes") {
             for key in keys_of(section).unwrap() {
                 assert!(listed.contains_key(&format!("{section}.{key}")), "{section}.{key}");
@@ -93,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_changed_secret_is_noticed_but_never_shown() {
-        let default = ExtendedConfig::default();
+        let default = Config::default();
         let secrets = default.secrets().into_iter().map(|(key, _)| (key, "https://host/hush"));
         let urls = [
             ("vault.url", "https://me:hush@vault"),
@@ -102,7 +98,7 @@ mod tests {
         for (key, value) in secrets.chain(urls) {
             let variable = format!("QUORATE_{}", key.replace('.', "__").to_uppercase());
             let load = |value: String| {
-                ExtendedConfig::load(None, [(variable.clone(), value)].into_iter()).unwrap()
+                Config::load(None, [(variable.clone(), value)].into_iter()).unwrap()
             };
             let (old, new) = (load(value.to_owned()), load(value.replace("hush", "other")));
 

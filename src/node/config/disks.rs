@@ -4,7 +4,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::check::Fault;
-use super::extensions::NodeExtensions;
 use super::load::ConfigError;
 use super::sections::Node;
 
@@ -47,22 +46,22 @@ pub(super) fn faults(node: &Node) -> Vec<String> {
     node.disks.iter().enumerate().filter_map(fault).collect()
 }
 
-impl NodeExtensions {
-    /// Adds the fast disks to the valid section `node`, so that `node.disks` lists all disks.
+impl Node {
+    /// Adds the fast disks to this valid section, so that `node.disks` lists all disks.
     ///
     /// # Errors
     /// Returns [`ConfigError::Unusable`] if a fast disk cannot be used with the other disks.
-    pub fn add_fast_disks(&self, node: &mut Node) -> Result<(), ConfigError> {
+    pub fn add_fast_disks(&mut self) -> Result<(), ConfigError> {
         if self.fast_disks.is_empty() {
             return Ok(());
         }
-        if node.disks.is_empty() && !self.fast_disks.iter().any(|it| is_same(it, &node.data_dir)) {
+        if self.disks.is_empty() && !self.fast_disks.iter().any(|it| is_same(it, &self.data_dir)) {
             // An empty list stands for the data directory.
-            node.disks.extend(std::path::absolute(&node.data_dir).ok());
+            self.disks.extend(std::path::absolute(&self.data_dir).ok());
         }
-        node.disks.extend(self.fast_disks.iter().cloned());
+        self.disks.extend(self.fast_disks.iter().cloned());
         let fault = |reason| Fault { key: "node.fast_disks", reason };
-        let found: Vec<Fault> = faults(node).into_iter().map(fault).collect();
+        let found: Vec<Fault> = faults(self).into_iter().map(fault).collect();
         if found.is_empty() { Ok(()) } else { Err(ConfigError::Unusable(found)) }
     }
 }

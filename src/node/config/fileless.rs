@@ -5,7 +5,6 @@
 
 use std::path::Path;
 
-use super::extensions::ExtendedConfig;
 use super::load::ConfigError;
 use super::sections::Config;
 
@@ -32,20 +31,6 @@ pub struct StartingUser<'a> {
 
 impl Config {
     /// Builds the configuration from the defaults of `mode` and the variables in `environment`.
-    ///
-    /// # Errors
-    /// Returns a [`ConfigError`] that names the invalid variable.
-    pub fn without_file(
-        mode: FilelessMode,
-        user_info: StartingUser<'_>,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Self, ConfigError> {
-        ExtendedConfig::without_file(mode, user_info, environment)?.into_config()
-    }
-}
-
-impl ExtendedConfig {
-    /// Works like [`Config::without_file`], but also returns the keys that [`Config`] does not hold.
     ///
     /// # Errors
     /// Returns a [`ConfigError`] that names the invalid variable.

@@ -107,7 +107,7 @@ pub struct CompletedConfig {
     /// The completed configuration.
     pub config: Config,
     /// The generated settings, if they have changed and must be saved.
-    pub drawn: Option<GeneratedSettings>,
+    pub generated: Option<GeneratedSettings>,
     /// The root credential to use if none is configured. It is the same on all nodes of a cluster.
     pub root: Option<RootCredential>,
 }
@@ -119,12 +119,22 @@ impl Config {
     /// Returns a [`GeneratedSettingsError`] if the data directory conflicts with the configuration
     /// or cannot be read.
     pub fn complete(
+        self,
+        host_name: &str,
+        entropy: &dyn Entropy,
+    ) -> Result<CompletedConfig, GeneratedSettingsError> {
+        let stored = GeneratedSettings::read(&self.node.data_dir)?;
+        self.complete_from(stored, host_name, entropy)
+    }
+
+    /// Works like [`complete`](Self::complete) with settings that the caller has already read.
+    pub fn complete_from(
         mut self,
+        stored: GeneratedSettings,
         host_name: &str,
         entropy: &dyn Entropy,
     ) -> Result<CompletedConfig, GeneratedSettingsError> {
         let directory = self.node.data_dir.clone();
-        let stored = GeneratedSettings::read(&directory)?;
         let mut settings = stored.clone();
         if self.node.name.is_empty() {
             self.node.name =
@@ -168,12 +178,25 @@ impl Config {
             (Some(id), Some(secret)) => Some(RootCredential::generated(id, secret)),
             _ => keys.map(|keys| RootCredential::derive(&keys)),
         };
-        Ok(CompletedConfig { config: self, drawn: (settings != stored).then_some(settings), root })
+        Ok(CompletedConfig {
+            config: self,
+            generated: (settings != stored).then_some(settings),
+            root,
+        })
     }
 }
 
 impl GeneratedSettings {
-    fn read(directory: &Path) -> Result<Self, GeneratedSettingsError> {
+    /// Returns the name and the text of the file that stores the settings.
+    #[doc(hidden)]
+    pub fn to_file(&self) -> io::Result<(&'static str, String)> {
+        let text = toml::to_string(self);
+        Ok((FILE, text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?))
+    }
+
+    /// Reads the settings in `directory`. They are empty if the directory stores none.
+    #[doc(hidden)]
+    pub fn read(directory: &Path) -> Result<Self, GeneratedSettingsError> {
         for name in [FILE, LEGACY_FILE] {
             let path = directory.join(name);
             let text = match fs::read_to_string(&path) {
@@ -197,6 +220,13 @@ impl GeneratedSettings {
     #[must_use]
     pub fn has_secret(&self) -> bool {
         self.cluster_secret.is_some()
+    }
+
+    /// Returns the current and the previous secret, as far as `directory` stores them.
+    #[doc(hidden)]
+    pub fn stored_secrets(directory: &Path) -> Result<Vec<String>, GeneratedSettingsError> {
+        let settings = Self::read(directory)?;
+        Ok(settings.cluster_secret.into_iter().chain(settings.previous_cluster_secret).collect())
     }
 
     /// Returns whether `directory` stores `secret` as its current or previous secret.
@@ -251,8 +281,7 @@ impl GeneratedSettings {
         let path = directory.join(FILE);
         let failed =
             |source| GeneratedSettingsError::File { action: "write", path: path.clone(), source };
-        let text = toml::to_string(self)
-            .map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+        let (_, text) = self.to_file().map_err(failed)?;
         let temporary = directory.join(TEMPORARY_FILE);
         let mut options = fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
@@ -319,14 +348,14 @@ mod tests {
 
         let first = complete(directory.path(), |_| {}).unwrap();
         first.config.check().unwrap();
-        first.drawn.unwrap().keep(directory.path()).unwrap();
+        first.generated.unwrap().keep(directory.path()).unwrap();
         let mut again = Config { node: first.config.node.clone(), ..Config::default() };
         again.node.name = String::new();
         again.cluster.expect = 1;
         let again = again.complete("another-container", &OsEntropy::new()).unwrap();
 
         assert_eq!(first.config.node.name, "q1");
-        assert!(again.drawn.is_none());
+        assert!(again.generated.is_none());
         assert!(again.config == first.config && again.root == first.root);
     }
 
@@ -362,7 +391,7 @@ mod tests {
         let configured = |config: &mut Config| {
             config.cluster.secret = Some(Secret::new("0123456789abcdef"));
         };
-        first.drawn.unwrap().keep(directory.path()).unwrap();
+        first.generated.unwrap().keep(directory.path()).unwrap();
 
         let other = complete(directory.path(), configured).err().unwrap();
         std::fs::remove_file(directory.path().join(FILE)).unwrap();
@@ -382,7 +411,7 @@ mod tests {
 
         let dev = complete(directory.path(), |config| config.node.name = "dev".to_owned()).unwrap();
 
-        assert!(dev.drawn.is_none());
+        assert!(dev.generated.is_none());
         assert_eq!(dev.config.cluster.secret.unwrap().reveal(), "0123456789abcdef");
         assert_eq!(dev.config.admin.token.unwrap().reveal(), "fedcba9876543210");
         let root = dev.root.unwrap();

@@ -1,20 +1,14 @@
 //! Introspection of the configuration's section and key names through their `Deserialize`
 //! implementations.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
-use super::admin::AdminExtensions;
 use super::audit::Audit;
 use super::classes::Classes;
-use super::extensions::{LimitsExtensions, NodeExtensions, RepairExtensions, S3Extensions};
 use super::index::Index;
 use super::ldap::Ldap;
 use super::oidc::Oidc;
-use super::oidc::OidcExtensions;
 use super::packing::Packing;
 use super::sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
@@ -28,34 +22,6 @@ pub(super) fn sections() -> &'static [&'static str] {
 
 /// Returns the keys of `section`, or `None` if the section does not exist.
 pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
-    static KEYS: LazyLock<BTreeMap<&'static str, Vec<&'static str>>> = LazyLock::new(|| {
-        let mut keys = BTreeMap::new();
-        for &name in sections() {
-            keys.insert(name, config_keys(name).unwrap_or_default().to_vec());
-        }
-        for (name, key) in extension_keys() {
-            keys.entry(name).or_default().push(key);
-        }
-        keys
-    });
-    KEYS.get(section).map(Vec::as_slice)
-}
-
-/// Returns the section and the name of each key that [`Config`] does not hold.
-pub(super) fn extension_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let extended = [
-        ("node", fields_of::<NodeExtensions>()),
-        ("s3", fields_of::<S3Extensions>()),
-        ("admin", fields_of::<AdminExtensions>()),
-        ("oidc", fields_of::<OidcExtensions>()),
-        ("limits", fields_of::<LimitsExtensions>()),
-        ("repair", fields_of::<RepairExtensions>()),
-    ];
-    extended.into_iter().flat_map(|(section, keys)| keys.iter().map(move |key| (section, *key)))
-}
-
-/// Returns the keys of `section` that [`Config`] holds.
-fn config_keys(section: &str) -> Option<&'static [&'static str]> {
     Some(match section {
         "node" => fields_of::<Node>(),
         "cluster" => fields_of::<Cluster>(),

@@ -5,15 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use toml::de::{DeTable, DeValue, Deserializer};
+use toml::de::{DeTable, Deserializer};
 use toml::{Table, Value};
 
 use quorate_base::types::{TextDecodeError, decode_text, trim_value};
 
 use super::budget::UnsetKeys;
 use super::check::Fault;
-use super::extensions::{ExtendedConfig, Extensions};
-use super::keys::{extension_keys, keys_of, nearest, sections};
+use super::keys::{keys_of, nearest, sections};
 use super::sections::Config;
 use super::values::Secret;
 use super::variables;
@@ -86,8 +85,10 @@ fn list(faults: &[Fault]) -> String {
     faults.iter().map(|fault| format!("\n  {fault}")).collect()
 }
 
-impl ExtendedConfig {
-    /// Works like [`Config::load`], but also returns the keys that [`Config`] does not hold.
+impl Config {
+    /// Loads the file at `path`, if there is one, and overrides it with the `QUORATE_SECTION__KEY`
+    /// variables in `environment`. Secrets are then read from their files. This method does not
+    /// call [`check`](Self::check).
     ///
     /// # Errors
     /// Returns a [`ConfigError`] that names the file and line, or the variable.
@@ -106,52 +107,13 @@ impl ExtendedConfig {
             origin: "configuration".to_owned(),
             reason: error.to_string(),
         })?;
-        loaded.config.read_secrets()?;
-        let admin = &mut loaded.extensions.admin;
-        let file = admin.read_only_token_file.as_deref();
-        read_secret("admin", "read_only_token", &mut admin.read_only_token, file)?;
+        loaded.read_secrets()?;
         Ok(loaded)
     }
 
-    /// Deserializes each key of `table` into the struct that holds the key.
     pub(super) fn from_table(table: Table) -> Result<Self, toml::de::Error> {
-        let mut remaining = table.clone();
-        for (section, key) in extension_keys() {
-            if let Some(Value::Table(values)) = remaining.get_mut(section) {
-                values.remove(key);
-            }
-        }
-        let config = Config::deserialize(Value::Table(remaining))?;
         let unset = UnsetKeys::of(&table);
-        let extensions = Extensions { unset, ..Extensions::deserialize(Value::Table(table))? };
-        Ok(Self { config, extensions })
-    }
-
-    /// Returns only the [`Config`], or an error if that would discard a setting.
-    pub(super) fn into_config(self) -> Result<Config, ConfigError> {
-        let changed = self.extensions.changed_settings();
-        let secret =
-            self.extensions.admin.read_only_token.as_ref().map(|_| "admin.read_only_token");
-        let Some(key) = changed.first().map(|(key, _)| *key).or(secret) else {
-            return Ok(self.config);
-        };
-        let reason = "only the quorate binary supports this key; remove it".to_owned();
-        Err(ConfigError::Malformed { origin: key.to_owned(), reason })
-    }
-}
-
-impl Config {
-    /// Loads the file at `path`, if there is one, and overrides it with the `QUORATE_SECTION__KEY`
-    /// variables in `environment`. Secrets are then read from their files. This method does not
-    /// call [`check`](Self::check).
-    ///
-    /// # Errors
-    /// Returns a [`ConfigError`] that names the file and line, or the variable.
-    pub fn load(
-        path: Option<&Path>,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Self, ConfigError> {
-        ExtendedConfig::load(path, environment)?.into_config()
+        Ok(Self { unset, ..Self::deserialize(Value::Table(table))? })
     }
 
     fn read_secrets(&mut self) -> Result<(), ConfigError> {
@@ -167,7 +129,9 @@ impl Config {
         let file = audit.webhook_authorization_file.as_deref();
         read_secret("audit", "webhook_authorization", &mut audit.webhook_authorization, file)?;
         read_secret("vault", "token", &mut vault.token, vault.token_file.as_deref())?;
-        read_secret("admin", "token", &mut admin.token, admin.token_file.as_deref())
+        read_secret("admin", "token", &mut admin.token, admin.token_file.as_deref())?;
+        let file = admin.read_only_token_file.as_deref();
+        read_secret("admin", "read_only_token", &mut admin.read_only_token, file)
     }
 }
 
@@ -205,7 +169,7 @@ fn read_file(path: &Path) -> Result<Table, ConfigError> {
         origin: at(error.span()).to_string(),
         reason: error.message().to_owned(),
     };
-    let mut document = DeTable::parse(&text).map_err(|error| {
+    let document = DeTable::parse(&text).map_err(|error| {
         let line = line_of(&text, error.span()).and_then(|line| text.lines().nth(line - 1));
         let reason = format!("{}{}", error.message(), line.map(paste_hint).unwrap_or_default());
         ConfigError::Malformed { origin: at(error.span()).to_string(), reason }
@@ -218,16 +182,9 @@ fn read_file(path: &Path) -> Result<Table, ConfigError> {
             known_key(key.get_ref(), keys, at(Some(key.span())).to_string())?;
         }
     }
-    for (section, key) in extension_keys() {
-        let value = document.get_mut().get_mut(section).map(toml::Spanned::get_mut);
-        if let Some(DeValue::Table(values)) = value {
-            values.remove(key);
-        }
-    }
     // Parse into the structs to get errors with line numbers, and then into a table that variables
     // can override.
     Config::deserialize(Deserializer::from(document)).map_err(malformed)?;
-    toml::from_str::<Extensions>(&text).map_err(malformed)?;
     text.parse().map_err(malformed)
 }
 

@@ -19,6 +19,7 @@ use quorate_cluster::membership::IDENTITY_FILE;
 
 use super::minio_audit;
 use super::minio_notify;
+use super::minio_settings;
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
 
 /// The path of the migration guide, which error messages refer MinIO users to.
@@ -48,7 +49,7 @@ const UNSUPPORTED: [(&[&str], &str); 7] = [
     ),
     (
         &["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"],
-        "Quorate does not compress objects",
+        "run 'quorate bucket set NAME --compression on' instead",
     ),
     (&["MINIO_WORM"], "create buckets with object lock instead"),
     (&["MINIO_ETCD_", "MINIO_DNS_WEBHOOK_ENDPOINT"], "Quorate does not federate buckets"),
@@ -136,6 +137,37 @@ impl MinioVariables {
         domains.into_iter().chain(minio_audit::translate(&self.0).unwrap_or_default()).collect()
     }
 
+    /// Works like [`Self::defaults`], but includes the keys that the exported `Config` rejects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_defaults(&self) -> Vec<(String, String)> {
+        let more = self.0.iter().filter_map(|(name, value)| minio_settings::translate(name, value));
+        self.defaults().into_iter().chain(more).collect()
+    }
+
+    /// Returns the names of the variables that have no effect, grouped by their remedy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ignored_by_remedy(&self) -> BTreeMap<&'static str, Vec<String>> {
+        let unusable = self.0.iter().filter(|(name, value)| {
+            minio_settings::is_supported(name) && minio_settings::translate(name, value).is_none()
+        });
+        let unknown = ignored_minio_variables(self.0.keys().cloned());
+        let mut groups: BTreeMap<&'static str, Vec<String>> = BTreeMap::new();
+        for name in unusable.map(|(name, _)| name.clone()).chain(unknown) {
+            groups.entry(minio_settings::remedy(&name)).or_default().push(name);
+        }
+        groups
+    }
+
+    /// Returns the drives that the variables name, with their ranges unexpanded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn volumes(&self) -> Vec<String> {
+        let value = VOLUMES.iter().find_map(|name| self.0.get(*name));
+        value.map_or("", |it| trim_value(it)).split_whitespace().map(str::to_owned).collect()
+    }
+
     /// Returns the data directory to use. `chosen` is the directory that the node would use without
     /// MinIO's variables.
     ///
@@ -150,8 +182,8 @@ impl MinioVariables {
         let value = trim_value(value);
         if value.contains(char::is_whitespace) || value.contains("...") || value.contains("://") {
             let reason = format!(
-                "'{value}' names several drives or servers. Give each node one data directory, its \
-                 other disks in QUORATE_NODE__DISKS, and its peers in QUORATE_CLUSTER__PEERS"
+                "'{value}' names several drives or servers, but a node has one data directory. Run \
+                 'quorate server', which starts one node for each drive"
             );
             return Err(rejected(name, reason));
         }
@@ -235,6 +267,7 @@ pub fn ignored_minio_variables(names: impl Iterator<Item = String>) -> Vec<Strin
             || SUPPORTED.contains(&name)
             || minio_audit::is_supported(name)
             || minio_notify::is_supported(name)
+            || minio_settings::is_supported(name)
     };
     names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
 }

@@ -7,16 +7,18 @@
 //! 3. A configuration that passes [`Config::check`] contains no value that is rejected later.
 //! 4. Secrets never appear in `Debug` output or in errors.
 //!
-//! Each component receives only the section that it needs. New keys belong in [`Extensions`].
+//! Each component receives only the section that it needs.
+//!
+//! To add a key, add a field to its section, list it in `normalized.rs`, and document it in
+//! `config/quorate.toml`. If the facade exports that section from this module, first copy its
+//! released definition to `compat/sections.rs`.
 
-mod admin;
 mod audit;
 mod budget;
 mod check;
 mod classes;
 mod comparison;
 mod disks;
-mod extensions;
 mod fileless;
 mod generated;
 mod index;
@@ -26,12 +28,13 @@ mod load;
 mod minio;
 mod minio_audit;
 mod minio_notify;
+mod minio_settings;
 mod normalized;
-mod oidc;
+pub(crate) mod oidc;
 mod packing;
 mod root;
 mod sections;
-mod values;
+pub(crate) mod values;
 mod variables;
 mod website;
 
@@ -41,7 +44,6 @@ mod tests;
 pub use audit::Audit;
 pub use check::Fault;
 pub use classes::Classes;
-pub use extensions::{ExtendedConfig, Extensions, NodeExtensions, S3Extensions};
 pub use fileless::{FilelessMode, StartingUser};
 pub(super) use generated::derived_admin_token;
 pub use generated::{CompletedConfig, GeneratedSettings, GeneratedSettingsError};
@@ -56,7 +58,8 @@ pub use oidc::{Oidc, OidcIssuer};
 pub use packing::Packing;
 pub use root::{InitialResources, InitialResourcesError, RootCredential};
 pub use sections::{
-    Admin, Cluster, Config, Console, Kv, Limits, Log, LogFormat, Node, Peer, S3, Store, Vault,
+    Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, LogFormat, Node, Peer, Repair, S3,
+    Store, Vault,
 };
 pub use values::duration::parse as parse_duration;
 pub use values::{HostPort, InvalidHostPort, Secret};

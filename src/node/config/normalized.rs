@@ -17,7 +17,7 @@ impl Config {
     /// Returns the settings that differ from the defaults, with normalized values. Secrets are
     /// omitted.
     #[must_use]
-    pub fn understood(&self) -> Vec<(&'static str, String)> {
+    pub fn changed_settings(&self) -> Vec<(&'static str, String)> {
         let defaults = Self::default().settings();
         let changed = self.settings().into_iter().filter(|setting| !defaults.contains(setting));
         changed.map(|(key, value)| (key, redact_urls(&value))).collect()
@@ -25,24 +25,40 @@ impl Config {
 
     pub(super) fn settings(&self) -> Vec<Setting> {
         let identity = [self.oidc.shown(), self.ldap.shown(), self.audit.settings()];
-        [self.listener_settings(), self.storage_settings(), identity.concat()].concat()
+        [self.node_settings(), self.listener_settings(), self.storage_settings(), identity.concat()]
+            .concat()
     }
 
-    fn listener_settings(&self) -> Vec<Setting> {
-        let Self { node, cluster, peer, s3, classes, kv, admin, vault, .. } = self;
+    fn node_settings(&self) -> Vec<Setting> {
+        let Self { node, cluster, .. } = self;
         vec![
             ("node.name", node.name.clone()),
             ("node.zone", node.zone.clone()),
             ("node.capacity", bytes(node.capacity)),
             ("node.data_dir", node.data_dir.display().to_string()),
-            ("node.disks", list(&node.disks.iter().map(|disk| disk.display()).collect::<Vec<_>>())),
+            ("node.disks", paths(&node.disks)),
             ("node.capacity_is_limit", node.capacity_is_limit.to_string()),
+            ("node.server", node.server.clone().unwrap_or_default()),
+            ("node.fast_disks", paths(&node.fast_disks)),
+            ("node.volumes", list(&node.volumes)),
+            ("node.drain_time", format_duration(node.drain_time)),
+            ("node.stop_timeout", format_duration(node.stop_timeout)),
+            ("node.accept_no_redundancy", node.accept_no_redundancy.to_string()),
+            ("node.metadata_backup_dir", file(node.metadata_backup_dir.as_ref())),
+            ("node.metadata_backup_interval", format_duration(node.metadata_backup_interval)),
             ("cluster.secret_file", file(cluster.secret_file.as_ref())),
             ("cluster.previous_secret_file", file(cluster.previous_secret_file.as_ref())),
             ("cluster.peers", list(&cluster.peers)),
             ("cluster.expect", cluster.expect.to_string()),
             ("cluster.partitions", cluster.partitions.to_string()),
             ("cluster.auth_stale_max", format_duration(cluster.auth_stale_max)),
+        ]
+    }
+
+    fn listener_settings(&self) -> Vec<Setting> {
+        let Self { peer, s3, classes, kv, admin, vault, .. } = self;
+        let ignored_headers: Vec<&str> = s3.ignored_headers.iter().map(|it| it.as_str()).collect();
+        vec![
             ("peer.listen", address(peer.listen)),
             (
                 "peer.advertise",
@@ -58,7 +74,14 @@ impl Config {
             ("s3.trusted_proxies", list(&s3.trusted_proxies)),
             ("s3.default_level", s3.default_level.to_string()),
             ("s3.lifecycle_day", format_duration(s3.lifecycle_day)),
-            ("classes", classes.0.to_string()),
+            ("s3.ignored_headers", list(&ignored_headers)),
+            ("s3.private_buckets", s3.private_buckets.to_string()),
+            ("s3.cors_origins", s3.cors_origins.join(", ")),
+            ("s3.abort_uploads_after", format_duration(s3.abort_uploads_after)),
+            ("s3.signature_v2", s3.signature_v2.to_string()),
+            ("classes", classes.schemes.to_string()),
+            ("classes.*.media", classes.media.to_string()),
+            ("classes.*.code", classes.automatic.to_string()),
             ("kv.listen", address(kv.listen)),
             ("kv.tls_listen", kv.tls_listen.map(address).unwrap_or_default()),
             ("website.listen", self.website.listen.map(address).unwrap_or_default()),
@@ -66,6 +89,8 @@ impl Config {
             ("website.root_domains", list(&self.website.root_domains)),
             ("admin.listen", address(admin.listen)),
             ("admin.token_file", file(admin.token_file.as_ref())),
+            ("admin.tls_listen", admin.tls_listen.map(address).unwrap_or_default()),
+            ("admin.read_only_token_file", file(admin.read_only_token_file.as_ref())),
             ("console.tls_listen", self.console.tls_listen.map(address).unwrap_or_default()),
             ("vault.url", vault.url.clone().unwrap_or_default()),
             ("vault.token_file", file(vault.token_file.as_ref())),
@@ -98,6 +123,9 @@ impl Config {
             ("repair.fetch_rate", repair.fetch_rate.map(bytes).unwrap_or_default()),
             ("repair.out_after", format_duration(repair.out_after)),
             ("repair.in_after", format_duration(repair.in_after)),
+            ("repair.rebuild_after", format_duration(repair.rebuild_after)),
+            ("limits.memory", limits.memory.map(bytes).unwrap_or_default()),
+            ("limits.read_cache", limits.read_cache.map(bytes).unwrap_or_default()),
             ("limits.requests", limits.requests.to_string()),
             ("limits.body_bytes", bytes(limits.body_bytes)),
             ("limits.connections", limits.connections.to_string()),
@@ -128,6 +156,10 @@ pub(super) fn file(path: Option<&PathBuf>) -> String {
     path.map(|path| path.display().to_string()).unwrap_or_default()
 }
 
+fn paths(paths: &[PathBuf]) -> String {
+    list(&paths.iter().map(|path| path.display()).collect::<Vec<_>>())
+}
+
 fn list(items: &[impl Display]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
@@ -135,14 +167,14 @@ fn list(items: &[impl Display]) -> String {
 #[cfg(test)]
 mod tests {
     use super::Config;
+    use crate::config::Secret;
     use crate::config::keys::{keys_of, sections};
     use crate::config::variables::apply;
-    use crate::config::{Extensions, Secret};
     use quorate_base::types::ByteCount;
 
     #[test]
     fn every_setting_but_secrets_is_shown() {
-        let settings = [Config::default().settings(), Extensions::default().settings()].concat();
+        let settings = Config::default().settings();
         let shown: Vec<&str> = settings.iter().map(|(key, _)| *key).collect();
         for section in sections() {
             for key in keys_of(section).unwrap() {
@@ -172,7 +204,7 @@ mod tests {
         config.admin.listen = "0.0.0.0:9001".parse().unwrap();
         config.admin.token = Some(Secret::new("0123456789abcdef"));
 
-        let settings = config.understood();
+        let settings = config.changed_settings();
 
         let text = |(key, value): &(&str, String)| format!("{key} = {value}");
         assert_eq!(
@@ -186,8 +218,10 @@ mod tests {
 
     #[test]
     fn every_default_value_is_accepted_from_an_environment_variable() {
-        let settings = [Config::default().settings(), Extensions::default().settings()].concat();
-        for (name, value) in settings.iter().filter(|(name, _)| name.contains('.')) {
+        let settings = Config::default().settings();
+        for (name, value) in
+            settings.iter().filter(|(name, _)| name.contains('.') && !name.contains('*'))
+        {
             let variable = format!("QUORATE_{}", name.replace('.', "__").to_uppercase());
             let without_explanation = value.split(" (").next().unwrap();
             let applied = apply(&mut toml::Table::new(), &variable, without_explanation);

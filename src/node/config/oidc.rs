@@ -44,13 +44,6 @@ pub struct Oidc {
     /// The values of that claim that make a console user an operator.
     #[serde(deserialize_with = "list")]
     pub operator_values: Vec<String>,
-}
-
-/// Further keys of the `[oidc]` section.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct OidcExtensions {
     /// The endpoint from which the console reads the claims that an ID token lacks.
     pub console_userinfo: UserInfoSource,
 }
@@ -95,6 +88,7 @@ impl Default for Oidc {
             console_role_arn: None,
             operator_claim: None,
             operator_values: Vec::new(),
+            console_userinfo: UserInfoSource::default(),
         }
     }
 }
@@ -108,7 +102,9 @@ pub(super) fn inline_toml(text: &str) -> Result<Value, String> {
 
 /// Deserializes a list of URLs and tables. An environment variable contains either URLs that are
 /// separated by commas, or the list in TOML syntax.
-fn issuers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<OidcIssuer>, D::Error> {
+pub(crate) fn issuers<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<OidcIssuer>, D::Error> {
     let value = match Value::deserialize(deserializer)? {
         Value::String(text) if text.starts_with('[') => {
             inline_toml(&text).map_err(<D::Error as de::Error>::custom)?
@@ -246,6 +242,7 @@ impl Oidc {
             ("oidc.console_client_secret_file", secret_file.display().to_string()),
             ("oidc.console_scopes", self.console_scopes.join(", ")),
             ("oidc.console_role_arn", text(&self.console_role_arn)),
+            ("oidc.console_userinfo", self.console_userinfo.as_str().to_owned()),
             ("oidc.operator_claim", text(&self.operator_claim)),
             ("oidc.operator_values", self.operator_values.join(", ")),
         ]

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use quorate_api::s3::IgnoredHeader;
 use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Network};
 use quorate_cluster::tables::Level;
-use quorate_topology::HealingSettings;
+use quorate_topology::{DEFAULT_REBUILD_AFTER, HealingSettings};
 
 use super::audit::Audit;
+use super::budget::UnsetKeys;
 use super::classes::Classes;
 use super::index::Index;
 use super::ldap::Ldap;
@@ -65,6 +67,9 @@ pub struct Config {
     pub log: Log,
     /// The audit log and the delivery of S3 server access logs.
     pub audit: Audit,
+    /// The keys whose values are computed at startup.
+    #[serde(skip)]
+    pub(crate) unset: UnsetKeys,
 }
 
 /// The `[node]` section: the node's identity and storage locations.
@@ -87,6 +92,28 @@ pub struct Node {
     /// Whether the node rejects new data once it reaches its capacity.
     #[serde(deserialize_with = "flag")]
     pub capacity_is_limit: bool,
+    /// The machine on which the node runs. If it is not set, the node is a server of its own.
+    pub server: Option<String>,
+    /// Directories for the object data of the storage classes that use fast disks.
+    #[serde(deserialize_with = "list")]
+    pub fast_disks: Vec<PathBuf>,
+    /// The disks of a server that runs one node for each, as directories, ranges or URLs.
+    #[serde(deserialize_with = "list")]
+    pub volumes: Vec<String>,
+    /// Time for which a stopping node is unready but still accepts requests.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub drain_time: Duration,
+    /// Time that in-flight requests get to finish after the drain.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub stop_timeout: Duration,
+    /// Whether the notices about disks that provide no redundancy are hidden.
+    #[serde(deserialize_with = "flag")]
+    pub accept_no_redundancy: bool,
+    /// The directory for metadata backups. If it is not set, one of the data disks is used.
+    pub metadata_backup_dir: Option<PathBuf>,
+    /// Time between metadata backups. Zero disables them.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub metadata_backup_interval: Duration,
 }
 
 impl Default for Node {
@@ -98,6 +125,14 @@ impl Default for Node {
             data_dir: PathBuf::from("/var/lib/quorate"),
             disks: Vec::new(),
             capacity_is_limit: false,
+            server: None,
+            fast_disks: Vec::new(),
+            volumes: Vec::new(),
+            drain_time: Duration::from_secs(5),
+            stop_timeout: Duration::from_secs(10),
+            accept_no_redundancy: false,
+            metadata_backup_dir: None,
+            metadata_backup_interval: Duration::from_secs(3_600),
         }
     }
 }
@@ -198,6 +233,21 @@ pub struct S3 {
     /// The length of a day in lifecycle rules.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lifecycle_day: Duration,
+    /// Unknown `x-amz-*` request headers that are ignored instead of rejected.
+    #[serde(deserialize_with = "list")]
+    pub ignored_headers: Vec<IgnoredHeader>,
+    /// Whether new buckets have ACLs disabled and public access blocked.
+    #[serde(deserialize_with = "flag")]
+    pub private_buckets: bool,
+    /// The origins whose web pages may use the buckets that have no CORS configuration.
+    #[serde(deserialize_with = "list")]
+    pub cors_origins: Vec<String>,
+    /// The age at which an upload is aborted if no lifecycle rule selects it. Zero means never.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub abort_uploads_after: Duration,
+    /// Whether the `Authorization` header may have a Version 2 signature.
+    #[serde(deserialize_with = "flag")]
+    pub signature_v2: bool,
 }
 
 impl Default for S3 {
@@ -212,6 +262,11 @@ impl Default for S3 {
             trusted_proxies: Vec::new(),
             default_level: Level::Strong,
             lifecycle_day: Duration::from_secs(24 * 3600),
+            ignored_headers: Vec::new(),
+            private_buckets: false,
+            cors_origins: Vec::new(),
+            abort_uploads_after: Duration::ZERO,
+            signature_v2: false,
         }
     }
 }
@@ -246,12 +301,26 @@ pub struct Admin {
     pub token: Option<Secret>,
     /// A file that holds the token.
     pub token_file: Option<PathBuf>,
+    /// The HTTPS listen address, which uses the certificate of `[s3]`.
+    #[serde(deserialize_with = "listener::optional")]
+    pub tls_listen: Option<SocketAddr>,
+    /// The bearer token for monitoring. Loading fills this field from `read_only_token_file`.
+    pub read_only_token: Option<Secret>,
+    /// A file that holds the read-only token.
+    pub read_only_token_file: Option<PathBuf>,
 }
 
 impl Default for Admin {
     fn default() -> Self {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 9001));
-        Self { listen, token: None, token_file: None }
+        Self {
+            listen,
+            token: None,
+            token_file: None,
+            tls_listen: None,
+            read_only_token: None,
+            read_only_token_file: None,
+        }
     }
 }
 
@@ -365,6 +434,9 @@ pub struct Repair {
     /// Time for which a member that is out must be up before it is taken back in. Zero means never.
     #[serde(deserialize_with = "duration::deserialize")]
     pub in_after: Duration,
+    /// Time for which a member must be out before it is written off. Zero means never.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub rebuild_after: Duration,
 }
 
 impl Repair {
@@ -383,6 +455,7 @@ impl Default for Repair {
             fetch_rate: None,
             out_after: HealingSettings::default().out_after,
             in_after: HealingSettings::default().in_after,
+            rebuild_after: DEFAULT_REBUILD_AFTER,
         }
     }
 }
@@ -402,6 +475,10 @@ pub struct Limits {
     /// Maximum time that a request may go without progress.
     #[serde(deserialize_with = "duration::deserialize")]
     pub request_deadline: Duration,
+    /// The memory budget. If it is not set, it depends on the available memory.
+    pub memory: Option<ByteCount>,
+    /// Size of the cache for popular objects. If it is not set, it is a share of the budget.
+    pub read_cache: Option<ByteCount>,
 }
 
 impl Default for Limits {
@@ -411,6 +488,8 @@ impl Default for Limits {
             body_bytes: ByteCount::mib(256),
             connections: 4096,
             request_deadline: Duration::from_secs(30),
+            memory: None,
+            read_cache: None,
         }
     }
 }

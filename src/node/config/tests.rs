@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::keys::{keys_of, sections};
-use super::{Config, ConfigError, ExtendedConfig, LogFormat, Secret};
+use super::{Admin, Config, ConfigError, LogFormat, Secret};
 use quorate_base::types::ByteCount;
 use quorate_cluster::tables::Level;
 
@@ -34,7 +34,7 @@ fn valid_config() -> Config {
 
 #[test]
 fn bulk_tcp_is_used_unless_disabled_or_the_port_is_taken() {
-    let uses_tcp = |variable| load("", &[variable]).unwrap().has_pipes();
+    let uses_tcp = |variable| load("", &[variable]).unwrap().allows_bulk_tcp();
 
     assert!(uses_tcp(("QUORATE_PEER__LISTEN", "0.0.0.0:9012")));
     assert!(!uses_tcp(("QUORATE_PEER__LISTEN", "127.0.0.1:9000")));
@@ -43,7 +43,9 @@ fn bulk_tcp_is_used_unless_disabled_or_the_port_is_taken() {
 
 #[test]
 fn sample_file_matches_the_defaults() {
-    assert_eq!(load(DOCUMENTED, &[]).unwrap(), Config::default());
+    let sample = load(DOCUMENTED, &[]).unwrap();
+
+    assert_eq!(sample, Config { unset: sample.unset, ..Config::default() });
 }
 
 #[test]
@@ -71,9 +73,9 @@ fn ignored_headers_come_from_the_file_or_from_a_variable() {
     let (_directory, path) = write_config("[s3]\nregion = 'eu'\nignored_headers = [' X-Amz-A ']");
     let names = |value: Option<&str>| {
         let variable = value.map(|it| ("QUORATE_S3__IGNORED_HEADERS".to_owned(), it.to_owned()));
-        let loaded = ExtendedConfig::load(Some(&path), variable.into_iter()).unwrap();
-        assert_eq!(loaded.config.s3.region.as_deref(), Some("eu"));
-        let names = loaded.extensions.s3.ignored_headers;
+        let loaded = Config::load(Some(&path), variable.into_iter()).unwrap();
+        assert_eq!(loaded.s3.region.as_deref(), Some("eu"));
+        let names = loaded.s3.ignored_headers;
         names.iter().map(|name| name.as_str().to_owned()).collect::<Vec<_>>()
     };
 
@@ -89,13 +91,6 @@ fn a_header_that_cannot_be_ignored_is_reported_with_its_origin() {
 
     let text = load("", &[("QUORATE_S3__IGNORED_HEADERS", "x-amz-acl")]).unwrap_err().to_string();
     assert!(text.starts_with("QUORATE_S3__IGNORED_HEADERS: cannot ignore"), "{text}");
-}
-
-#[test]
-fn config_does_not_silently_discard_an_extension() {
-    let text = load("[s3]\nignored_headers = ['x-amz-a']", &[]).unwrap_err().to_string();
-
-    assert!(text.starts_with("s3.ignored_headers: "), "{text}");
 }
 
 #[test]
@@ -323,8 +318,9 @@ fn admin_https_and_the_read_only_token_are_validated() {
     let mut config = valid_config();
     (config.s3.tls_cert, config.s3.tls_key) = (Some("cert".into()), Some("key".into()));
     let check = |keys: &str| {
-        let loaded = ExtendedConfig::from_table(format!("[admin]\n{keys}").parse().unwrap());
-        config.check_with(&loaded.unwrap().extensions).map_err(|error| error.to_string())
+        let loaded = Config::from_table(format!("[admin]\n{keys}").parse().unwrap());
+        let admin = Admin { token: config.admin.token.clone(), ..loaded.unwrap().admin };
+        Config { admin, ..config.clone() }.check().map_err(|error| error.to_string())
     };
 
     assert_eq!(check("tls_listen = 9007\nread_only_token = 'fedcba9876543210'"), Ok(()));

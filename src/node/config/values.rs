@@ -124,14 +124,14 @@ where
 }
 
 /// Deserializes `true` or `false`, with or without quotes.
-pub(super) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+pub(crate) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     let value = toml::Value::deserialize(deserializer)?;
     let flag = value.as_bool().or_else(|| value.as_str()?.trim().parse().ok());
     flag.ok_or_else(|| de::Error::custom("expected true or false"))
 }
 
 /// Deserializes a non-negative integer, with or without quotes.
-pub(super) fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+pub(crate) fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     let StringOrNumber(text) = StringOrNumber::deserialize(deserializer)?;
     let fault = || format!("'{text}' is not an integer between 0 and {}", u32::MAX);
     text.trim().parse().map_err(|_| de::Error::custom(fault()))
@@ -139,7 +139,7 @@ pub(super) fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D
 
 /// Deserializes a list, or a string whose items are separated by commas, semicolons or white space,
 /// as in an environment variable.
-pub(super) fn list<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
+pub(crate) fn list<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: FromStr<Err: Display>,
@@ -177,9 +177,19 @@ where
     deserializer.deserialize_any(Items(std::marker::PhantomData))
 }
 
+/// Returns whether `pattern` can match the `Origin` header, which has a scheme and no path.
+pub(super) fn is_origin_pattern(pattern: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "*.-_:[]".contains(c);
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(is_allowed);
+    match pattern.trim_end_matches('/').split_once("://") {
+        Some((scheme, host)) => is_name(scheme) && is_name(host),
+        None => pattern == "null" || (pattern.starts_with('*') && is_name(pattern)),
+    }
+}
+
 /// Listen addresses: `127.0.0.1:9000`, `localhost:9000`, or `:9000` or `9000` for all addresses of
 /// the machine.
-pub(super) mod listener {
+pub(crate) mod listener {
     use std::net::{Ipv6Addr, UdpSocket};
     use std::sync::LazyLock;
 
@@ -216,13 +226,13 @@ pub(super) mod listener {
         })
     }
 
-    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<SocketAddr, D::Error> {
         parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
     }
 
-    pub(in crate::config) fn optional<'de, D: Deserializer<'de>>(
+    pub(crate) fn optional<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<SocketAddr>, D::Error> {
         deserialize(deserializer).map(Some)
@@ -231,7 +241,7 @@ pub(super) mod listener {
 
 /// Human-readable durations such as `250ms`, `5s`, `1h30m` and `7 days`. A number without a unit
 /// means seconds.
-pub(super) mod duration {
+pub(crate) mod duration {
     use std::time::Duration;
 
     use quorate_base::types::scale_decimal;
@@ -306,7 +316,7 @@ pub(super) mod duration {
         }
     }
 
-    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Duration, D::Error> {
         parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
@@ -320,7 +330,7 @@ pub(super) mod log_filter {
 
     use super::{Deserialize, Deserializer, StringOrNumber};
 
-    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<String, D::Error> {
         let text = StringOrNumber::deserialize(deserializer)?.0;

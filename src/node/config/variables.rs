@@ -11,18 +11,19 @@ use toml::{Table, Value};
 
 use quorate_base::types::trim_value;
 
-use super::extensions::ExtendedConfig;
 use super::keys::{keys_of, sections};
 use super::load::{ConfigError, known_key, known_section};
+use super::sections::Config;
 
 const PREFIX: &str = "QUORATE_";
 
 /// The names of Quorate's variables that do not correspond to a configuration key. The names omit
 /// the `QUORATE_` prefix.
-const NON_CONFIG_VARIABLES: [&str; 14] = [
+const NON_CONFIG_VARIABLES: [&str; 15] = [
     "ADMIN_CA_FILE",
     "ADMIN_TOKEN",
     "ADMIN_URL",
+    "ADOPT",
     "BUCKETS",
     "BUCKETS_FILE",
     "CONFIG",
@@ -38,8 +39,16 @@ const NON_CONFIG_VARIABLES: [&str; 14] = [
 
 /// Keys that hold lists, for which an empty variable means an empty list. Any other empty variable
 /// counts as unset.
-const LIST_KEYS: [&str; 6] =
-    ["disks", "fast_disks", "ignored_headers", "peers", "root_domains", "trusted_proxies"];
+const LIST_KEYS: [&str; 8] = [
+    "cors_origins",
+    "disks",
+    "fast_disks",
+    "ignored_headers",
+    "peers",
+    "root_domains",
+    "trusted_proxies",
+    "volumes",
+];
 
 /// Maximum edit distance at which an unknown variable counts as a misspelling.
 const EDIT_DISTANCE_MAX: usize = 2;
@@ -75,7 +84,7 @@ pub(super) fn apply(table: &mut Table, variable: &str, text: &str) -> Result<(),
     values.insert(key, Value::String(text.to_owned()));
     // Validate the value immediately, so that the error can name the variable.
     let section_only = Table::from_iter([(section, Value::Table(values.clone()))]);
-    match ExtendedConfig::from_table(section_only) {
+    match Config::from_table(section_only) {
         Ok(_) => Ok(()),
         Err(error) => Err(ConfigError::Malformed {
             origin: variable.to_owned(),

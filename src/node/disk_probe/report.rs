@@ -14,8 +14,8 @@ use quorate_cluster::membership::PeerState;
 
 use super::Volume;
 use super::history::{HUNG_AFTER, ProbeHistory};
-use crate::disks::set;
 use crate::start::Node;
+use crate::storage::disks::set;
 
 /// The gossip key for the [`StallReport`] as JSON. It is absent until the first stall.
 const STALLS: &str = "disk_stalls";

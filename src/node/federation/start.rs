@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 
-use crate::config::{Config, Extensions, Ldap, Oidc, OidcIssuer};
+use crate::config::{Config, Ldap, Oidc, OidcIssuer};
 use crate::start::Node;
 use quorate_access::identity_providers::ldap::{LdapDirectory, LdapSettings, Search};
 use quorate_access::identity_providers::oidc::{
@@ -23,11 +23,7 @@ use super::health::{Provider, watcher};
 ///
 /// # Errors
 /// Returns an error if the trusted certificates of a provider cannot be loaded.
-pub(crate) fn start(
-    config: &Config,
-    extensions: &Extensions,
-    node: &Node,
-) -> anyhow::Result<Arc<Federation>> {
+pub(crate) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federation>> {
     let clock: Arc<dyn Clock> = node.coordinator.context().time().for_clients();
     let (mut issuers, mut console) = (Vec::new(), None);
     for entry in &config.oidc.issuers {
@@ -36,7 +32,7 @@ pub(crate) fn start(
             format!("cannot set up TLS for {}: check its ca_file in oidc.issuers", entry.url)
         })?;
         let serves_console = config.oidc.console_issuer.as_ref() == Some(&entry.url);
-        let user_info = extensions.oidc.console_userinfo.clone();
+        let user_info = config.oidc.console_userinfo.clone();
         let settings = IssuerSettings { serves_console, user_info, ..issuer_settings(entry) };
         let issuer = Arc::new(Issuer::new(settings, Arc::new(fetcher), Arc::clone(&clock)));
         if serves_console {

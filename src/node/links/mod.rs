@@ -25,8 +25,8 @@ use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Liveness, PeerState};
 
-use crate::disks::set;
 use crate::start::Node;
+use crate::storage::disks::set;
 use history::LinkHistory;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use quorate_network::net::{
     BulkStream, Handler, HandlerError, Message, PeerError, RequestContext, ServiceId,
 };
 
-use crate::rpc_dispatcher::RpcDispatcher;
+use crate::cluster::rpc_dispatcher::RpcDispatcher;
 use crate::start::Node;
 
 use super::description::ResourceNames;

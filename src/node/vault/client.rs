@@ -13,9 +13,9 @@ use http::{Method, StatusCode, Uri};
 use prometheus::{IntCounterVec, IntGauge};
 use serde_json::{Value, json};
 
-use crate::config::Vault;
+use crate::config::{Secret, Vault};
 use crate::start::Node;
-use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{Clock, NextStep, Step, Worker, log, metrics};
 use quorate_catalog::{KeyManagementService, KmsError};
 use quorate_network::client::{
     BufferedOutbound, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
@@ -52,11 +52,17 @@ static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
-/// This node's connection to Vault.
-pub(crate) struct VaultClient {
+/// The transit engine of a Vault server. It needs no running node.
+pub struct VaultServer {
     client: BufferedOutbound,
     endpoint: Endpoint,
     mount: String,
+    configured_token: Secret,
+}
+
+/// This node's connection to Vault.
+pub(crate) struct VaultClient {
+    server: VaultServer,
     token: VaultToken,
     health: VaultHealth,
 }
@@ -90,12 +96,17 @@ fn data_field<'a>(response: &'a Value, name: &str) -> Result<&'a str, KmsError> 
     field.ok_or_else(|| KmsError::Unavailable(format!("the response has no {name}")))
 }
 
-impl VaultClient {
-    /// Creates the configured client, or returns `None` if `vault.url` is not set.
+fn plaintext_of(response: &Value) -> Result<Vec<u8>, KmsError> {
+    let plaintext = STANDARD.decode(data_field(response, "plaintext")?);
+    plaintext.map_err(|_| KmsError::Unavailable("the plaintext is not base64".to_owned()))
+}
+
+impl VaultServer {
+    /// Returns the configured server, or `None` if `vault.url` is not set.
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub(crate) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
+    pub fn of(vault: &Vault, clock: Arc<dyn Clock>) -> anyhow::Result<Option<Self>> {
         let Some(url) = &vault.url else { return Ok(None) };
         let uri: Uri =
             url.parse().with_context(|| format!("vault.url '{url}' is not a valid URL"))?;
@@ -116,14 +127,12 @@ impl VaultClient {
             (None, true) => Trust::System,
             (None, false) => Trust::Nobody,
         };
-        let (clock, tasks) = (&node.environment().clock, Arc::clone(&node.environment().tasks));
-        Ok(Some(Arc::new(Self {
-            client: BufferedOutbound::new(&trust, Arc::clone(clock), TIMEOUT)?,
+        Ok(Some(Self {
+            client: BufferedOutbound::new(&trust, clock, TIMEOUT)?,
             endpoint,
             mount: vault.mount.trim_matches('/').to_owned(),
-            token: VaultToken::new(token.clone(), vault.token_file.clone(), tasks),
-            health: VaultHealth::new(Arc::clone(node.membership.gossip()), Arc::clone(clock)),
-        })))
+            configured_token: token.clone(),
+        }))
     }
 
     /// Sends one request: a POST if there is a body, otherwise a GET.
@@ -145,16 +154,50 @@ impl VaultClient {
         }
     }
 
+    fn transit_path(&self, action: &str, name: &KeyName) -> String {
+        format!("{}/{action}/{}", self.mount, encode_component(name.as_str()))
+    }
+
+    /// Decrypts an intermediate key with the configured token.
+    ///
+    /// # Errors
+    /// Returns an error if Vault is unreachable or rejects the request.
+    pub async fn decrypt(&self, name: &KeyName, ciphertext: &str) -> Result<Vec<u8>, KmsError> {
+        let (path, body) =
+            (self.transit_path("decrypt", name), json!({ "ciphertext": ciphertext }));
+        plaintext_of(&self.send(self.configured_token.reveal().trim(), &path, Some(&body)).await?)
+    }
+}
+
+impl VaultClient {
+    /// Creates the configured client, or returns `None` if `vault.url` is not set.
+    ///
+    /// # Errors
+    /// Returns an error if the configuration is invalid.
+    pub(crate) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
+        let (clock, tasks) = (&node.environment().clock, Arc::clone(&node.environment().tasks));
+        let Some(server) = VaultServer::of(vault, Arc::clone(clock))? else { return Ok(None) };
+        Ok(Some(Arc::new(Self {
+            token: VaultToken::new(
+                server.configured_token.clone(),
+                vault.token_file.clone(),
+                tasks,
+            ),
+            server,
+            health: VaultHealth::new(Arc::clone(node.membership.gossip()), Arc::clone(clock)),
+        })))
+    }
+
     /// Sends a request. If Vault rejects it and the token file has changed, sends it again with the
     /// new token.
     async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, KmsError> {
         let mut token = self.token.current();
-        let mut result = self.send(token.reveal(), path, body).await;
+        let mut result = self.server.send(token.reveal(), path, body).await;
         if let Err(KmsError::TokenRejected | KmsError::PermissionDenied { .. }) = result {
             let reloaded = self.token.reload().await;
             if reloaded != token {
                 token = reloaded;
-                result = self.send(token.reveal(), path, body).await;
+                result = self.server.send(token.reveal(), path, body).await;
             }
         }
         if path == LOOKUP_SELF && result.is_ok() {
@@ -167,31 +210,28 @@ impl VaultClient {
         if is_denied(&result)
             && self.token.was_looked_up(&token)
             && (path == LOOKUP_SELF
-                || is_denied(&self.send(token.reveal(), LOOKUP_SELF, None).await))
+                || is_denied(&self.server.send(token.reveal(), LOOKUP_SELF, None).await))
         {
             return Err(KmsError::TokenRejected);
         }
         result
     }
 
-    fn transit_path(&self, action: &str, name: &KeyName) -> String {
-        format!("{}/{action}/{}", self.mount, encode_component(name.as_str()))
-    }
-
     async fn try_encrypt(&self, name: &KeyName, plaintext: &[u8]) -> Result<String, KmsError> {
         // Check first that the key exists. If the token has the `create` capability, an encrypt
         // call creates a missing key, so a client could otherwise create keys with arbitrary names.
-        self.request(&self.transit_path("keys", name), None).await?;
+        self.request(&self.server.transit_path("keys", name), None).await?;
         let body = json!({ "plaintext": STANDARD.encode(plaintext) });
-        let response = self.request(&self.transit_path("encrypt", name), Some(&body)).await?;
+        let response =
+            self.request(&self.server.transit_path("encrypt", name), Some(&body)).await?;
         data_field(&response, "ciphertext").map(str::to_owned)
     }
 
     async fn try_decrypt(&self, name: &KeyName, ciphertext: &str) -> Result<Vec<u8>, KmsError> {
         let body = json!({ "ciphertext": ciphertext });
-        let response = self.request(&self.transit_path("decrypt", name), Some(&body)).await?;
-        let plaintext = STANDARD.decode(data_field(&response, "plaintext")?);
-        plaintext.map_err(|_| KmsError::Unavailable("the plaintext is not base64".to_owned()))
+        let response =
+            self.request(&self.server.transit_path("decrypt", name), Some(&body)).await?;
+        plaintext_of(&response)
     }
 
     /// Looks up the token, and renews it if renewal is due.

@@ -62,8 +62,8 @@ const TOKEN_REJECTED: FaultKind = FaultKind {
 const PERMISSION_DENIED: FaultKind = FaultKind {
     label: "permission_denied",
     code: HealthCode::VaultPermissionDenied,
-    remedy: "grant the token the policy from docs/guides/vault.md (vault policy write), and check \
-             vault.mount",
+    remedy: "grant the token the policy from docs/guides/encryption.md (vault policy write), and \
+             check vault.mount",
 };
 const KEY_UNUSABLE: FaultKind = FaultKind {
     label: "key_unusable",
@@ -312,7 +312,7 @@ mod tests {
     const START: Monotonic = Monotonic(Duration::ZERO);
 
     fn read(version: u32) -> Operation {
-        Operation::Decrypt(KeyName::usual(), format!("vault:v{version}:x"))
+        Operation::Decrypt(KeyName::default_key(), format!("vault:v{version}:x"))
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_write_that_names_a_forbidden_key_is_a_warning_that_expires() {
-        let (mut state, write) = (State::default(), Operation::Encrypt(KeyName::usual()));
+        let (mut state, write) = (State::default(), Operation::Encrypt(KeyName::default_key()));
         state.record(write.clone(), Some(&KmsError::NoSuchKey), START);
         assert_eq!(state.gossip_value(), "");
 

@@ -5,4 +5,5 @@ mod health;
 mod token;
 
 pub(super) use client::VaultClient;
+pub use client::VaultServer;
 pub(super) use health::findings;

@@ -6,7 +6,7 @@ use crate::credentials::{check_credential, generate_credential};
 use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use quorate_cluster::membership::Feature;
 
 use super::account::{AccessKey, IdentityKind, Secret};
 use super::edit::AccountEdit;
@@ -126,7 +126,7 @@ impl Registry {
     #[doc(hidden)]
     pub fn attribute_status_to_user(&self, edit: &mut AccountEdit<'_>, id: &str) {
         if let Some(key) = edit.account.keys.get_mut(id).map(Arc::make_mut)
-            && matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+            && self.coordinator.supports(Feature::SelfDisabledKeys)
         {
             key.disabled_by_user_at = key.is_disabled.then_some(key.sessions_from);
         }

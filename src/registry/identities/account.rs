@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,9 @@ pub struct Account {
     /// The people to whom `sessions_from` is limited, if they were revoked by name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) revoked_people: Option<RevokedPeople>,
+    /// The revisions that forced promotions have skipped. A former principal may have used them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) skipped: Vec<Range<u64>>,
 }
 
 /// The kind of an [`Identity`].
@@ -323,6 +327,7 @@ impl Account {
             providers: BTreeMap::new(),
             keys: BTreeMap::new(),
             revoked_people: None,
+            skipped: Vec::new(),
         }
     }
 

@@ -8,6 +8,8 @@
 //!    never takes a new key for one that it has deleted.
 //! 3. Such a key is only disabled, and such a role only loses its sessions, because the revisions of
 //!    unrelated accounts, or of two principals of one term, prove nothing.
+//! 4. An account records the revisions that it has skipped, so a later revocation does not pass for
+//!    the knowledge of an earlier one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use crate::rows::CredentialRow;
 use crate::service::Registry;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
+use quorate_cluster::membership::Feature;
 
 use super::account::{Account, Identity};
 use super::storage::{decode, encode, is_account_row};
@@ -26,17 +29,29 @@ use super::storage::{decode, encode, is_account_row};
 const REVISIONS_PER_TERM: u64 = 1 << 32;
 /// The permitted difference between the clocks of two sites, in milliseconds.
 const SKEW_MILLIS: u64 = 300_000;
+/// The number of forced promotions whose skipped revisions an account records.
+const SKIPS_MAX: usize = 16;
 
 type Identities = BTreeMap<String, Arc<Identity>>;
 
-fn retain_disabled(identities: &mut Identities, ours: &Identities) {
+impl Account {
+    /// Returns whether a key or an identity of this account, which was last revoked at the revision
+    /// `latest`, lacks the revocation at `revision`.
+    fn lacks_revocation(&self, latest: u64, revision: u64) -> bool {
+        let is_skipped = self.skipped.iter().any(|range| range.contains(&revision));
+        revision > latest
+            || (revision < latest && is_skipped && !has_bug("later-revocation-enables"))
+    }
+}
+
+fn retain_disabled(identities: &mut Identities, ours: &Identities, theirs: &Account) {
     let by_id: BTreeMap<_, _> = ours.values().map(|it| (it.id.as_str(), it)).collect();
     for identity in identities.values_mut() {
         let Some(own) = by_id.get(identity.id.as_str()).copied() else { continue };
-        if own.sessions_from > identity.sessions_from {
+        if theirs.lacks_revocation(identity.sessions_from, own.sessions_from) {
             let identity = Arc::make_mut(identity);
             identity.is_disabled |= own.is_disabled;
-            identity.sessions_from = own.sessions_from;
+            identity.sessions_from = identity.sessions_from.max(own.sessions_from);
         }
     }
 }
@@ -55,6 +70,13 @@ fn with_revocations(theirs: &Account, ours: &Account, changed: UnixMillis) -> Op
                 key.is_disabled |= own.is_disabled;
                 (key.secret, key.sessions_from) = (own.secret.clone(), own.sessions_from);
             }
+            // Both sides have changed the key, so their secret may be the one that was replaced here.
+            Some(own)
+                if theirs.lacks_revocation(key.sessions_from, own.sessions_from)
+                    && (own.is_disabled || own.secret != key.secret) =>
+            {
+                (key.is_disabled, key.sessions_from) = (true, revision);
+            }
             None if !key.is_disabled && was_known(key.sessions_from, key.created) => {
                 (key.is_disabled, key.sessions_from) = (true, revision);
             }
@@ -67,21 +89,33 @@ fn with_revocations(theirs: &Account, ours: &Account, changed: UnixMillis) -> Op
             Arc::make_mut(role).sessions_from = revision;
         }
     }
-    retain_disabled(&mut merged.users, &ours.users);
-    retain_disabled(&mut merged.groups, &ours.groups);
-    retain_disabled(&mut merged.roles, &ours.roles);
-    if ours.sessions_from > merged.sessions_from {
-        merged.sessions_from = ours.sessions_from;
-        merged.revoked_people.clone_from(&ours.revoked_people);
+    retain_disabled(&mut merged.users, &ours.users, theirs);
+    retain_disabled(&mut merged.groups, &ours.groups, theirs);
+    retain_disabled(&mut merged.roles, &ours.roles, theirs);
+    merged.merge_ended_sessions(ours);
+    if merged == *theirs {
+        // A session that was issued here fails with 503 until the account reaches its revision.
+        let revision = ours.revision;
+        return (revision > theirs.revision).then_some(Account { revision, ..merged });
     }
-    (merged != *theirs).then_some(Account { revision, ..merged })
+    // Another site with the same changes must not repeat them after an operator has undone them.
+    for range in merged.skipped.iter_mut().filter(|range| range.contains(&ours.revision)) {
+        range.start = ours.revision + 1;
+    }
+    Some(Account { revision, ..merged })
 }
 
 impl Registry {
-    pub(super) fn next_revision(&self, account: &Account) -> u64 {
+    pub(super) fn with_next_revision(&self, account: &Account) -> Account {
         let link = self.cache.sites().link().filter(|_| !has_bug("revisions-ignore-promotion"));
         let term = link.map_or(0, |link| link.takeover_term());
-        account.revision.saturating_add(1).max(term.saturating_mul(REVISIONS_PER_TERM))
+        let skipped = account.revision.saturating_add(1)..term.saturating_mul(REVISIONS_PER_TERM);
+        let mut next = Account { revision: skipped.start.max(skipped.end), ..account.clone() };
+        if !skipped.is_empty() && self.coordinator.supports(Feature::SkippedAccountRevisions) {
+            next.skipped.insert(0, skipped);
+            next.skipped.truncate(SKIPS_MAX);
+        }
+        next
     }
 
     /// Returns `entry` with the revocations that this cluster knows and that the entry lacks. Returns

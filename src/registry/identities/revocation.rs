@@ -13,7 +13,7 @@ use crate::ldap_names::normalize_dn;
 use crate::records::OwnerId;
 use crate::service::Registry;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Outcome;
 
 use super::account::Account;
@@ -46,6 +46,23 @@ impl Account {
     /// Returns the revision before which all tokens of the account are revoked.
     pub(super) fn all_sessions_from(&self) -> u64 {
         self.current_revocations().map_or(self.sessions_from, |it| it.others_from)
+    }
+
+    /// Adds the revocations of all sessions and of people that only `other` has.
+    pub(super) fn merge_ended_sessions(&mut self, other: &Self) {
+        let others_from = self.all_sessions_from().max(other.all_sessions_from());
+        let mut people = BTreeMap::<String, (u64, UnixMillis)>::new();
+        let records = self.current_revocations().into_iter().chain(other.current_revocations());
+        for (name, revocation) in records.flat_map(|it| &it.people) {
+            if revocation.0 > people.get(name).map_or(others_from, |known| known.0) {
+                people.insert(name.clone(), *revocation);
+            }
+        }
+        let narrows = self.sessions_from.max(other.sessions_from);
+        let merged = (!people.is_empty()).then_some(RevokedPeople { narrows, others_from, people });
+        if narrows != self.sessions_from || merged.as_ref() != self.current_revocations() {
+            (self.sessions_from, self.revoked_people) = (narrows, merged);
+        }
     }
 
     /// Returns the revision before which the tokens of the session's person are revoked.
@@ -101,8 +118,11 @@ impl Registry {
             let reason = format!("The name of a person must have 1 to {NAME_BYTES_MAX} bytes.");
             return Err(IamError::ValidationError(reason));
         }
-        self.require_no_hold(SITE_MERGE_REVISION, "the revocation of one person's sessions")?;
-        let older = self.coordinator.member_below(SITE_MERGE_REVISION);
+        self.require_no_hold(
+            Feature::PersonRevocation.revision(),
+            "the revocation of one person's sessions",
+        )?;
+        let older = self.coordinator.member_without(Feature::PersonRevocation);
         if let Some(older) = older.map_err(RegistryError::from)? {
             let reason = format!(
                 "node {older} runs a release that cannot revoke the sessions of one person; \
@@ -115,5 +135,33 @@ impl Registry {
             Ok(())
         });
         Box::pin(revoked).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Account, OwnerId, RevokedPeople, UnixMillis};
+
+    fn account(others_from: u64, people: &[(&str, u64)]) -> Account {
+        let narrows = people.last().map_or(others_from, |it| it.1);
+        let people = people.iter().map(|it| (it.0.to_owned(), (it.1, UnixMillis(0)))).collect();
+        let record = RevokedPeople { narrows, others_from, people };
+        let revoked_people = Some(record).filter(|it| !it.people.is_empty());
+        Account { sessions_from: narrows, revoked_people, ..Account::new(OwnerId("o".to_owned())) }
+    }
+
+    #[test]
+    fn merge_keeps_the_revocations_of_both_sides() {
+        for (other, expected) in [
+            (account(5, &[]), account(5, &[("ann", 9)])),
+            (account(0, &[("ann", 3), ("bob", 4)]), account(1, &[("bob", 4), ("ann", 9)])),
+            (account(10, &[]), account(10, &[])),
+        ] {
+            let mut merged = account(1, &[("ann", 9)]);
+
+            merged.merge_ended_sessions(&other);
+
+            assert_eq!(merged, expected);
+        }
     }
 }

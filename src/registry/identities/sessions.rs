@@ -13,6 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use crate::bucket_settings::{NEWER_ACTIONS, NEWER_KEYS};
 use crate::credentials::{generate_credential, random_id};
 use crate::error::RegistryError;
 use crate::records::OwnerId;
@@ -21,6 +22,7 @@ use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::{Entropy, UnixMillis};
+use quorate_cluster::membership::Feature;
 
 use super::account::{Account, Identity, Secret, TagMap};
 use super::error::{IamError, PrincipalError};
@@ -332,12 +334,12 @@ impl Registry {
         &self,
         request: SessionRequest<'_>,
     ) -> Result<SessionCredentials, IamError> {
-        self.require_identity_support("temporary credentials")?;
+        self.require(Feature::Identities, "temporary credentials")?;
         if request.policy.as_ref().is_some_and(IdentityPolicy::denies_revision_5_actions) {
-            self.require_revision_5_actions()?;
+            self.require(Feature::PolicyActions, NEWER_ACTIONS)?;
         }
         if request.policy.as_ref().is_some_and(IdentityPolicy::has_revision_6_keys) {
-            self.require_revision_6_keys()?;
+            self.require(Feature::PolicyDialects, NEWER_KEYS)?;
         }
         let context = self.coordinator.context();
         let now = context.clock.wall();

@@ -5,6 +5,10 @@
 //! rotated. The ID of the row is not a valid access key ID. The row of a large account contains only
 //! its latest changes, and refers to a [log](delta_log) for the rest.
 //!
+//! The row is named `key:#account:OWNER`, and `tests/fixtures/account.json` is an example of its
+//! document. The row `key:#account-log:OWNER/0` holds the checkpoint of the log, and up to 255
+//! further rows hold its deltas.
+//!
 //! # Failure handling
 //! - *Two nodes change an account at the same time.* One compare-and-swap fails, and that node repeats
 //!   its change on the new value.
@@ -21,7 +25,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bucket_settings::NEWER_ACTIONS;
 use crate::cache::RegistryCache;
+use crate::entries::EntryKey;
 use crate::error::RegistryError;
 use crate::records::OwnerId;
 use crate::replicated_tables::Propagation;
@@ -30,7 +36,7 @@ use crate::rows::CredentialRow;
 use crate::service::Registry;
 use crate::settings::policy::AccountNumber;
 use quorate_base::env::log;
-use quorate_cluster::membership::facts::IDENTITY_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, TableId};
 
 use super::account::Account;
@@ -182,18 +188,6 @@ impl Registry {
         self.cache.owner_by_number(AccountNumber::parse(number)?)
     }
 
-    /// Rejects the use of `feature` until every member supports identities.
-    ///
-    /// # Errors
-    /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
-    pub fn require_identity_support(&self, feature: &str) -> Result<(), RegistryError> {
-        let Some(older) = self.coordinator.member_below(IDENTITY_REVISION)? else { return Ok(()) };
-        let reason = format!(
-            "node {older} runs a release that does not support {feature}; upgrade it first"
-        );
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
-    }
-
     /// Changes the identities of an account atomically, and returns the result of `change`. Nothing is
     /// stored if `change` fails. It is called again if another node changed the account first.
     ///
@@ -207,13 +201,21 @@ impl Registry {
         owner: &OwnerId,
         mut change: impl FnMut(&mut AccountEdit<'_>) -> Result<T, IamError> + Send,
     ) -> Result<T, IamError> {
-        self.require_identity_support("users, groups and roles")?;
+        self.require(Feature::Identities, "users, groups and roles")?;
         let (id, context) = (row_id(owner), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
             Box::pin(self.complete_account_log(&id)).await?;
             let existing = self.cache.credential_row(&id);
-            let (text, result) = self.edited_text(owner, existing.as_ref(), &mut change)?;
+            let (text, result) = match self.edited_text(owner, existing.as_ref(), &mut change) {
+                // Clients take "no such key" for a completed revocation, so it must not come from
+                // a stale copy of the account.
+                Err(_) if attempt == 1 && self.has_sites() => {
+                    self.refresh_entry(&EntryKey::Credential(id.clone())).await?;
+                    continue;
+                }
+                edited => edited?,
+            };
             match Box::pin(self.store_account(owner, existing.as_ref(), &text)).await {
                 Ok(()) => return Ok(result),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
@@ -249,7 +251,7 @@ impl Registry {
     ) -> Result<(String, T), IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
         let (old, old_bytes) = self.cache.open_account(owner, existing)?;
-        let account = Account { revision: self.next_revision(&old), ..old.clone() };
+        let account = self.with_next_revision(&old);
         let is_key_taken = |id: &str| {
             self.credential(id).is_some()
                 || self.cache.accounts_with_key(id).iter().any(|(root, _)| root.owner != *owner)
@@ -265,7 +267,7 @@ impl Registry {
         };
         let result = change(&mut edit)?;
         // Only an added policy is rejected, so that a revocation always works.
-        if let Err(error) = self.require_revision_5_actions()
+        if let Err(error) = self.require(Feature::PolicyActions, NEWER_ACTIONS)
             && edit.revision_5_policies() > old.revision_5_policies()
         {
             return Err(error.into());

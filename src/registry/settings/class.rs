@@ -75,11 +75,17 @@ impl StorageClass {
     /// Returns the class to report to clients. Archive classes are reported as `GLACIER_IR`,
     /// because some clients (`aws s3 cp`, s5cmd) skip objects that appear to need a restore.
     #[must_use]
-    pub const fn told(self) -> Self {
+    #[doc(hidden)]
+    pub const fn reported(self) -> Self {
         match self {
             Self::Glacier | Self::DeepArchive => Self::GlacierIr,
             other => other,
         }
+    }
+
+    #[doc(hidden)]
+    pub const fn told(self) -> Self {
+        self.reported()
     }
 
     /// Returns whether the class is intended for infrequently accessed data.
@@ -126,7 +132,7 @@ mod tests {
     #[test]
     fn reported_classes_never_need_a_restore() {
         for class in StorageClass::ALL {
-            assert!(!["GLACIER", "DEEP_ARCHIVE"].contains(&class.told().name()));
+            assert!(!["GLACIER", "DEEP_ARCHIVE"].contains(&class.reported().name()));
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct CorsRule {
     /// Optional ID chosen by the bucket owner.
     pub id: Option<String>,
-    /// Allowed origins, each with at most one `*`.
+    /// Allowed origins, in which `*` is a wildcard.
     pub origins: Vec<String>,
     /// Allowed methods, in uppercase.
     pub methods: Vec<String>,
@@ -50,14 +50,14 @@ impl CorsRule {
     }
 }
 
-/// Returns whether `text` matches a pattern that has at most one `*`.
+/// Returns whether `text` matches a pattern in which each `*` stands for any characters.
 fn matches_wildcard(rule: &str, text: &str) -> bool {
-    match rule.split_once('*') {
-        None => rule == text,
-        Some((start, end)) => {
-            text.len() >= start.len() + end.len() && text.starts_with(start) && text.ends_with(end)
-        }
-    }
+    let Some((start, rest)) = rule.split_once('*') else { return rule == text };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let Some(inner) = text.strip_prefix(start).and_then(|it| it.strip_suffix(end)) else {
+        return false;
+    };
+    middle.split('*').try_fold(inner, |rest, part| rest.split_once(part).map(|it| it.1)).is_some()
 }
 
 #[cfg(test)]

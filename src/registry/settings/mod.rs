@@ -245,7 +245,7 @@ impl SettingsChange {
     }
 
     /// Returns a description of the setting if it needs [upgraded
-    /// members](crate::Registry::require_upgraded_members). An older node would not
+    /// members](crate::Registry::require). An older node would not
     /// enforce such a setting, or would deny every request because it cannot parse the policy.
     pub(crate) fn needs_upgraded_members(&self) -> Option<&'static str> {
         match self {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 
 use super::placement::{Freeze, Placement, PlacementMode, Verification};
 
@@ -172,7 +172,7 @@ impl Placement {
 
     /// Changes the home under `freeze`, and returns the former home unless the change was repeated.
     fn switch(&mut self, freeze: &Freeze) -> Result<Option<String>, PlacementConflict> {
-        match self.frozen.as_ref() == Some(freeze) || is_planted(Mutation::SwitchAfterThaw) {
+        match self.frozen.as_ref() == Some(freeze) || has_bug("switch-after-thaw") {
             _ if self.home == freeze.to => Ok(None),
             true => Ok(Some(self.replace_home(&freeze.to))),
             false => Err(PlacementConflict::Thawed),

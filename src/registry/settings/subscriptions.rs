@@ -11,7 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 
 use super::event_kind::EventKind;
 use super::notification::NotificationRule;
@@ -184,7 +184,7 @@ impl Subscription {
             // its tombstone while a third site still has the object and is about to send it.
             (SubscriptionRules::Site, ChangeSource::Site(sender)) => {
                 *sender != self.target
-                    && !is_planted(Mutation::DeletionNotPassedOn)
+                    && !has_bug("deletion-not-passed-on")
                     && matches!(change.kind, EventKind::Delete | EventKind::Expire)
             }
             (SubscriptionRules::Site, _) => change.kind != EventKind::Transition,

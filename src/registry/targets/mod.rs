@@ -26,7 +26,7 @@ use crate::service::Registry;
 use crate::settings::Purpose;
 use crate::settings::policy::AccountNumber;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_cluster::membership::Feature;
 
 pub use connection::ConnectionSettings;
 pub use url::{InvalidTargetUrl, Protocol, TargetUrl};
@@ -352,8 +352,8 @@ impl Registry {
             return Ok(());
         }
         let feature = "proxies, temporary credentials or read-only targets";
-        self.require_no_hold(SITE_MERGE_REVISION, feature)?;
-        let older = self.coordinator.member_below(SITE_MERGE_REVISION);
+        self.require_no_hold(Feature::TargetConnections.revision(), feature)?;
+        let older = self.coordinator.member_without(Feature::TargetConnections);
         let Some(older) = older.map_err(RegistryError::from)? else { return Ok(()) };
         Err(TargetError::Invalid(format!(
             "node {older} runs a release that does not support proxies, temporary credentials or \

@@ -10,6 +10,10 @@
 //!
 //! The extents of a victim come from its own records (`survey.rs`), so the cost of a round does not
 //! depend on the size of the index.
+//!
+//! Segments have no reference counts, because a wrong count would lose data. If the whole index is
+//! lost, replay restores deleted extents, reports zeroed ones as corrupt, and misses empty ones
+//! whose seal compaction has removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +32,7 @@ use super::{FragmentKey, SegmentNumber};
 use crate::disk::DiskSpace;
 use crate::error::StoreError;
 use crate::metrics::{BYTES_FREED, SEGMENTS_REMOVED};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log, probe};
 use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
 
@@ -508,7 +512,7 @@ impl Inner {
         // The order matters. After the writer replies, no open extent has chunks in these segments,
         // so no new row can point to them. No earlier seal will be replayed either, so the
         // lookups that follow see the rows that a restart would find or derive.
-        let settled = match is_planted(Mutation::UnlinkUnsettled) {
+        let settled = match has_bug("unlink-unsettled") {
             true => segments,
             false => self.submit(0, |reply| Work::Checkpoint { segments, reply }).await?,
         };

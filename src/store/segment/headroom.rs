@@ -15,7 +15,7 @@
 //! metadata store by one flush, and each victim frees more space than it uses.
 //!
 //! The reserve fits in an eighth of the disk, because small disks use smaller segments and write
-//! buffers (`node/sizes.rs`). It is 24 MiB on a 256 MiB disk, 96 MiB on 1 GiB, 384 MiB on 10 GiB,
+//! buffers (`node/storage/sizes.rs`). It is 24 MiB on a 256 MiB disk, 96 MiB on 1 GiB, 384 MiB on 10 GiB,
 //! and 576 MiB on 16 GiB or more.
 
 use std::path::PathBuf;

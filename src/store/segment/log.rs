@@ -359,8 +359,14 @@ impl SegmentLog {
 
     /// Returns size statistics for `/metrics`.
     #[must_use]
-    pub fn figures(&self) -> SegmentStats {
+    #[doc(hidden)]
+    pub fn stats(&self) -> SegmentStats {
         self.inner.usage.stats(self.inner.segment_size)
+    }
+
+    #[doc(hidden)]
+    pub fn figures(&self) -> SegmentStats {
+        self.stats()
     }
 
     /// Returns the disk's size and free space, including the reserve.

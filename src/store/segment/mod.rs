@@ -101,6 +101,7 @@ mod index;
 mod inventory;
 mod locations;
 mod log;
+mod offline;
 mod reader;
 mod record;
 mod recount;
@@ -130,6 +131,7 @@ pub use disks::{
 };
 pub use inventory::{StoredExtent, UnregisteredExtent, VerifiedExtent};
 pub use log::SegmentLog;
+pub use offline::{FoundChunks, OfflineSegments};
 pub use reader::{CachedExtent, CheckedChunk};
 pub use recovery::{CorruptSpan, RecoveryReport, TornTail};
 pub use schedule::SETTLED_DEAD_PERCENT;

@@ -14,7 +14,7 @@ use crate::error::StoreError;
 use crate::meta::{Family, MetaStore};
 use crate::metrics::{BYTES_READ, BYTES_READ_CACHED, CORRUPT_READS};
 use quorate_base::codec::Crc32c;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::types::DiskId;
 
@@ -269,7 +269,7 @@ fn check(
             .corruption_error(format!("found a different record in place of {}", describe())));
     }
     let payload = record.slice(HEADER_BYTES..);
-    if !header.payload.matches(&payload) && !is_planted(Mutation::ChunksUnchecked) {
+    if !header.payload.matches(&payload) && !has_bug("chunks-unchecked") {
         return Err(segment.corruption_error(format!("checksum mismatch in {}", describe())));
     }
     Ok((header.payload, payload))

@@ -141,6 +141,11 @@ pub(super) fn decode_file_header(bytes: &[u8], disk: DiskId, segment: SegmentNum
     }
 }
 
+/// Returns the disk id in a file header without validating the header.
+pub(super) fn claimed_disk(bytes: &[u8]) -> Option<DiskId> {
+    bytes.get(16..)?.first_chunk().copied().map(DiskId::from_bytes)
+}
+
 fn header_checksum(disk: DiskId, address: RecordAddress, header: &[u8]) -> Crc32c {
     let mut bytes = [0; 16 + 4 + 8 + CHECKSUM_OFFSET];
     bytes[..16].copy_from_slice(disk.as_bytes());

@@ -21,7 +21,7 @@ use crate::disk::Create;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
 use crate::metrics::CORRUPT_SPANS;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::types::{DiskId, ExtentId};
 
@@ -305,7 +305,7 @@ impl Recovery<'_> {
         usage: &Arc<UsageTracker>,
     ) -> Result<RecoveredLog, StoreError> {
         let mut rows = DerivedRows { meta, usage, batch: Batch::new(), replayed: BTreeMap::new() };
-        if is_planted(Mutation::SkipReplay) {
+        if has_bug("skip-replay") {
             self.replay.seals.clear();
         }
         let suspects = self.suspects();

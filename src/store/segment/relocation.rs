@@ -14,10 +14,12 @@ use super::log::Inner;
 use super::reader::CheckedChunk;
 use super::record::HEADER_BYTES;
 use super::request::Work;
+use super::totals::SegmentUsage;
 use super::usage::Move;
 use super::{FragmentKey, SegmentNumber, saturating_u64};
 use crate::error::StoreError;
 use crate::metrics::BYTES_COMPACTED;
+use quorate_base::env::mutation::has_bug;
 
 /// Maximum number of moved extents that share one sync.
 const MOVES_PER_SYNC: usize = 256;
@@ -47,6 +49,31 @@ impl Candidate {
 impl Inner {
     /// Moves every movable extent in `extents` out of the victims.
     pub(super) async fn move_all(
+        &self,
+        round: &mut CompactionRound,
+        extents: Vec<Candidate>,
+        report: &mut CompactionReport,
+    ) -> Result<(), StoreError> {
+        let end = || self.usage.state.lock().totals.active().map(|(at, it)| (at, it.length));
+        let (before, expected) = (end(), report.moved_extents + saturating_u64(extents.len()));
+        let outcome = Box::pin(self.move_in_groups(round, extents, report)).await;
+        let is_complete = report.moved_extents == expected && report.damaged.is_empty();
+        // No row has ever pointed to the copies of an extent that was not moved, for example because
+        // it was deleted meanwhile. No change of a row will therefore schedule their zeroing.
+        if !is_complete
+            && !has_bug("unused-copy-not-zeroed")
+            && let (Some(before), Some(after)) = (before, end())
+            && before != after
+        {
+            let ((first, _), (last, _)) = (before, after);
+            for number in (first.0..=last.0).map(SegmentNumber) {
+                self.usage.update(number, SegmentUsage::note_dead_chunk);
+            }
+        }
+        outcome
+    }
+
+    async fn move_in_groups(
         &self,
         round: &mut CompactionRound,
         extents: Vec<Candidate>,

@@ -160,6 +160,38 @@ pub(super) fn list_chunks(
     ChunkList { chunks, length, is_complete: is_complete && position == length }
 }
 
+/// A record that [`visit_records`] has found.
+pub(super) enum FoundRecord {
+    Chunk(FoundChunk),
+    Seal(FoundSeal),
+}
+
+/// Visits the intact seals and chunk headers of `file` in order, without reading large chunks.
+pub(super) fn visit_records(
+    file: Arc<dyn DiskFile>,
+    disk: DiskId,
+    segment: SegmentNumber,
+    visit: &mut dyn FnMut(FoundRecord),
+) -> Result<(), StoreError> {
+    let length = file.length()?;
+    let mut scanner = Scanner { window: Window::new(file, length), disk, segment, length };
+    let mut offset = HEADER_LENGTH;
+    while offset < length {
+        let Some(header) = scanner.header(offset) else {
+            offset = scanner.resynchronise(offset + 1);
+            continue;
+        };
+        let RecordHeader { kind, key, .. } = header;
+        if kind == RecordKind::Chunk {
+            visit(FoundRecord::Chunk(scanner.chunk(offset, &header, ScanDepth::Headers)));
+        } else if let Some((row, record)) = scanner.payload(offset, &header).and_then(parse_seal) {
+            visit(FoundRecord::Seal(FoundSeal { kind, key, offset, row, record }));
+        }
+        offset += header.record_length();
+    }
+    Ok(())
+}
+
 struct Scanner {
     window: Window,
     disk: DiskId,

@@ -12,7 +12,7 @@ use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
 use crate::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
 use quorate_base::codec::Crc32c;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
@@ -208,7 +208,7 @@ impl Writer {
                 let location = ChunkLocation { address, length };
                 let chunks = &mut self.open.entry(key).or_default().chunks;
                 self.usage.add_open_chunk(location);
-                self.usage.remove_open_chunks(chunks.insert(number, location));
+                self.usage.abandon_chunks(chunks.insert(number, location));
             }
             Err(error) => self.open.entry(key).or_default().failed = Some(error),
         }
@@ -453,7 +453,7 @@ impl Writer {
             }
         }
         for seal in group.seals.drain(group.seals_written..) {
-            self.usage.remove_open_chunks(seal.runs.iter());
+            self.usage.abandon_chunks(seal.runs.iter());
             drop(seal.reply.send(Err(error.clone())));
         }
         reply_to_copies(copies, &Err(error.clone()));
@@ -469,8 +469,10 @@ impl Writer {
         }
         let committed = self.sync_and_derive(&seals);
         for seal in seals {
-            // The extent's bytes are now either live or dead.
-            self.usage.remove_open_chunks(seal.runs.iter());
+            match committed {
+                Ok(()) => self.usage.remove_open_chunks(seal.runs.iter()),
+                Err(_) => self.usage.abandon_chunks(seal.runs.iter()),
+            }
             drop(seal.reply.send(committed.clone()));
         }
     }
@@ -495,7 +497,7 @@ impl Writer {
         self.stopped.clone().map_or(Ok(()), Err)?;
         let Some(active) = &self.active else { return Err(StoreError::Stopping) };
         SEGMENT_SYNCS.inc();
-        if is_planted(Mutation::SkipSegmentSync) {
+        if has_bug("skip-segment-sync") {
             return Ok(RecordAddress { segment: active.number, offset: active.end });
         }
         active.file.sync().map_err(|error| stop(&mut self.stopped, error))?;

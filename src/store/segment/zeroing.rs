@@ -3,6 +3,9 @@
 //! Compacting a mostly live segment would write 256 MiB to remove a few KiB. Zeroing overwrites only
 //! the dead payloads. It retains their headers, so that the file can still be surveyed.
 //!
+//! Like an append, zeroing assumes that a power failure during a write does not damage the
+//! unchanged bytes of the same sector.
+//!
 //! # Invariants
 //! 1. A chunk is zeroed under the conditions for removing a segment: no row points to it, no row
 //!    can point to it later, and the rows are durable.

@@ -1,4 +1,8 @@
 //! The body of an object that is being copied from the origin, and its verification.
+//!
+//! The length and the origin's checksums must always match. The ETag cannot be recomputed for
+//! SSE-KMS, for an encrypted multipart object, or for a multipart object with one part or unknown
+//! part boundaries.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,6 +11,8 @@ use quorate_network::client::s3::{ListQuery, ObjectPage, RemoteObject};
 
 use super::error::ImportError;
 use super::remote::{RemoteOrigin, is_unstorable_name, malformed};
+use super::unlisted::predecessor;
+use crate::bucket_replication::is_irregular_key;
 
 /// Maximum number of the origin's pages that are read for one page of a client.
 const PAGES_MAX: usize = 100;
@@ -70,6 +72,29 @@ fn entries_of(page: ObjectPage, query: &OriginQuery) -> Vec<OriginEntry> {
     entries
 }
 
+/// Returns the end of the first path segment that MinIO rejects in any query parameter.
+fn dot_segment_end(name: &str) -> Option<usize> {
+    let mut end = 0;
+    name.split_inclusive(['/', '\\']).find_map(|segment| {
+        end += segment.len();
+        matches!(segment.trim_end_matches(['/', '\\']).trim(), "." | "..").then_some(end)
+    })
+}
+
+/// Returns `start`, or a name without dot segments that sorts just before it.
+fn acceptable_start(mut start: String) -> String {
+    while let Some(end) = dot_segment_end(&start) {
+        start = predecessor(&start[..end]);
+    }
+    start
+}
+
+/// Returns whether a sorted `page` continues beyond the keys that start with `prefix`.
+fn has_passed(page: &ObjectPage, prefix: &[u8]) -> bool {
+    let mut names = page.objects.iter().map(|it| &it.key).chain(&page.common_prefixes);
+    names.any(|name| name.as_bytes() > prefix && !name.as_bytes().starts_with(prefix))
+}
+
 impl RemoteOrigin {
     /// Returns whether the origin's product or its first pages show that it does not list in byte
     /// order.
@@ -100,23 +125,57 @@ impl RemoteOrigin {
         let (prefix, delimiter) = (text(&query.prefix), query.delimiter.as_ref().map(text));
         // MinIO rejects a start that is outside the prefix.
         let after = Some(text(&query.after)).filter(|after| is_inside && !after.is_empty());
-        let mut continuation = None;
+        let (delimiter, start_after) = (delimiter.as_deref(), after.as_deref());
+        let exact = ListQuery { prefix: &prefix, delimiter, start_after, ..ListQuery::default() };
+        match self.list_within(&exact, query).await {
+            Err(ImportError::Origin(error)) if is_unstorable_name(&error) => {}
+            result => return result,
+        }
+        // MinIO rejects the start `a/./b` and the prefix `a/.`, although both select `a/.profile`.
+        let directory = prefix.trim_end_matches(|character| character != '/');
+        let start = acceptable_start(after.clone().unwrap_or_else(|| predecessor(&prefix)));
+        let scope = if dot_segment_end(&prefix).is_some() { directory } else { prefix.as_str() };
+        let wider = ListQuery {
+            prefix: scope,
+            delimiter: delimiter.filter(|it| *it == "/"),
+            start_after: Some(start.as_str()).filter(|it| !it.is_empty() && it.starts_with(scope)),
+            ..ListQuery::default()
+        };
+        let blames_prefix = wider.start_after.is_none() || is_irregular_key(scope);
+        match self.list_within(&wider, query).await {
+            // The origin cannot store any key with this prefix.
+            Err(ImportError::Origin(error)) if blames_prefix && is_unstorable_name(&error) => {
+                Ok(OriginPage::default())
+            }
+            result => result,
+        }
+    }
+
+    /// Returns one page for `query` from the origin's listing of `scope`, which may select more keys.
+    async fn list_within(
+        &self,
+        scope: &ListQuery<'_>,
+        query: &OriginQuery,
+    ) -> Result<OriginPage, ImportError> {
+        let is_wider = scope.prefix.len() < query.prefix.len();
+        let mut continuation: Option<String> = None;
         for _ in 0..PAGES_MAX {
             let request = ListQuery {
-                prefix: &prefix,
-                delimiter: delimiter.as_deref(),
-                start_after: after.as_deref(),
+                prefix: scope.prefix,
+                delimiter: scope.delimiter,
+                start_after: scope.start_after,
                 continuation: continuation.as_deref(),
                 // The origin may repeat the common prefix after which the listing starts.
                 max_keys: Some(query.max.saturating_add(1).min(PAGE_ENTRIES)),
             };
-            let mut page = self.page(request).await?;
-            if !is_in_order(&page, after.as_deref().unwrap_or_default())
+            let mut page = self.0.list_objects(request).await?;
+            if !is_in_order(&page, scope.start_after.unwrap_or_default())
                 && !has_bug("origin-listing-assumed-sorted")
             {
                 return self.list_unsorted(query).await;
             }
-            continuation = page.next.take();
+            continuation =
+                page.next.take().filter(|_| !(is_wider && has_passed(&page, &query.prefix)));
             let entries = entries_of(page, query);
             let last = entries.last().map(|entry| entry.position.clone());
             if continuation.is_none() || last.is_some() {
@@ -182,6 +241,23 @@ impl RemoteOrigin {
         match self.0.list_objects(request).await {
             Err(error) if is_first && is_unstorable_name(&error) => Ok(ObjectPage::default()),
             result => Ok(result?),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::acceptable_start;
+
+    #[test]
+    fn a_start_with_a_dot_segment_moves_just_before_that_segment() {
+        for (start, expected) in [
+            ("ccc/./odd", "ccc/..\u{10ffff}"),
+            ("../a/./b", "...\u{10ffff}"),
+            ("é/. ", "é/-\u{10ffff}"),
+            ("a/.profile", "a/.profile"),
+        ] {
+            assert_eq!(acceptable_start(start.to_owned()), expected);
         }
     }
 }

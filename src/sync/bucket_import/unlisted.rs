@@ -10,7 +10,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{ImportState, OriginEntry, OriginObject};
-use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_network::client::s3::ListQuery;
 use quorate_registry::BucketRecord;
 
@@ -26,7 +26,7 @@ const RECORDS_MAX: usize = 100;
 const NEIGHBORS: usize = 16;
 
 /// Returns a name that sorts just before `key`.
-fn predecessor(key: &str) -> String {
+pub(super) fn predecessor(key: &str) -> String {
     let mut name = key.to_owned();
     let lower = name.pop().and_then(|last| (' '..last).rfind(|it| *it != '/'));
     name.extend(lower.into_iter().flat_map(|lower| [lower, char::MAX]));
@@ -143,7 +143,7 @@ impl Importer {
             Ok(())
         };
         // The scan of an older release would drop the record.
-        matches!(self.catalog.coordinator().member_below(SITE_MERGE_REVISION), Ok(None))
+        self.catalog.coordinator().supports(Feature::UnlistedImports)
             && self.change_progress(bucket.id, record).await.is_ok()
     }
 

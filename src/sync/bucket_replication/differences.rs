@@ -50,6 +50,12 @@ impl KnownDifferences<'_> {
     pub(super) fn describe(self) -> Option<String> {
         let Document { count, rechecks } = self.stored()?;
         let next = match rechecks {
+            // Only the home may replace the writes of a removed site.
+            _ if !self.bucket.settings.is_home() => format!(
+                "run 'quorate replication verify {} --repair' at the bucket's home, and then verify \
+                 again at this site",
+                self.bucket.name
+            ),
             0 => format!("run 'quorate replication verify {} --repair'", self.bucket.name),
             _ => "the repair will be verified once no change is pending".to_owned(),
         };
@@ -89,6 +95,16 @@ impl KnownDifferences<'_> {
         };
         Box::pin(self.catalog.registry().change_document(&name, change)).await
     }
+}
+
+/// Returns the message for a subscription whose target has known differences, if it has.
+#[must_use]
+pub fn describe_differences(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+) -> Option<String> {
+    KnownDifferences { catalog, bucket, subscription }.describe()
 }
 
 impl Replicator {

@@ -45,3 +45,11 @@ pub(super) static PROBLEMS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["condition"],
     )
 });
+
+pub(super) static WITHDRAWALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_replication_withdrawals_total",
+        "Versions that an exact replica retains, and has marked as deleted at the source.",
+        &["target"],
+    )
+});

@@ -4,6 +4,10 @@
 //! the [`Replicator`] to apply the change at the destination. Another Quorate cluster receives exact
 //! replicas (`exact/`), and any other endpoint receives plain S3 requests (`plain/`). The backfill
 //! queues objects that are older than a rule, and a verification compares both sides.
+//!
+//! # Invariants
+//! 1. After each delivery, the current object at the destination equals the current object at the
+//!    source.
 
 mod backfill;
 mod differences;
@@ -22,6 +26,7 @@ mod upload_probe;
 mod verification;
 
 pub use backfill::{BackfillProgress, backfill_worker};
+pub use differences::describe_differences;
 pub(crate) use listing_cursor::ListingCursor;
 pub(crate) use plain::{is_irregular_key, lacks_tagging};
 pub use rejections::describe_rejections;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_catalog::Catalog;
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::Feature;
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, Registry, RegistryError};
 
@@ -71,10 +71,7 @@ impl PlainCopies<'_> {
     /// Records that `key` has a plain copy. Further copies cause no write.
     pub(super) async fn record(&self, catalog: &Catalog, key: &str) -> Result<(), RegistryError> {
         if self.stored().is_some_and(|it| it.resend.is_none())
-            || !matches!(
-                catalog.coordinator().member_below(facts::VERIFIED_COPY_REVISION),
-                Ok(None)
-            )
+            || !catalog.coordinator().supports(Feature::PlainCopyRecords)
             || has_bug("plain-copies-forgotten")
         {
             return Ok(());

@@ -24,8 +24,8 @@ use quorate_registry::{BucketRecord, RegistryError, Target};
 
 use super::entry_coverage::EntryCoverage;
 use super::exact::{
-    EntryObstacle, ExactError, ExactPeer, Removals, SentEntry, exchange_notices, probe_entries,
-    send_change, send_entry,
+    EntryObstacle, ExactError, ExactPeer, SentEntry, SiteKnowledge, exchange_notices,
+    probe_entries, send_change, send_entry,
 };
 use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
 use super::plain_copies::PlainCopies;
@@ -62,7 +62,7 @@ pub struct Replicator {
     uploads: OpenUploads,
     pub(super) verifications: Verifications,
     /// The node's handle on the sites, which belongs to a higher layer.
-    pub(crate) removals: OnceLock<Box<dyn Removals>>,
+    pub(crate) sites: OnceLock<Box<dyn SiteKnowledge>>,
 }
 
 impl Replicator {
@@ -70,7 +70,7 @@ impl Replicator {
     #[must_use]
     pub fn new(catalog: Catalog, connector: Arc<dyn Connector>) -> Self {
         let (destinations, uploads, verifications) = Default::default();
-        Self { catalog, connector, destinations, uploads, verifications, removals: OnceLock::new() }
+        Self { catalog, connector, destinations, uploads, verifications, sites: OnceLock::new() }
     }
 
     /// Returns the clients for the target of `subscription`, and the protocol to use. The error is a
@@ -102,8 +102,8 @@ impl Replicator {
             (Err(error), _) => return Err(error.to_string()),
         };
         *destination.support.lock() = support;
-        if let Some(removals) = self.removals.get() {
-            exchange_notices(&self.catalog, &destination.peer, &**removals).await?;
+        if let Some(sites) = self.sites.get() {
+            exchange_notices(&self.catalog, &destination.peer, &**sites).await?;
         }
         if !is_exact {
             return Ok((destination, ReplicationMode::Plain));
@@ -272,7 +272,11 @@ impl Replicator {
     ) -> Result<(), DeliveryError> {
         let Destination { client, experience, support, .. } = destination;
         let (catalog, uploads) = (&self.catalog, &self.uploads);
-        let sent = PlainDelivery { catalog, client, uploads, experience, request }.run().await;
+        let damaged = destination.peer.damaged_versions().unwrap_or(0);
+        let sites = self.sites.get().map(|it| &**it as &dyn SiteKnowledge);
+        let delivery =
+            PlainDelivery { catalog, client, uploads, experience, sites, request, damaged };
+        let sent = delivery.run().await;
         // A gateway that denies every request may have answered the probe too.
         if matches!(&sent, Err(PlainError::Remote(error)) if error.status() == Some(403)) {
             let mut support = support.lock();

@@ -76,6 +76,9 @@ pub struct ReplicationState {
     /// The number of versions whose data the target is known to have lost.
     #[serde(default)]
     pub damaged: u64,
+    /// Whether sites were removed, and the target has confirmed that it tells them to stop writing.
+    #[serde(default)]
+    pub stops_removed_sites: bool,
 }
 
 impl ReplicationState {

@@ -17,7 +17,7 @@ use quorate_registry::{BucketRecord, RegistryError};
 use super::backfill::BackfillProgress;
 use super::differences::KnownDifferences;
 use super::entry_coverage::EntryCoverage;
-use super::exact::EntryObstacle;
+use super::exact::{EntryObstacle, has_notices};
 use super::metrics::PROBLEMS;
 use super::rejections::describe_rejections;
 use super::replicator::Replicator;
@@ -91,6 +91,9 @@ impl Replicator {
         let connected = timeout_at(clock, deadline, self.connect(bucket, subscription)).await;
         let destination = connected.as_ref().and_then(|it| it.as_ref().ok());
         let damaged = destination.and_then(|it| it.0.peer.damaged_versions()).unwrap_or(0);
+        let stops_removed_sites = destination
+            .zip(self.sites.get())
+            .is_some_and(|(it, removals)| has_notices(&it.0.peer, &**removals));
         let (mode, probe_error) = match connected {
             Some(Ok((_, mode))) => (Some(mode), None),
             Some(Err(error)) => (None, Some(error)),
@@ -125,6 +128,7 @@ impl Replicator {
             caught_up: true,
             condition: Condition::CaughtUp,
             damaged,
+            stops_removed_sites,
         };
         let problems = [
             (Condition::Failing, backlog.and_then(|it| it.error.clone()).or(probe_error)),

@@ -147,7 +147,7 @@ impl Replicator {
         report.running = false;
     }
 
-    /// Returns the number of versions that a target cannot read, unless it cannot take part in healing.
+    /// Returns the number of versions that a target cannot read, unless it is not a Quorate cluster.
     pub(crate) async fn damage_at_target(
         &self,
         bucket: &BucketRecord,
@@ -157,8 +157,8 @@ impl Replicator {
             return Err(ALL_DISABLED.to_owned());
         }
         let (destination, mode) = self.connect(bucket, subscription).await?;
-        let damaged = destination.peer.damaged_versions().unwrap_or(0);
-        let damaged = (mode == ReplicationMode::Exact).then_some(damaged);
+        let damaged =
+            destination.peer.damaged_versions().or((mode == ReplicationMode::Exact).then_some(0));
         // A failure must not delay the healing, and the next poll stores the number again.
         drop(
             record_damage(&self.catalog, bucket, subscription, damaged.unwrap_or(0)).boxed().await,
@@ -172,7 +172,10 @@ impl Replicator {
         bucket: &BucketRecord,
         subscription: &Subscription,
     ) -> Result<Option<DataReport>, String> {
-        let (destination, _) = self.connect(bucket, subscription).await?;
+        let (destination, mode) = self.connect(bucket, subscription).await?;
+        if mode == ReplicationMode::Plain {
+            return Ok(None);
+        }
         let (catalog, peer) = (&self.catalog, &destination.peer);
         let checked = exact::check_data(catalog, bucket, subscription, peer, DataOptions::HEAL);
         checked.boxed().await.map_err(|error| error.to_string())
@@ -252,7 +255,8 @@ impl Replicator {
         }
         if mode == ReplicationMode::Plain {
             let (catalog, client) = (&self.catalog, &destination.client);
-            let compared = plain::compare(catalog, client, (bucket, subscription), result);
+            let damaged = destination.peer.damaged_versions().unwrap_or(0);
+            let compared = plain::compare(catalog, client, (bucket, subscription), damaged, result);
             compared.boxed().await.map_err(|error| error.to_string())?;
             return match catalog.kv().has_entries_for(bucket, subscription).boxed().await {
                 Ok(false) => Ok(()),

@@ -1,4 +1,7 @@
 //! Events about changes to buckets: the live feed for listeners, and notifications to targets.
+//!
+//! # Invariants
+//! 1. A subscriber of the live feed receives each change, or learns that it may have missed one.
 
 mod access;
 mod connections;

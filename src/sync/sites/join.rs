@@ -17,6 +17,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, log};
+use quorate_cluster::membership::Feature;
 use quorate_registry::settings::{BucketSettings, Placement};
 use quorate_registry::{Entry, EntryDigest, MEMBERSHIP_DOCUMENT, RowVersion};
 
@@ -171,7 +172,7 @@ impl Sites {
     /// Checks that this cluster can join and can reach the principal, and returns its entries.
     async fn inspect(&self, (list, name): Admission) -> Result<Inspection, SiteError> {
         self.require_separate()?;
-        self.registry().require_outbox_support("sites")?;
+        self.registry().require(Feature::Outbox, "sites")?;
         let peer = Peer { site: list.require(&list.principal)?, sender: &name, key: &list.key };
         let route = super::sync::STATUS_ROUTE;
         let status = self.call_peer::<_, (SiteList, SyncStatus)>(peer, route, &list, READ_TIMEOUT);

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log};
 use quorate_cluster::tables::Outcome;
 use quorate_registry::settings::BucketSettings;
@@ -183,7 +183,7 @@ impl Sites {
         if current.digest == wanted.map(Entry::digest) {
             return Ok(());
         }
-        if current.digest != base && !is_planted(Mutation::SiteCommitsStaleValue) {
+        if current.digest != base && !has_bug("site-commits-stale-value") {
             return Err(SiteError::Conflict);
         }
         self.commit_entry(own, key, current.version, wanted.cloned()).await
@@ -284,7 +284,7 @@ impl Sites {
     async fn prepare_deletion(&self, bucket: &BucketRecord) -> Result<DeletingSite, SiteError> {
         let (own, identity) = (self.membership()?, (&bucket.name, bucket.created));
         let Some(placement) = &bucket.settings.placement else { return Ok(DeletingSite::Local) };
-        if placement.home != own.local && !is_planted(Mutation::DeletionWithoutHome) {
+        if placement.home != own.local && !has_bug("deletion-without-home") {
             self.call::<_, ()>(&placement.home, DELETE_ROUTE, &identity, CHANGE_TIMEOUT).await?;
             if let Err(error) = self.refresh(&EntryKey::Bucket(bucket.name.clone())).await {
                 log::debug!(bucket = %bucket.name, %error, "failed to apply a bucket deletion");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::{BucketSettings, Placement, PlacementChange, Purpose};
 use quorate_registry::{
     BucketRecord, EntryKey, MEMBERSHIP_DOCUMENT, RESTORE_DOCUMENT, RegistryError,
@@ -325,8 +325,7 @@ impl Sites {
         self.change_list(|list| {
             list.require(to)?;
             let former = std::mem::replace(&mut list.principal, to.to_owned());
-            list.handover_from =
-                Some(former).filter(|_| !is_planted(Mutation::PromotionWithoutHandover));
+            list.handover_from = Some(former).filter(|_| !has_bug("promotion-without-handover"));
             list.term += 1;
             Ok(())
         })

@@ -21,7 +21,7 @@
 //! | Choose another principal | `promote(site)` (planned), `force_promote(site)` |
 //!
 //! `send` authenticates the method, the path, the query, and every header whose name starts with
-//! `x-quorate-` or `x-amz-`. A node's handle is `Node::sites()`, and `node/sites.rs` registers routes.
+//! `x-quorate-` or `x-amz-`. A node's handle is `Node::sites()`, and `node/sync/sites.rs` registers routes.
 //!
 //! # Invariants
 //! 1. A site acknowledges a change to a global entry only after the principal has committed it.
@@ -52,6 +52,7 @@ mod rekey;
 mod report;
 mod service;
 mod sync;
+mod tombstones;
 
 pub use envelope::SITE_HEADER;
 pub use error::SiteError;

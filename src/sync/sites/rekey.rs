@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use ring::hmac;
 
-use crate::bucket_replication::exact::{RemovalNotice, Removals};
+use crate::bucket_replication::exact::{RemovalNotice, SiteKnowledge};
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::mutation::has_bug;
 
@@ -38,7 +38,7 @@ fn removal_notice(key: &SiteKey, site: &str) -> RemovalNotice {
 }
 
 /// A removed site has only a former key. A later site with the same name has a newer one.
-impl Removals for Sites {
+impl SiteKnowledge for Sites {
     fn own_notice(&self) -> Option<RemovalNotice> {
         self.membership().ok().map(|own| removal_notice(&own.list.key, &own.local))
     }
@@ -50,6 +50,10 @@ impl Removals for Sites {
             notices.extend(list.removed.iter().map(|site| removal_notice(key, site)));
         }
         notices
+    }
+
+    fn knows_all_failovers(&self) -> bool {
+        self.is_settled()
     }
 }
 

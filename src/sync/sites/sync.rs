@@ -17,7 +17,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
 use quorate_registry::settings::Placement;
 use quorate_registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
@@ -47,6 +47,8 @@ const STARTING_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time limit for reading from the principal.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time in which a reconnected site learns of a new principal, with a wide margin.
+const SETTLING_TIME: Duration = Duration::from_secs(20);
 /// The number of entries in one fetch. The entry of an account can have several megabytes.
 pub(super) const FETCH_BATCH: usize = 8;
 /// The maximum number of entries that a report lists.
@@ -68,6 +70,8 @@ pub(super) struct SyncStatus {
 pub(super) struct Contact {
     /// The time of the latest successful exchange, or of the first attempt.
     pub(super) since: Monotonic,
+    /// The time of the latest failed exchange, or of the first attempt.
+    interrupted: Monotonic,
     pub(super) result: Result<(Duration, SyncStatus), String>,
 }
 
@@ -87,6 +91,10 @@ pub(super) struct SyncState {
     unapplied: Vec<String>,
     /// The latest manifest of the principal.
     manifest: Arc<Manifest>,
+    /// The time of the next check for missed tombstones.
+    pub(super) tombstones_due: Option<Monotonic>,
+    /// The digest of the latest tombstones that this node has stored completely.
+    pub(super) tombstones_stored: EntryDigest,
 }
 
 /// A request that only the source of the registry in `term` may answer.
@@ -120,6 +128,7 @@ impl Sites {
                 Ok(Some(sites.registry().manifest()).filter(|it| it.digest != known.request))
             },
         );
+        self.add_tombstone_route();
         self.add_route(
             FETCH_ROUTE,
             |sites, sender: String, keys: InTerm<Vec<EntryKey>>| async move {
@@ -258,7 +267,9 @@ impl Sites {
         let mut state = self.state.sync.lock();
         let known = state.contacts.get(&site.name).filter(|_| result.is_err());
         let since = known.map_or(now, |contact| contact.since);
-        state.contacts.insert(site.name.clone(), Contact { since, result });
+        let continued = state.contacts.get(&site.name).filter(|_| result.is_ok());
+        let interrupted = continued.map_or(now, |contact| contact.interrupted);
+        state.contacts.insert(site.name.clone(), Contact { since, interrupted, result });
         is_checked || now.since(since) >= KEY_WAIT
     }
 
@@ -268,11 +279,22 @@ impl Sites {
         self.state.sync.lock().contacts.get(site).is_none_or(|contact| contact.result.is_ok())
     }
 
+    /// Returns whether every other site has kept responding since before this site last had all entries
+    /// of the principal. A site that has just reconnected still has its outdated registry.
+    pub(super) fn is_settled(&self) -> bool {
+        let (Ok(own), Some(age)) = (self.membership(), self.sync_status().age) else {
+            return false;
+        };
+        let (now, state) = (self.clock().monotonic(), self.state.sync.lock());
+        let is_steady =
+            |it: &Contact| it.result.is_ok() && now.since(it.interrupted) >= age + SETTLING_TIME;
+        own.others().all(|site| state.contacts.get(&site.name).is_some_and(is_steady))
+    }
+
     /// Stores `list` if it is newer than this site's list, or starts to leave if it says so.
     pub(super) async fn adopt(&self, list: Arc<SiteList>) -> Result<(), SiteError> {
         let own = self.membership()?;
-        let is_stubborn =
-            is_planted(Mutation::PrincipalIgnoresTerm) && own.list.principal == own.local;
+        let is_stubborn = has_bug("principal-ignores-term") && own.list.principal == own.local;
         if !list.is_newer_than(&own.list) || is_stubborn {
             return Ok(());
         }
@@ -348,6 +370,7 @@ impl Sites {
                 unapplied.extend(result.err().map(|error| describe_failure(key, &error)));
             }
         }
+        Box::pin(self.follow_tombstones(&own, source)).await;
         unapplied.truncate(LISTED_MAX);
         let is_complete = unapplied.is_empty();
         {

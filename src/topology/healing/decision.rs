@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::catch_up::is_rebalancing;
 use crate::range_planner::is_placement_plan;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Capacity, Layout, Member};
 use quorate_base::types::NodeId;
 
@@ -52,7 +52,7 @@ impl Decision {
     pub(super) fn members(&self, layout: &Layout) -> Vec<Member> {
         let mut members = layout.target().members().to_vec();
         for member in &mut members {
-            let out = layout.course().healing.out.get(&member.node);
+            let out = layout.rebalance().healing.out.get(&member.node);
             if self.mark_out.contains(&member.node) {
                 member.capacity = Capacity::GATEWAY;
             } else if let Some(out) = out.filter(|_| self.take_in.contains(&member.node)) {
@@ -71,7 +71,7 @@ pub(super) fn failed_members(layout: &Layout, down: &BTreeSet<NodeId>) -> Vec<No
 
 /// Returns the members that are out and up.
 pub(super) fn returned_members(layout: &Layout, down: &BTreeSet<NodeId>) -> Vec<NodeId> {
-    layout.course().healing.out.keys().copied().filter(|node| !down.contains(node)).collect()
+    layout.rebalance().healing.out.keys().copied().filter(|node| !down.contains(node)).collect()
 }
 
 /// Decides which members to mark out and which to take back in. Returned members come first,
@@ -84,26 +84,44 @@ pub(super) fn decide(situation: &Situation<'_>, planner: Planner<'_>) -> Decisio
             None => drop(decision.take_in.insert(node)),
         }
     }
-    for node in failed_members(situation.layout, &situation.down) {
-        decision.mark_out.insert(node);
+    for nodes in situation.failures() {
+        decision.mark_out.extend(&nodes);
         let members = decision.members(situation.layout);
-        if let Some(hold) = situation.hold_on_marking_out(node, members, planner) {
-            decision.mark_out.remove(&node);
-            decision.holds.insert(node, hold);
+        if let Some(hold) = situation.hold_on_marking_out(&nodes, members, planner) {
+            decision.mark_out.retain(|node| !nodes.contains(node));
+            decision.holds.extend(nodes.into_iter().map(|node| (node, hold.clone())));
         }
     }
     decision
 }
 
 impl Situation<'_> {
-    /// Applies the guards to a failed member. `members` are the members with that member marked
-    /// out. Lasting obstacles are checked before the timers, so that operators learn of them early.
+    /// Returns the failed members by server. They are marked out together, because the data of one
+    /// disk moves mostly to the other disks of its server. Members in maintenance are kept apart.
+    fn failures(&self) -> Vec<Vec<NodeId>> {
+        let mut servers = BTreeMap::<_, Vec<NodeId>>::new();
+        for node in failed_members(self.layout, &self.down) {
+            let server = self.layout.target().member(node).map(Member::machine);
+            let is_in_maintenance = self.layout.rebalance().healing.maintenance.contains_key(&node);
+            servers.entry((server, is_in_maintenance)).or_default().push(node);
+        }
+        servers.into_values().collect()
+    }
+
+    /// Applies the guards to the failed `nodes`. `members` are the members with them marked out.
     fn hold_on_marking_out(
         &self,
-        node: NodeId,
+        nodes: &[NodeId],
         members: Vec<Member>,
         planner: Planner<'_>,
     ) -> Option<Hold> {
+        let hold = nodes.iter().find_map(|node| self.hold_on_failed(*node, &members));
+        hold.or_else(|| self.hold_by_running_plan(nodes))
+            .or_else(|| self.hold_on_placement(members, planner))
+    }
+
+    /// Checks lasting obstacles before the timers, so that operators learn of them early.
+    fn hold_on_failed(&self, node: NodeId, members: &[Member]) -> Option<Hold> {
         if self.settings.out_after.is_zero() {
             return Some(Hold::Disabled("repair.out_after"));
         }
@@ -113,11 +131,10 @@ impl Situation<'_> {
         let witness = views.find(|(_, view)| !view.down.contains(&node)).map(|(voter, _)| *voter);
         self.hold_on_any_change(node)
             .or_else(|| guards::lacks_spare_node(&self.schemes, remaining))
+            .or_else(|| guards::lacks_spare_server(self.layout, members))
             .or_else(|| guards::lacks_sources(self.layout, &self.schemes, node, &unavailable))
             .or_else(|| self.hold_by_voters(|view| view.until_out.get(&node).copied()))
             .or_else(|| witness.map(Hold::Reachable))
-            .or_else(|| self.hold_by_running_plan(node))
-            .or_else(|| self.hold_on_placement(members, planner))
     }
 
     fn hold_on_taking_in(&self, node: NodeId) -> Option<Hold> {
@@ -130,16 +147,16 @@ impl Situation<'_> {
             .or_else(|| self.layout.absences().written_off.get(&node).map(|_| Hold::WrittenOff))
             .or_else(|| self.hold_by_voters(|view| view.until_in.get(&node).copied()))
             .or_else(|| (!is_ready).then_some(Hold::NotReady))
-            .or_else(|| self.hold_by_running_plan(node))
+            .or_else(|| self.hold_by_running_plan(&[node]))
     }
 
     /// Applies the guards that marking out and taking in have in common.
     fn hold_on_any_change(&self, node: NodeId) -> Option<Hold> {
-        let rebalance = self.layout.course();
-        let older = self.older_member.clone().filter(|_| !is_planted(Mutation::OutBeforeUpgrade));
+        let rebalance = self.layout.rebalance();
+        let older = self.older_member.clone().filter(|_| !has_bug("out-before-upgrade"));
         let maintenance = rebalance.healing.maintenance.get(&node);
         let maintenance = maintenance
-            .filter(|until| **until > self.now && !is_planted(Mutation::OutInMaintenance))
+            .filter(|until| **until > self.now && !has_bug("out-in-maintenance"))
             .map(|until| Duration::from_millis(until - self.now));
         let operator = match rebalance.goal.is_some() && !rebalance.automatic {
             true => Some(Hold::OperatorPlan),
@@ -150,16 +167,16 @@ impl Situation<'_> {
             .map(Hold::Maintenance)
             .or_else(|| older.map(Hold::OlderRelease))
             .or_else(|| guards::widespread_outage(self.layout, &self.down))
-            .or_else(|| operator.filter(|_| !is_planted(Mutation::OutOverOperator)))
+            .or_else(|| operator.filter(|_| !has_bug("out-over-operator")))
             .or_else(|| self.is_repair_paused.then_some(Hold::RepairPaused))
     }
 
     /// Holds a change until a majority of the metadata voters agrees. `time_left` returns the time
     /// until one voter agrees, or `None` if that voter's timer is not running.
     fn hold_by_voters(&self, time_left: impl Fn(&VoterView) -> Option<Duration>) -> Option<Hold> {
-        let needed = match is_planted(Mutation::OutByOneVoter) {
+        let needed = match has_bug("out-by-one-voter") {
             true => 1,
-            false => majority(self.layout.deciders().nodes.len()),
+            false => majority(self.layout.voters().nodes.len()),
         };
         let mut times: Vec<Duration> = self.views.values().filter_map(time_left).collect();
         times.sort_unstable();
@@ -169,12 +186,12 @@ impl Situation<'_> {
         }
     }
 
-    /// Lets a running automatic plan finish first, unless that plan depends on `node`. A plan that
+    /// Lets a running automatic plan finish first, unless that plan depends on `nodes`. A plan that
     /// only places ranges or voters is always replaced, because any client can cause such plans.
-    fn hold_by_running_plan(&self, node: NodeId) -> Option<Hold> {
+    fn hold_by_running_plan(&self, nodes: &[NodeId]) -> Option<Hold> {
         (is_rebalancing(self.layout)
             && !is_placement_plan(self.layout)
-            && !guards::plan_involves(self.layout, node))
+            && !nodes.iter().any(|node| guards::plan_involves(self.layout, *node)))
         .then_some(Hold::AutomaticPlan)
     }
 

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::service::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::consensus::tolerated_failures;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
-use quorate_base::ring::{Layout, Partition};
+use quorate_base::ring::{DomainLevel, FailureDomain, Layout, Member, Partition};
 use quorate_base::types::{Code, NodeId, Zone};
 use quorate_cluster::tables::ReplicaSet;
 
 use super::hold::Hold;
 
-/// An outage is widespread if more than one node, and more than `1 / OUTAGE_DIVISOR` of the storage
-/// nodes, are down.
+/// An outage is widespread if more than one server, and more than `1 / OUTAGE_DIVISOR` of the
+/// servers, are down.
 const OUTAGE_DIVISOR: usize = 10;
 
 /// The share of a node's disk space that an automatic plan may fill, in percent.
@@ -30,7 +30,7 @@ pub(super) struct Schemes {
     pub(super) replicas_max: usize,
     /// Whether all members can heal around the rows that have only one replica, and keep a code that
     /// is zone-unsafe only while a member is out.
-    pub(super) is_upgraded: bool,
+    pub(super) tracks_absences: bool,
     /// The codes of existing buckets, without the codes that the cluster is already too small for.
     pub(super) codes: BTreeSet<Code>,
 }
@@ -44,40 +44,61 @@ pub(super) struct DiskUsage {
     pub(super) is_healthy: bool,
 }
 
+/// Returns the storage nodes whose whole server is down. Any other node in `down` is a failed disk,
+/// because a network partition does not divide a server.
+pub(super) fn on_stopped_servers(layout: &Layout, down: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    if down.is_empty() {
+        return BTreeSet::new();
+    }
+    let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
+    let running: BTreeSet<FailureDomain<'_>> =
+        storage.clone().filter(|it| !down.contains(&it.node)).map(Member::machine).collect();
+    storage.filter(|it| !running.contains(&it.machine())).map(|it| it.node).collect()
+}
+
 /// Detects a zone outage or a network partition. Members that are out or leaving are ignored.
 pub(super) fn widespread_outage(layout: &Layout, down: &BTreeSet<NodeId>) -> Option<Hold> {
-    if down.len() < 2 || is_planted(Mutation::OutDuringOutage) {
+    if down.len() < 2 || has_bug("out-during-outage") {
         return None;
     }
     let mut zones: BTreeMap<&Zone, (usize, usize)> = BTreeMap::new();
-    for member in layout.target().members().iter().filter(|member| member.capacity.owns()) {
+    let (stopped, mut servers) = (on_stopped_servers(layout, down), BTreeSet::new());
+    let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
+    for member in storage.filter(|member| servers.insert(member.machine())) {
         let (failed, all) = zones.entry(&member.zone).or_default();
-        *failed += usize::from(down.contains(&member.node));
+        *failed += usize::from(stopped.contains(&member.node));
         *all += 1;
     }
     let failed: usize = zones.values().map(|(failed, _)| failed).sum();
     let mut dark = zones.iter().filter(|(_, (failed, all))| *failed > 1 && failed * 2 > *all);
     match (dark.next(), dark.next()) {
-        (Some(_), Some(_)) => return Some(Hold::ManyDown(failed)),
+        (Some(_), Some(_)) => return Some(Hold::ManyDown(stopped.len())),
         (Some((zone, _)), None) if zones.len() > 1 => {
             return Some(Hold::ZoneOutage((*zone).clone()));
         }
         _ => {}
     }
-    let limit = (layout.target().storage_nodes() / OUTAGE_DIVISOR).max(1);
-    (failed > limit).then_some(Hold::ManyDown(failed))
+    let limit = (servers.len() / OUTAGE_DIVISOR).max(1);
+    (failed > limit).then_some(Hold::ManyDown(stopped.len()))
+}
+
+/// Checks that `members` can spread three replicas over as many servers as `layout` does.
+pub(super) fn lacks_spare_server(layout: &Layout, members: &[Member]) -> Option<Hold> {
+    let remaining = DomainLevel::Server.loads(members.iter().filter(|it| it.capacity.owns())).len();
+    let needed = layout.target().storage_servers().min(DEFAULT_REPLICATION_FACTOR);
+    (layout.has_servers() && remaining < needed).then_some(Hold::NoSpareServer)
 }
 
 /// Checks that `remaining` storage nodes can hold three replicas and every fragment. A bucket with
 /// more replicas than nodes keeps one replica on each node, which is all that it has now.
 pub(super) fn lacks_spare_node(schemes: &Schemes, remaining: usize) -> Option<Hold> {
-    if is_planted(Mutation::OutWithoutSpare) {
+    if has_bug("out-without-spare") {
         return None;
     }
     let replicas = DEFAULT_REPLICATION_FACTOR;
     // Reserved slots make up for missing nodes. A node that moves up in a list joins again, so the
     // other remaining nodes must intersect every majority of the code's nodes.
-    let can_reserve = |width| schemes.is_upgraded && remaining > tolerated_failures(width) + 1;
+    let can_reserve = |width| schemes.tracks_absences && remaining > tolerated_failures(width) + 1;
     let code = schemes
         .codes
         .iter()
@@ -95,7 +116,7 @@ pub(super) fn lacks_sources(
     node: NodeId,
     unavailable: &BTreeSet<NodeId>,
 ) -> Option<Hold> {
-    if is_planted(Mutation::OutWithoutSources) {
+    if has_bug("out-without-sources") {
         return None;
     }
     let live = |nodes: &[NodeId]| nodes.iter().filter(|it| !unavailable.contains(it)).count();
@@ -103,7 +124,7 @@ pub(super) fn lacks_sources(
     let is_short = |nodes: &[NodeId]| {
         nodes.contains(&node)
             && live(nodes) <= tolerated_failures(nodes.len())
-            && !(nodes.len() == 1 && schemes.is_upgraded)
+            && !(nodes.len() == 1 && schemes.tracks_absences)
     };
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
@@ -130,11 +151,12 @@ fn previous_replicas(layout: &Layout, partition: Partition, n: usize) -> Vec<Nod
 
 /// Returns whether the unfinished part of the running plan involves `node`.
 pub(super) fn plan_involves(layout: &Layout, node: NodeId) -> bool {
-    let voters = layout.deciders();
+    let voters = layout.voters();
     let involves = |partition: Partition| {
         let (current, target) =
             (ReplicaSet::of(layout, partition), ReplicaSet::of(layout.target(), partition));
-        let reassignment = layout.shift(partition).filter(|it| layout.course().waits_for(it));
+        let reassignment =
+            layout.reassignment(partition).filter(|it| layout.rebalance().waits_for(it));
         // A range can gain replicas without a change to its list of nodes.
         let is_moving = current.all() != target.all() || current.owners(1) != target.owners(1);
         (is_moving || reassignment.is_some())
@@ -152,7 +174,7 @@ pub(super) fn plan_involves(layout: &Layout, node: NodeId) -> bool {
 /// Marking out does not itself weaken such a code. The code has a fragment on the failed member in
 /// every partition, so it stopped surviving the loss of a zone when that member failed.
 pub(super) fn weakens_code(layout: &Layout, target: &Layout, schemes: &Schemes) -> Option<Hold> {
-    if schemes.is_upgraded {
+    if schemes.tracks_absences {
         // Without its reserved slots, the plan would re-encode all objects with the code.
         let mut codes = schemes.codes.iter().copied();
         return codes.find(|code| code.fragments() > target.slots()).map(Hold::CodeTooWide);
@@ -172,7 +194,7 @@ pub(super) fn overfills_disk(
     disks: &BTreeMap<NodeId, DiskUsage>,
     down: &BTreeSet<NodeId>,
 ) -> Option<Hold> {
-    if is_planted(Mutation::OutOntoFullDisks) {
+    if has_bug("out-onto-full-disks") {
         return None;
     }
     // Nodes do not report their usage for each scheme, so every scheme is assumed to hold all data.

@@ -20,6 +20,8 @@ pub(super) enum Hold {
     ManyDown(usize),
     /// Fewer storage nodes would remain than this replication factor needs.
     NoSpareNode(usize),
+    /// Fewer than three servers would remain.
+    NoSpareServer,
     /// Fewer storage nodes would remain than this code needs.
     CodeTooWide(Code),
     /// A partition has too few live replicas to copy from at this replication factor.
@@ -58,7 +60,7 @@ impl Hold {
             Self::Maintenance(_) => "maintenance",
             Self::ZoneOutage(_) => "zone_outage",
             Self::ManyDown(_) | Self::Reachable(_) => "network_partition",
-            Self::NoSpareNode(_) | Self::CodeTooWide(_) => "no_spare_node",
+            Self::NoSpareNode(_) | Self::NoSpareServer | Self::CodeTooWide(_) => "no_spare_node",
             Self::TooFewReplicas(_) | Self::TooFewFragments(_) => "too_few_sources",
             Self::OperatorPlan | Self::StagedChanges => "operator_plan",
             Self::RepairPaused => "repair_paused",
@@ -100,6 +102,7 @@ impl Hold {
             Self::NoSpareNode(n) => {
                 format!("there is no spare node: replication factor {n} needs {n} other nodes")
             }
+            Self::NoSpareServer => "its server is down, and there is no spare server".to_owned(),
             Self::CodeTooWide(code) => format!(
                 "there is no spare node: erasure code {code} needs {} other nodes",
                 code.fragments()
@@ -145,6 +148,7 @@ impl Hold {
             | Self::CodeZoneUnsafe(_) => {
                 "replace it with a new node: quorate node replace NAME NEW"
             }
+            Self::NoSpareServer => "replace the server: quorate node replace SERVER NEW",
             Self::DiskSpace(_) => "free disk space, or run: quorate node replace NAME NEW",
             Self::OperatorPlan => "check the running plan: quorate transfers",
             Self::StagedChanges => "run 'quorate layout commit' or 'quorate layout clear'",

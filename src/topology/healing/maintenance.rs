@@ -10,7 +10,7 @@ use crate::proposal::TopologyError;
 use crate::service::Topology;
 use quorate_base::ring::{Layout, LayoutDraft};
 use quorate_base::types::{NodeId, Zone};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::Feature;
 
 use super::report::HealingReport;
 
@@ -24,7 +24,7 @@ const AFTER_CANCELLATION: Duration = Duration::from_secs(24 * 3_600);
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum MemberSelector<'a> {
-    /// The member with this name or ID.
+    /// The member with this name or ID, or all members of the server with this name.
     Name(&'a str),
     /// All members of this zone.
     Zone(&'a str),
@@ -43,7 +43,8 @@ impl Topology {
     ) -> Result<Vec<NodeId>, TopologyError> {
         let zone = match selector {
             MemberSelector::Name(name) => {
-                return Ok(vec![self.member(layout.members(), name)?.node]);
+                let names = self.member_names(layout, name).into_iter();
+                return names.map(|it| Ok(self.member(layout.members(), &it)?.node)).collect();
             }
             MemberSelector::Zone(zone) => Zone::new(zone),
         };
@@ -91,7 +92,7 @@ impl Topology {
         if period > MAINTENANCE_MAX {
             return Err(reject("the period may be at most 30 days; extend it later".to_owned()));
         }
-        if let Some(older) = self.coordinator.member_below(facts::SCALING_REVISION)? {
+        if let Some(older) = self.coordinator.member_without(Feature::SelfHealing)? {
             return Err(reject(format!(
                 "{older} runs a release without self-healing; no member is marked out until all \
                  members are upgraded"
@@ -117,7 +118,8 @@ impl Topology {
     pub(crate) fn hold_cancelled_members(&self, layout: &Layout, next: &mut LayoutDraft) {
         let until = self.time_after(AFTER_CANCELLATION);
         for node in layout.members().iter().map(|member| member.node) {
-            if layout.course().automatic && layout.course().is_out(node) != next.course.is_out(node)
+            if layout.rebalance().automatic
+                && layout.rebalance().is_out(node) != next.course.is_out(node)
             {
                 let end = next.course.healing.maintenance.entry(node).or_default();
                 *end = until.max(*end);
@@ -131,9 +133,9 @@ impl Topology {
         layout: &Layout,
     ) -> Result<(), TopologyError> {
         let now = self.coordinator.context().time_of_day().0;
-        let mut periods = layout.course().healing.maintenance.clone();
+        let mut periods = layout.rebalance().healing.maintenance.clone();
         periods.retain(|node, until| *until > now && layout.member(*node).is_some());
-        if periods == layout.course().healing.maintenance {
+        if periods == layout.rebalance().healing.maintenance {
             return Ok(());
         }
         let next = with_rebalance_change(layout, |it| it.healing.maintenance = periods);

@@ -11,7 +11,7 @@
 //! 1. A member is marked out only if a majority of the metadata voters has found it down for
 //!    `repair.out_after`, each by its own monotonic clock, and no responding voter can reach it.
 //! 2. No member is marked out during a zone outage or a network partition, and the duration of such
-//!    an outage does not count toward `repair.out_after`.
+//!    an outage does not count toward `repair.out_after`. Only whole servers indicate an outage.
 //! 3. A member that is out is never abandoned. A joining replica must merge enough previous
 //!    replicas without it, so a member is marked out only if its partitions have these replicas.
 //!    Rows with replication factor 1 wait for the member instead (see `sole_holders`).

@@ -79,7 +79,8 @@ impl Topology {
     pub fn healing_report(&self, layout: &Layout) -> HealingReport {
         let (down, names) = (self.down_members(layout), self.coordinator.peers().names());
         let name = |node| quorate_base::types::name_of(&names, node);
-        let (healing, now) = (&layout.course().healing, self.coordinator.context().time_of_day().0);
+        let (healing, now) =
+            (&layout.rebalance().healing, self.coordinator.context().time_of_day().0);
         let absences: BTreeMap<NodeId, String> = down
             .iter()
             .filter_map(|node| Some((*node, self.explain_absence(layout, *node)?)))

@@ -21,6 +21,7 @@ use quorate_base::env::probe;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Epoch, Layout, LayoutAssignment, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 
 use crate::proposal::TopologyError;
@@ -49,7 +50,7 @@ fn second_join(
     widest: usize,
     epoch: Epoch,
 ) -> Reassignment {
-    let mut state = layout.shift(partition).cloned().unwrap_or_default();
+    let mut state = layout.reassignment(partition).cloned().unwrap_or_default();
     let list = ReplicaSet::of(layout, partition);
     let mut before = vec![holder];
     if let Some((first, others)) = list.owners(widest).split_first()
@@ -76,9 +77,10 @@ impl Topology {
         layout: &Layout,
         responds: impl Fn(NodeId) -> bool,
     ) -> Result<Option<Layout>, TopologyError> {
-        let (course, mut absences) = (layout.course(), layout.absences().clone());
+        let (rebalance, mut absences) = (layout.rebalance(), layout.absences().clone());
         if absences.sole_holders.is_empty()
-            && (course.healing.out.is_empty() || !self.is_upgraded())
+            && (rebalance.healing.out.is_empty()
+                || !self.coordinator.supports(Feature::AbsentMembers))
         {
             return Ok(None);
         }
@@ -86,12 +88,14 @@ impl Topology {
         next.course.word = self.layout_nonce();
         let epoch =
             Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.course.word);
-        let is_absent = |node: &NodeId| course.is_out(*node) && !responds(*node);
+        let is_absent = |node: &NodeId| rebalance.is_out(*node) && !responds(*node);
         let widest = factors.last().copied().unwrap_or(1);
         for (&partition, state) in &mut next.course.shifts {
             if state.before.is_empty() {
                 let mut holders = layout.absences().sole_holders_of(partition);
-                if let Some(holder) = holders.find(|it| responds(*it) || course.lost.contains(it)) {
+                if let Some(holder) =
+                    holders.find(|it| responds(*it) || rebalance.lost.contains(it))
+                {
                     absences.sole_holders.remove(&(partition, holder));
                     *state = second_join(layout, (partition, holder), widest, epoch);
                 }
@@ -115,7 +119,7 @@ impl Topology {
     pub(super) async fn forget_sole_holders(&self, layout: &Layout) -> Result<(), TopologyError> {
         let mut absences = layout.absences().clone();
         let is_joining =
-            |partition| layout.shift(partition).is_some_and(|it| !it.before.is_empty());
+            |partition| layout.reassignment(partition).is_some_and(|it| !it.before.is_empty());
         absences.sole_holders.retain(|(partition, _)| is_joining(*partition));
         let is_needed = || self.registry.smallest_replication_factor() == Some(1);
         if absences == *layout.absences() || is_needed() {

@@ -70,7 +70,7 @@ fn situation<'a>(layout: &'a Layout, down: &[u8]) -> Situation<'a> {
         until_out: down.iter().map(|it| (*it, Duration::ZERO)).collect(),
         until_in: up.clone().map(|it| (it, Duration::ZERO)).collect(),
     };
-    let voters = layout.deciders().nodes.into_iter().filter(|it| !down.contains(it));
+    let voters = layout.voters().nodes.into_iter().filter(|it| !down.contains(it));
     Situation {
         layout,
         settings: HealingSettings::default(),
@@ -128,7 +128,7 @@ fn erasure_code_must_still_fit_and_survive_a_zone() {
 fn zone_safety_of_a_code_does_not_prevent_healing_after_the_upgrade() {
     let layout = cluster("aabbccc");
     let mut upgraded = with_code(situation(&layout, &[1]), "4+2".parse().unwrap());
-    upgraded.schemes.is_upgraded = true;
+    upgraded.schemes.tracks_absences = true;
 
     assert_eq!(hold(&upgraded), None);
 }
@@ -189,7 +189,7 @@ fn no_replication_factor_prevents_healing() {
         let schemes = Schemes {
             factors: [3, n].into(),
             replicas_max: n,
-            is_upgraded: true,
+            tracks_absences: true,
             codes: BTreeSet::new(),
         };
         assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");
@@ -258,7 +258,7 @@ fn member_that_stays_out_blocks_neither_plans_nor_further_healing() {
     let layout = with_out(&cluster("aaaaa"), 5);
 
     assert!(!is_rebalancing(&layout));
-    assert!(!layout.shift(Partition(0)).unwrap().is_over(), "purging must still wait");
+    assert!(!layout.reassignment(Partition(0)).unwrap().is_over(), "purging must still wait");
     assert_eq!(hold(&situation(&layout, &[1, 5])), None);
 }
 
@@ -290,4 +290,55 @@ fn timer_counts_only_observed_and_isolated_downtime() {
     assert_eq!(observe(5, &[1, 2]), Some(5), "a zone outage pauses the timer");
     assert_eq!(observe(3_600, &[1]), Some(20), "a suspended process observes nothing");
     assert_eq!([observe(5, &[]), observe(5, &[1])], [None, Some(0)]);
+}
+
+/// Returns a layout in one zone, with one disk for each letter of `names`, numbered from 1.
+fn servers(names: &str) -> Layout {
+    let plain = cluster(&"z".repeat(names.len()));
+    let members = plain.members().iter().cloned().zip(names.chars());
+    plain.next(members.map(|(it, name)| it.with_server(&name.to_string())).collect()).unwrap()
+}
+
+#[test]
+fn failed_disks_of_a_running_server_are_not_a_network_partition() {
+    let layout = servers("abcabcabcabc");
+
+    assert_eq!(decision(&situation(&layout, &[1, 4, 7])).mark_out, nodes(&[1, 4, 7]));
+}
+
+#[test]
+fn stopped_server_is_marked_out_as_a_whole_and_only_with_a_spare_server() {
+    assert_eq!(hold(&situation(&servers("abcabc"), &[1, 4])), Some(Hold::NoSpareServer));
+    let layout = servers("abcdabcd");
+    assert_eq!(hold(&situation(&layout, &[1, 2, 5, 6])), Some(Hold::ManyDown(4)));
+
+    let mut stopped = situation(&layout, &[1, 5]);
+    assert_eq!(decision(&stopped).mark_out, nodes(&[1, 5]));
+    for view in stopped.views.values_mut() {
+        view.until_out.insert(node(5), MINUTE);
+    }
+    assert_eq!(hold(&stopped), Some(Hold::Waiting(MINUTE)));
+}
+
+#[test]
+fn timer_of_a_disk_restarts_when_its_server_returns() {
+    let (layout, settings) = (servers("abcabc"), HealingSettings::default());
+    let at = |seconds| Monotonic(Duration::from_secs(seconds));
+    let counted = |timers: &Timers, down: &[u8]| {
+        let left = timers.view(settings, &layout, nodes(down)).until_out[&node(1)];
+        (settings.out_after - left).as_secs()
+    };
+    let mut timers = Timers::default();
+    timers.observe(at(0), &layout, &nodes(&[1, 4]));
+    timers.observe(at(10), &layout, &nodes(&[1, 4]));
+
+    assert_eq!([counted(&timers, &[1, 4]), counted(&timers, &[1])], [10, 0]);
+    timers.observe(at(11), &layout, &nodes(&[1]));
+    assert_eq!(counted(&timers, &[1]), 1);
+}
+
+#[test]
+fn losing_the_third_server_is_a_danger_but_naming_a_server_is_not() {
+    assert_eq!(reduced_redundancy(&servers("aabbc"), &servers("aabb")).len(), 1);
+    assert!(reduced_redundancy(&cluster("zzzz"), &servers("aaaa")).is_empty());
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 
-use super::guards::widespread_outage;
+use super::guards::{on_stopped_servers, widespread_outage};
 
 const TICK_MIN: Duration = Duration::from_millis(250);
 const TICK_MAX: Duration = Duration::from_secs(5);
@@ -71,6 +71,8 @@ struct Downtime {
 pub(super) struct Timers {
     observed_at: Option<Monotonic>,
     down: BTreeMap<NodeId, Downtime>,
+    /// The members whose whole server was down at the last observation.
+    stopped: BTreeSet<NodeId>,
     /// The uptime of each member that is out.
     returned: BTreeMap<NodeId, Duration>,
 }
@@ -81,7 +83,12 @@ impl Timers {
         let gap = self.observed_at.replace(now).map_or(Duration::ZERO, |last| now.since(last));
         let gap = gap.min(GAP_MAX);
         let is_isolated =
-            widespread_outage(layout, down).is_none() || is_planted(Mutation::OutageTimeCounts);
+            widespread_outage(layout, down).is_none() || has_bug("outage-time-counts");
+        let stopped = on_stopped_servers(layout, down);
+        for node in self.starting(layout, &stopped) {
+            self.down.entry(node).or_default().isolated = Duration::ZERO;
+        }
+        self.stopped = stopped;
         let advance = |time: &Downtime| Downtime {
             total: time.total + gap,
             isolated: time.isolated + if is_isolated { gap } else { Duration::ZERO },
@@ -91,8 +98,15 @@ impl Timers {
         self.down = down.iter().map(downtime).collect();
         let uptime =
             |node: &NodeId| (*node, self.returned.get(node).map_or(Duration::ZERO, |it| *it + gap));
-        let out = layout.course().healing.out.keys();
+        let out = layout.rebalance().healing.out.keys();
         self.returned = out.filter(|node| !down.contains(node)).map(uptime).collect();
+    }
+
+    /// Returns the disks whose server has just returned. Their timers restart, because the last disk
+    /// to start would otherwise be marked out at once.
+    fn starting(&self, layout: &Layout, stopped: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let is_disk = |node: &NodeId| layout.member(*node).is_some_and(|it| it.server().is_some());
+        self.stopped.difference(stopped).copied().filter(is_disk).collect()
     }
 
     /// Returns the time for which this node has found `node` down.
@@ -108,11 +122,13 @@ impl Timers {
         layout: &Layout,
         down: BTreeSet<NodeId>,
     ) -> VoterView {
+        let starting = self.starting(layout, &on_stopped_servers(layout, &down));
         let until_out = down.iter().filter(|_| !settings.out_after.is_zero()).map(|node| {
-            let elapsed = self.down.get(node).map_or(Duration::ZERO, |time| time.isolated);
+            let downtime = self.down.get(node).filter(|_| !starting.contains(node));
+            let elapsed = downtime.map_or(Duration::ZERO, |time| time.isolated);
             (*node, settings.out_after.saturating_sub(elapsed))
         });
-        let out = layout.course().healing.out.keys();
+        let out = layout.rebalance().healing.out.keys();
         let returned = out.filter(|node| !settings.in_after.is_zero() && !down.contains(node));
         let until_in = returned.map(|node| {
             let elapsed = self.returned.get(node).copied().unwrap_or_default();

@@ -17,7 +17,7 @@ use crate::service::Topology;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, LayoutVersion, Member, OutMember};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::{PeerState, facts};
+use quorate_cluster::membership::{Feature, PeerState, facts};
 
 use super::decision::{Decision, Situation, decide, failed_members, returned_members};
 use super::guards::{DiskUsage, Schemes};
@@ -139,7 +139,7 @@ impl Topology {
 
     /// Publishes the revisions of the members that are out, for the nodes that never saw them.
     fn publish_out_revisions(&self, layout: &Layout) {
-        let out = layout.course().healing.out.keys();
+        let out = layout.rebalance().healing.out.keys();
         let revisions = out.map(|node| (*node, self.coordinator.peers().revision(*node)));
         let value = facts::encode_out_revisions(revisions);
         let published =
@@ -168,8 +168,13 @@ impl Topology {
     /// Returns this node's view as a metadata voter.
     pub(crate) fn own_view(&self, layout: &Layout) -> VoterView {
         let down = self.down_members(layout);
+        let replaced = self.replaced_disks(layout);
         let state = self.healer.state.lock();
-        state.timers.view(state.settings, layout, down)
+        let mut view = state.timers.view(state.settings, layout, down);
+        for node in replaced {
+            view.until_in.entry(node).and_modify(|left| *left = Duration::ZERO);
+        }
+        view
     }
 
     async fn evaluate(
@@ -184,7 +189,7 @@ impl Topology {
         if !has_candidates || self.registry.unready().is_some() {
             return Decision::default();
         }
-        let voters = layout.deciders().nodes.into_iter().filter(|node| !down.contains(node));
+        let voters = layout.voters().nodes.into_iter().filter(|node| !down.contains(node));
         let queries =
             voters.map(|node| async move { Some((node, self.query_view(node, layout).await?)) });
         let views = join_all(queries).await.into_iter().flatten().collect();
@@ -199,7 +204,7 @@ impl Topology {
             views,
             disks: peers.iter().filter_map(|peer| Some((peer.node, disk_usage(peer)?))).collect(),
             schemes: self.schemes(layout),
-            older_member: self.coordinator.member_below(facts::SCALING_REVISION).ok().flatten(),
+            older_member: self.coordinator.member_without(Feature::SelfHealing).ok().flatten(),
             is_repair_paused: self.repair.progress().paused,
         };
         decide(&situation, &|members| {
@@ -214,7 +219,7 @@ impl Topology {
     /// Returns the plan for `members`, which marks out those that lose their capacity.
     fn automatic_plan(&self, layout: &Layout, members: Vec<Member>) -> Result<Plan, TopologyError> {
         let since = self.coordinator.context().time_of_day().0;
-        let mut out = layout.course().healing.out.clone();
+        let mut out = layout.rebalance().healing.out.clone();
         let emptied = members.iter().filter(|it| !it.capacity.owns());
         let before = emptied.filter_map(|it| layout.target().member(it.node));
         for member in before.filter(|it| it.capacity.owns()) {
@@ -228,7 +233,7 @@ impl Topology {
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
             factors: self.replication_factors(),
-            is_upgraded: self.is_upgraded(),
+            tracks_absences: self.coordinator.supports(Feature::AbsentMembers),
             replicas_max: buckets.iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0),
             codes: codes.filter(|code| code.fragments() <= nodes).collect(),
         }
@@ -261,7 +266,7 @@ impl Topology {
 
     /// Returns whether a member that is out has returned and has partitions left to hand off.
     pub(crate) fn has_returned_leaver(&self, layout: &Layout) -> bool {
-        let rebalance = layout.course();
+        let rebalance = layout.rebalance();
         let mut returned = rebalance.healing.out.keys().filter(|node| self.is_up(**node));
         returned.any(|node| rebalance.shifts.values().any(|it| it.leaving.contains(node)))
     }

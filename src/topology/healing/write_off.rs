@@ -19,6 +19,7 @@ use std::time::Duration;
 use quorate_base::env::{log, probe};
 use quorate_base::ring::{Layout, OutMember, Partition};
 use quorate_base::types::{NodeId, counted};
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
 
 use super::hold::rounded_up;
@@ -63,12 +64,12 @@ impl Topology {
         if delay.is_zero() {
             return Err("repair.rebuild_after is 0s");
         }
-        if !self.is_upgraded() {
+        if !self.coordinator.supports(Feature::AbsentMembers) {
             return Err("a member runs an earlier release, or the upgrade is held");
         }
         let now = self.coordinator.context().time().confirmed();
         let now = now.map_err(|_| "the time is not confirmed")?.get().0;
-        let maintenance = layout.course().healing.maintenance.get(&node).copied().unwrap_or(0);
+        let maintenance = layout.rebalance().healing.maintenance.get(&node).copied().unwrap_or(0);
         let left = delay.saturating_sub(Duration::from_millis(now.saturating_sub(out.since)));
         let left = left.max(Duration::from_millis(maintenance.saturating_sub(now)));
         // A member keeps its capacity until all its replicas have been replaced.
@@ -80,7 +81,7 @@ impl Topology {
 
     /// Writes off the members that are down and have been out for too long.
     pub(super) async fn write_off_overdue(&self, layout: &Layout) -> Result<(), TopologyError> {
-        let overdue = layout.course().healing.out.iter().filter(|(node, out)| {
+        let overdue = layout.rebalance().healing.out.iter().filter(|(node, out)| {
             !self.is_up(**node) && self.until_write_off(layout, **node, out) == Ok(Duration::ZERO)
         });
         let overdue: BTreeSet<NodeId> = overdue.map(|(node, _)| *node).collect();
@@ -92,7 +93,7 @@ impl Topology {
         let can_leave = |partition: Partition, node: &NodeId| {
             overdue.contains(node) && !absences.is_sole_holder(partition, *node)
         };
-        let mut states = layout.course().shifts.iter();
+        let mut states = layout.rebalance().shifts.iter();
         let is_awaited =
             states.any(|(it, state)| state.leaving.iter().any(|node| can_leave(*it, node)));
         let now = self.coordinator.context().clock.monotonic();
@@ -108,7 +109,7 @@ impl Topology {
                 state.leaving.retain(|node| !can_leave(*partition, node));
             }
         }
-        if added.is_empty() && next.course.shifts == layout.course().shifts {
+        if added.is_empty() && next.course.shifts == layout.rebalance().shifts {
             return Ok(());
         }
         absences.written_off.extend(overdue);
@@ -155,7 +156,7 @@ impl Topology {
 
     /// Explains what still waits for a member that is out and down.
     pub(super) fn explain_absence(&self, layout: &Layout, node: NodeId) -> Option<String> {
-        let out = layout.course().healing.out.get(&node)?;
+        let out = layout.rebalance().healing.out.get(&node)?;
         let buckets = self.registry.buckets();
         let mut text = if layout.absences().written_off.contains(&node) {
             let sloppy: Vec<&str> = buckets
@@ -167,7 +168,7 @@ impl Topology {
                 true => String::new(),
                 false => format!(", of extents and of the partitions of {}", bucket_list(&sloppy)),
             };
-            let needed = layout.course().shifts.values().filter(|it| it.leaving.contains(&node));
+            let needed = layout.rebalance().shifts.values().filter(|it| it.leaving.contains(&node));
             let needed = match needed.count() as u64 {
                 0 => String::new(),
                 count => format!("; {} may still need its data", counted(count, "partition")),

@@ -155,7 +155,7 @@ impl Plan {
     ) -> Vec<ProposedReplica> {
         let proposed_replica = |name: &u8| {
             let id = node(name & !WIPED);
-            match before.seat(id).is_some() && name & WIPED == 0 {
+            match before.assignment(id).is_some() && name & WIPED == 0 {
                 true => ProposedReplica::Kept(id),
                 false => ProposedReplica::Given { node: id, disk: disk(*name) },
             }
@@ -193,7 +193,7 @@ pub(crate) const fn epoch_after(assignments: &ReplicaAssignments, nonce: u8) -> 
 /// Returns assignments that remove several replicas at once, bypassing the rules.
 pub(crate) fn forced(before: &ReplicaAssignments, replicas: &[u8]) -> ReplicaAssignments {
     let epoch = epoch_after(before, PROPOSER_NONCES[0]);
-    let assignment_of = |name: &u8| before.seat(node(*name)).copied();
+    let assignment_of = |name: &u8| before.assignment(node(*name)).copied();
     ReplicaAssignments {
         epoch,
         owners: replicas.iter().filter_map(assignment_of).collect(),

@@ -196,7 +196,7 @@ impl Plan {
     }
 
     fn counts(&self, at: &Node) -> bool {
-        self.counts_in(at, at.replica.seats())
+        self.counts_in(at, at.replica.assignments())
     }
 
     /// Returns whether the node was a replica in the first epoch and still has that disk.
@@ -206,7 +206,7 @@ impl Plan {
 
     fn vote_state(&self, at: &Node) -> PartitionVoteState {
         let memory = if self.counts(at) { VoteMemory::Whole } else { VoteMemory::Lost };
-        let electorate = at.replica.seats().number();
+        let electorate = at.replica.assignments().number();
         PartitionVoteState { electorate, memory, fence: at.fence, purged: at.purged }
     }
 
@@ -275,7 +275,7 @@ impl Plan {
         if self.has_fault(Fault::BucketFactorUsed) {
             assignments.owners.truncate(self.replicas[0].len());
         }
-        let electorate = Arc::new(assignments.electorate());
+        let electorate = Arc::new(assignments.voter_config());
         let mut coordinator = Proposer::new(self.rules(), id, planned.intent, electorate);
         let step = start_attempt(&mut coordinator, planned.start, ballot(op, planned.times.0));
         let after = state.finished();
@@ -329,7 +329,7 @@ impl Plan {
         let planned = self.operations[op].op;
         let client = Arc::make_mut(&mut state.clients[op]);
         client.epoch += 1;
-        let electorate = Arc::new(state.assignments[client.epoch].electorate());
+        let electorate = Arc::new(state.assignments[client.epoch].voter_config());
         let Stage::Running(coordinator) = &mut client.stage else { return None };
         coordinator.go_on(electorate);
         // Use a ballot above all of the operation's earlier ballots.
@@ -480,7 +480,7 @@ impl Plan {
             return true;
         }
         let request = Request::Accept { ballot: held.ballot, cell: held.cell.clone() };
-        let electorate = at.replica.seats().number();
+        let electorate = at.replica.assignments().number();
         let (vote_state, rules) = (self.vote_state(at), self.rules());
         at.acceptor.handle(&rules, &vote_state, AcceptorRequest { electorate, request });
         at.accepted() == source.accepted()
@@ -493,7 +493,7 @@ impl Plan {
         state.renewals += 1;
         let own = ballot(9, 20 + u64::from(state.renewals));
         let id = OperationId::from_bytes([0xff; 16]);
-        let electorate = Arc::new(assignments.electorate());
+        let electorate = Arc::new(assignments.voter_config());
         let mut coordinator: Coordinator =
             Proposer::new(self.rules(), id, Intent::Renew, electorate);
         let mut step = coordinator.prepare(own);
@@ -554,7 +554,7 @@ impl Plan {
         }
         let held = former_replica.accepted();
         let has = |at: &&Arc<Node>| {
-            assignments.seat(at.replica.node()).is_some() && at.accepted() >= held
+            assignments.assignment(at.replica.node()).is_some() && at.accepted() >= held
         };
         if state.nodes.iter().filter(has).count() < majority(assignments.owners.len()) {
             state.violation = Some(Violation::Dropped);
@@ -597,7 +597,7 @@ impl Plan {
         let may =
             at.replica.may_purge(&PurgeAgreement { epoch: assignments.epoch, owners: replicas })
                 || self.has_fault(Fault::PurgeWhileMoving)
-                    && assignments.seat(at.replica.node()).is_some();
+                    && assignments.assignment(at.replica.node()).is_some();
         if at.purged >= watermark || !may {
             return None;
         }
@@ -697,7 +697,7 @@ impl Plan {
     fn transfer_actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
         let assignments = &state.assignments[state.decided - 1];
         for (from, source) in state.nodes.iter().enumerate() {
-            let is_unassigned = assignments.seat(source.replica.node()).is_none();
+            let is_unassigned = assignments.assignment(source.replica.node()).is_none();
             if self.transfers == BackgroundTransfers::Nothing
                 || self.transfers == BackgroundTransfers::Handoffs && !is_unassigned
             {
@@ -744,7 +744,7 @@ impl Plan {
     ) -> bool {
         let (assignments, at) = (&state.assignments[sent.epoch], &state.nodes[to]);
         let finished = matches!(client.stage, Stage::Finished(_));
-        let late = at.replica.seats().epoch > assignments.epoch;
+        let late = at.replica.assignments().epoch > assignments.epoch;
         let votes = at.replica.serves(assignments.epoch) && self.counts(at);
         let behind = match &sent.request_message.request {
             Request::Prepare { ballot, .. } => {
@@ -772,9 +772,9 @@ fn start_attempt(coordinator: &mut Coordinator, start: Start, ballot: Ballot) ->
 
 /// Makes a node adopt the assignments if they are later than its own.
 fn follow(at: &mut Node, assignments: &ReplicaAssignments) {
-    let before = at.replica.seats().epoch;
+    let before = at.replica.assignments().epoch;
     at.replica.follow(assignments);
-    if at.replica.seats().epoch != before {
+    if at.replica.assignments().epoch != before {
         at.merged_by = 0;
     }
 }
@@ -851,7 +851,8 @@ impl ModelState {
             let mut voters = Vec::new();
             for assignment in &assignments.owners {
                 let at = &self.nodes[node_index(assignment.node)];
-                if at.replica.seats().epoch <= assignments.epoch && plan.counts_in(at, assignments)
+                if at.replica.assignments().epoch <= assignments.epoch
+                    && plan.counts_in(at, assignments)
                 {
                     voters.push(at.acceptor.accepted().filter(|held| !is_purged(held, at.purged)));
                 }
@@ -909,7 +910,7 @@ impl Model for Plan {
         let state = |held: &u8| {
             let node = |name: u8| {
                 let (id, disk) = (node(name), disk(name));
-                let replica = match assignments.seat(id) {
+                let replica = match assignments.assignment(id) {
                     Some(_) => ReplicaState::founding(id, disk, assignments.clone()),
                     None => ReplicaState::empty(id, disk, assignments.clone()),
                 };

@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::audit::list_versions;
-use super::commands::observe;
 use super::operator::placement_at;
 use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::Site;
@@ -30,7 +29,11 @@ impl Run {
     async fn note_state(&self, site: &Site) {
         let note = |text: String| self.note(&format!("state of {}: {text}", site.name));
         for (request, pointer) in REPORTS {
-            let text = observe(site, 0, request).await.unwrap_or_else(|error| error.to_string());
+            let text = self
+                .commands
+                .observe(site, 0, request)
+                .await
+                .unwrap_or_else(|error| error.to_string());
             let mut report: Value = serde_json::from_str(&text).unwrap_or_else(|_| text.into());
             if let Some(Value::Array(workers)) = report.get_mut("workers") {
                 workers.retain(|worker| !worker["error"].is_null());

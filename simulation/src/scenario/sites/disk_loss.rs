@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use http::Method;
 use serde_json::json;
 
+use quorate_catalog::ListedVersion;
 use quorate_network::client::s3::S3Request;
 
 use super::audit::{list_versions, read_data};
@@ -38,6 +39,12 @@ impl Run {
     fn damaged_cluster(&self) -> Option<&Site> {
         let name = self.ledger.borrow().damaged_cluster?;
         self.deployment.clusters.iter().find(|site| site.name == name)
+    }
+
+    /// Returns whether the damaged cluster is a plain backup, which only an operator repairs.
+    fn has_damaged_plain_backup(&self) -> bool {
+        self.features.has(Feature::PlainBackup)
+            && self.ledger.borrow().damaged_cluster == Some(self.backup().name)
     }
 
     /// Destroys the disks while all clusters are in sync, so that no write may be lost.
@@ -92,7 +99,9 @@ impl Run {
     pub(super) async fn await_healing(&self, seed: Seed) -> anyhow::Result<()> {
         let Some(site) = self.damaged_cluster() else { return Ok(()) };
         // A wait for the background workers is cheap only with few nodes.
-        let is_unaided = self.plan.nodes == 1 && seed.of("unaided").happens(300);
+        let is_unaided = self.plan.nodes == 1
+            && seed.of("unaided").happens(300)
+            && !self.has_damaged_plain_backup();
         let attempt = async || {
             for node in site.cluster.members() {
                 site.cluster.relieve(Fault::at(Kind::BayLost, node));
@@ -133,11 +142,12 @@ impl Run {
 
     async fn request_repairs(&self, seed: Seed) -> anyhow::Result<()> {
         let home = self.home()?;
-        let options = json!({"repair": true, "deep": seed.of("deep").happens(500)});
+        let is_plain = self.has_damaged_plain_backup();
+        let options = json!({"repair": true, "deep": !is_plain && seed.of("deep").happens(500)});
         if !placement_at(&home, BUCKET)?.copies.is_empty() {
             self.call((&home, 0), &format!("VERIFY_COPIES {BUCKET} {options}")).await?;
         }
-        if self.features.has_exact_backup() {
+        if is_plain || self.features.has_exact_backup() {
             self.call((&home, 0), &format!("VERIFY_REPLICATION {BUCKET} {options}")).await?;
         }
         Ok(())
@@ -150,7 +160,11 @@ impl Run {
         let source = list_versions(&self.home()?, BUCKET).await?;
         for listed in stored.iter().filter(|it| !it.is_marker) {
             let (key, id) = (&listed.head.key, listed.id);
-            if source.iter().any(|it| it.head.key == *key && it.id == id)
+            let is_origin = |it: &ListedVersion| match self.has_damaged_plain_backup() {
+                true => it.is_latest && !it.is_marker,
+                false => it.id == id,
+            };
+            if source.iter().any(|it| it.head.key == *key && is_origin(it))
                 || read_data(backup, BUCKET, (key, Some(id))).await.is_ok()
             {
                 continue;

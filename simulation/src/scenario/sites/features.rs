@@ -24,6 +24,8 @@ pub(super) enum Feature {
     Active,
     Appends,
     Backup,
+    /// The bucket compresses all bodies that are not inline.
+    Compression,
     Encryption,
     /// The bucket also has key-value entries.
     Entries,
@@ -66,6 +68,7 @@ impl Features {
             (Feature::Active, versioning != Suspended),
             (Feature::Appends, versioning == Never),
             (Feature::Backup, versioning != Suspended),
+            (Feature::Compression, true),
             (Feature::Encryption, true),
             (Feature::Entries, true),
             (Feature::Registers, true),

@@ -239,6 +239,9 @@ impl Run {
             self.give_up(home.name).await?;
         }
         Box::pin(self.end_local_procedures(&assignments)).await?;
+        if incident == Incident::Loss && self.commands.selected.contains("backup-repair") {
+            Box::pin(self.repair_backup_after_loss()).await?;
+        }
         Box::pin(self.await_healing(seed)).await?;
         Box::pin(self.audit()).await?;
         Box::pin(self.end_global_procedures(&assignments)).await?;

@@ -111,8 +111,8 @@ impl Run {
         self.pause(seed.of("before"), 2_000..5_000).await;
         if self.features.has(Feature::Encryption) && seed.of("rotation").happens(300) {
             let rotated = home.command(|node| async move {
-                node.registry().usual_key().await?;
-                node.registry().rotate_key(&KeyName::usual()).await
+                node.registry().default_key().await?;
+                node.registry().rotate_key(&KeyName::default_key()).await
             });
             self.report("rotations", rotated.await.map(drop));
         }

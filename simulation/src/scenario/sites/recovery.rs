@@ -69,6 +69,25 @@ impl Run {
         self.check_surviving_settings(std::slice::from_ref(new)).await
     }
 
+    /// Takes the last step of the runbook for a lost site, if a verification has found that site's
+    /// last writes in the backup. An unconditional repair could hide a missed delivery.
+    pub(super) async fn repair_backup_after_loss(&self) -> anyhow::Result<()> {
+        let repair = format!("VERIFY_REPLICATION {BUCKET} {}", json!({"repair": true}));
+        let attempt = async || {
+            for site in &self.sites() {
+                let report = self.call_ok(site, &format!("BUCKET_REPLICATION {BUCKET}")).await?;
+                if report["replications"][0]["condition"] == "differs" {
+                    self.call((&self.home()?, 0), &repair).await?;
+                    self.deployment.time.sleep(DAY).await;
+                    self.call((site, 0), &format!("VERIFY_REPLICATION {BUCKET} {{}}")).await?;
+                }
+            }
+            self.check_quiet().await
+        };
+        let repaired = self.deployment.eventually(SETTLE_TIMEOUT, attempt).await;
+        repaired.context("I3: the sites do not settle despite a repair of the backup")
+    }
+
     /// Overwrites some objects, and deletes the new versions once the backup has them. The clients
     /// do that too, but usually write the key again before the restore.
     async fn undo_overwrites(&self, home: &Site, seed: Seed) -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::commands::Commands;
-use super::features::Features;
+use super::features::{Feature, Features};
 use super::gray::GrayFailure;
 use super::operator::Incident;
 use super::{Plan, ROUND_MILLIS};
@@ -102,7 +102,14 @@ fn final_incident(seed: Seed, plan: &Plan, rounds: &[Round]) -> Option<Incident>
     };
     let happens = seed.happens(if plan.nodes == 1 { 800 } else { 300 });
     let incident = (happens && !incidents.is_empty()).then(|| pick(seed.of("kind"), &incidents));
-    incident.filter(|it| is_removable || *it != Incident::Removal)
+    // A plain backup cannot heal a site, but can be repaired from one.
+    let damages_plain_backup = features.has(Feature::Backup)
+        && features.has(Feature::PlainBackup)
+        && !matches!(rounds, [.., Round::Incident(Incident::Loss)])
+        && seed.of("plain backup").happens(if plan.nodes == 1 { 1_000 } else { 200 });
+    incident
+        .filter(|it| is_removable || *it != Incident::Removal)
+        .or(damages_plain_backup.then_some(Incident::BackupDiskLoss))
 }
 
 /// Returns the coverage of a run together with the names of its operator's procedures.

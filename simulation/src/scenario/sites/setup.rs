@@ -5,7 +5,7 @@ use http::Method;
 
 use quorate_network::client::s3::S3Request;
 use quorate_registry::identities::Secret;
-use quorate_registry::{RemoteBucket, Target, Versioning};
+use quorate_registry::{CompressionMode, RemoteBucket, Target, Versioning};
 
 use super::features::{EXPIRING, EXPIRY_DAYS, Feature, NONCURRENT_DAYS};
 use super::imports::{INCOMING, start_import};
@@ -54,6 +54,9 @@ impl Run {
         let sites = self.sites();
         let home = &sites[0];
         self.create_main_bucket(home).await?;
+        if self.features.has(Feature::Compression) {
+            home.set_compression(BUCKET, CompressionMode::All).await?;
+        }
         create_bucket(&sites[sites.len() - 1], SECOND_BUCKET).await?;
         if self.features.has(Feature::Import) {
             self.import(home).await.context("cannot import")?;

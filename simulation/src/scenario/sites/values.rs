@@ -15,6 +15,7 @@ pub(super) const SIBLINGS: &str = "carts";
 pub(super) const REGISTERS: &str = "settings";
 /// The first TTL of a set, which a later update extends beyond the run.
 const SHORT_TTL: Duration = Duration::from_secs(3);
+const LONG_TTL: Duration = Duration::from_secs(3_600);
 /// The time within which a waiting read must notice a change or fail.
 const NOTICE_TIME: Duration = Duration::from_secs(2);
 
@@ -26,18 +27,25 @@ impl Run {
                 return;
             }
             let (path, started) = (format!("{SIBLINGS}/{:x}", seed.0), self.now());
-            let add = async |member: &str, ttl: u64| {
-                let (client, ttl) = (site.client(seed.0), ttl.to_string());
+            // Returns the gateway's time at the start of a successful update.
+            let add = async |member: &str, ttl: Duration| {
+                let (client, seconds) = (site.client(seed.0), ttl.as_secs().to_string());
                 let (headers, body) =
-                    ([("x-quorate-ttl", ttl.as_str())], format!(r#"{{"add":["{member}"]}}"#));
-                client
-                    .kv((Method::POST, &path), &headers, &body)
-                    .await
-                    .is_ok_and(|it| it.status.is_success())
+                    ([("x-quorate-ttl", seconds.as_str())], format!(r#"{{"add":["{member}"]}}"#));
+                let response = client.kv((Method::POST, &path), &headers, &body).await.ok()?;
+                let set: serde_json::Value = serde_json::from_slice(&response.body).ok()?;
+                let expires = set["expires"].as_u64().filter(|_| response.status.is_success())?;
+                Some(Duration::from_millis(expires).saturating_sub(ttl))
             };
-            let is_created = add("milk", SHORT_TTL.as_secs()).await;
+            let created = add("milk", SHORT_TTL).await;
             self.pause(seed, 500..2_000).await;
-            if is_created && add("tea", 3_600).await && self.now() < started + SHORT_TTL {
+            let sent = self.now();
+            // Keys expire by cluster time, which a gateway may correct between the two updates.
+            if let Some(created) = created
+                && let Some(renewed) = add("tea", LONG_TTL).await
+                && renewed + self.now() < created + SHORT_TTL + sent
+                && self.now() < started + SHORT_TTL
+            {
                 self.renewed_sets.borrow_mut().push(path);
                 self.count("renewals");
             }

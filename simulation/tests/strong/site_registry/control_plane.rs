@@ -5,6 +5,7 @@ mod authority;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use futures_util::future::join;
 use http::Method;
 
 use quorate_network::client::s3::S3Request;
@@ -368,6 +369,36 @@ fn lag_grows_on_both_sides_of_a_network_partition() {
         assert!(plan.buckets[0].replicated_until_unix_ms.is_some_and(|it| it < written));
         Ok(())
     });
+}
+
+#[test]
+fn failover_ends_a_handover_from_the_failed_site() {
+    for survivor in [1, 2] {
+        with_copies::<3>(async |all, sites| {
+            let (east, survivor) = (sites[0], sites[survivor]);
+            let handover = |site: &Site| site.node().ok()?.sites().list()?.handover_from.clone();
+            // West learns of its promotion, but cannot copy the registry afterwards.
+            let interrupt = async {
+                for _ in (0..10_000).take_while(|_| handover(east).is_none()) {
+                    all.time.sleep(Duration::from_millis(1)).await;
+                }
+                all.internet.block_path("west", "/.quorate/site/v1/manifest");
+            };
+            let promote = east.command(|node| async move { node.sites().promote("west").await });
+            let (promoted, ()) = join(Box::pin(promote), interrupt).await;
+            assert!(promoted.is_err());
+            east.kill();
+            all.internet.heal();
+            sleep(all, 10).await;
+            assert_eq!(handover(survivor).as_deref(), Some("east"));
+
+            fail_over(east, survivor).await?;
+
+            assert_eq!(handover(survivor), None);
+            assert_eq!(show(survivor).await?.home, survivor.name);
+            put(survivor, "changed", "new").await
+        });
+    }
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //! A node stores nothing between the two steps, so they may reach different nodes. The browser tab
 //! keeps the state and the code verifier. The nonce is a hash of the verifier, so a stolen code is
 //! useless without the verifier even if the issuer ignores PKCE.
+//!
+//! The client secret is sent with `client_secret_basic`. The node uses `client_secret_post` if the
+//! issuer lists only that method, or lists both and responds with `invalid_client`.
 
 use std::sync::Arc;
 

@@ -40,7 +40,12 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     }
     let other_secret = passphrase.as_deref().and_then(|it| control.cipher_of_secret(it));
     let entries = registry.open_export(&file, passphrase.as_deref(), other_secret.as_ref()).await;
-    let plan = registry.plan_restore(entries.map_err(export_error)?, on_conflict);
+    let entries = entries.map_err(export_error)?;
+    // A dry run revives nothing, so it also works while the principal is unreachable.
+    let plan = match control.sites().filter(|_| !dry_run) {
+        Some(sites) => Box::pin(sites.plan_import(entries, on_conflict)).await?,
+        None => registry.plan_restore(entries, on_conflict),
+    };
     let conflicts: Vec<&str> = plan.conflicts().collect();
     if !dry_run && !conflicts.is_empty() {
         let message = format!(

@@ -6,6 +6,7 @@ import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { NONE, bytes, counted } from './format.js';
+import { diskOf, notices, serverCards } from './servers.js';
 import { actions, advice, badge, bar, button, card, heading, note, sentence, table } from './widgets.js';
 
 /**
@@ -108,8 +109,10 @@ export async function show(page) {
   fill(page.root, heading('Disks'), h('div.stack', null, content, usage));
   /** @type {() => unknown} */
   const refresh = await page.every(2000, async () => {
-    const [report, status] = await Promise.all([admin('GET', 'disks'), lastStatus()]);
-    update(content, disksCard(report, () => refresh()), nodesCard(status));
+    const [report, storage, status] = await Promise.all([admin('GET', 'disks'), admin('GET', 'storage'), lastStatus()]);
+    const nodes = status.nodes.filter((/** @type {Member} */ it) => !diskOf(storage, it));
+    update(content, notices(storage), !storage.server && disksCard(report, () => refresh()), serverCards(storage),
+      nodes.length > 0 && nodesCard({ ...status, nodes }));
   });
   // The usage queries every node, so it is refreshed less often.
   await page.every(30000, async () => update(usage, usageCard(await admin('GET', 'usage'))));

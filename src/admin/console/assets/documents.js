@@ -8,6 +8,7 @@ import { isForEveryone } from './access.js';
 import { admin } from './api.js';
 import { CLASSES, LEVELS } from './bucket.js';
 import { sh } from './commands.js';
+import { compressionSetting } from './compression.js';
 import { exactBytes, parseBytes } from './format.js';
 import { notificationSetting } from './notifications.js';
 import { rateLimitSetting } from './rate-limits.js';
@@ -148,6 +149,7 @@ const lifecycle = {
     { label: 'Prefix', path: !rule.Filter ? 'Prefix' : rule.Filter.And ? 'Filter.And.Prefix' : 'Filter.Prefix', kind: 'verbatim' },
     { label: 'Expire current versions after (days)', path: 'Expiration.Days', kind: 'number' },
     { label: 'Delete noncurrent versions after (days)', path: 'NoncurrentVersionExpiration.NoncurrentDays', kind: 'number' },
+    { label: 'Noncurrent versions to keep', path: 'NoncurrentVersionExpiration.NewerNoncurrentVersions', kind: 'number' },
     { label: 'Abort incomplete multipart uploads after (days)', path: 'AbortIncompleteMultipartUpload.DaysAfterInitiation', kind: 'number' },
     { label: 'Transition to storage class', path: 'Transitions.0.StorageClass', options: orNone(CLASSES.slice(2)) },
     { label: 'Transition after (days)', path: 'Transitions.0.Days', kind: 'number' }],
@@ -203,4 +205,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, notifications: notificationSetting, replication, tags };
+export const SETTINGS = { level, compression: compressionSetting, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, notifications: notificationSetting, replication, tags };

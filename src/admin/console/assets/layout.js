@@ -18,6 +18,12 @@ const add = (node) => ask({
   run: () => stage({ add: { node: node.node_id } }),
 });
 
+const addAll = (nodes) => ask({
+  title: `Add ${counted(nodes.length, 'node')}`, text: STAGED, action: 'Stage',
+  line: () => sh`quorate layout stage add ${nodes.map((it) => it.name)}`,
+  run: () => admin('POST', 'layout/stage', { wishes: nodes.map((it) => ({ add: { node: it.node_id } })) }),
+});
+
 const remove = (member) => ask({
   title: `Remove ${member.name}`, text: STAGED, action: 'Stage',
   line: () => sh`quorate layout stage remove ${member.name}`,
@@ -50,6 +56,24 @@ const doublePartitions = ({ partitions }) => ask({
 
 const notices = (texts, tone) => texts.map((text) => h('p.notice', { class: tone }, sentence(text)));
 
+/** Compares the usable space and the failures survived. The warnings describe any re-encoding. */
+function outlookTable({ outlook }) {
+  const failures = (field) => ({ [field]: it, has_servers: hasServers }) => [counted(it.nodes, hasServers ? 'disk' : 'node'),
+    hasServers && it.servers && counted(it.servers, 'server'), it.zones && counted(it.zones, 'zone')].filter(Boolean).join(' or ');
+  return outlook && table('Space and redundancy', [
+    { title: 'STANDARD class', kind: 'name', cell: (it) => it.label },
+    { title: 'Before', cell: (it) => it.value(outlook.before) },
+    { title: 'After', cell: (it) => it.value(outlook.after) },
+  ], [
+    { label: 'Raw capacity', value: (it) => bytes(it.raw) },
+    { label: 'Usable space', value: (it) => bytes(it.usable) },
+    { label: 'Large objects are stored as', value: (it) => it.scheme },
+    { label: 'Large objects survive', value: failures('large_objects') },
+    { label: 'Small objects survive', value: failures('small_objects') },
+    { label: 'Requests survive', value: failures('requests') },
+  ]);
+}
+
 /** A node may go down while a dialog is open, and a forced change must not accept a danger that was not shown. */
 function checkDangers(shown, current) {
   if (current.dangers.some((it) => !shown.dangers.includes(it))) throw new Error('the plan has new risks: close this dialog and review the plan again');
@@ -80,7 +104,7 @@ async function cancel() {
   return ask({
     title: 'Roll back', action: 'Roll back', isDangerous: true,
     text: [h('p', null, `${sentence(plan.staged[0].what)} ${counted(plan.moved, 'partition replica')} will move.`),
-      notices(plan.warnings, 'warn'), notices(plan.dangers, 'bad')],
+      outlookTable(plan), notices(plan.warnings, 'warn'), notices(plan.dangers, 'bad')],
     fields: [plan.dangers.length > 0 && { label: 'I understand the risks and want to continue', name: 'force', type: 'checkbox', required: true }],
     line: ({ force }) => sh`quorate layout cancel ${[force && '--force']}`,
     run: async ({ force = false }) => {
@@ -104,7 +128,7 @@ function planCard({ layout, plan }, does) {
     { title: 'Current partitions', cell: (it) => share(it.before, `Current partitions of ${it.name}`) },
     { title: 'Planned partitions', cell: (it) => share(it.after, `Planned partitions of ${it.name}`) },
     { title: 'Change', kind: 'number', cell: difference },
-  ], plan.members),
+  ], plan.members), outlookTable(plan),
   note(`${counted(plan.moved, 'partition replica')} will move${plan.bytes == null ? '' : ` (about ${bytes(plan.bytes)})`}. The theoretical minimum is ${count(plan.minimum)}.`,
     plan.least_seconds > 0 && ` The rebalance will take at least ${span(plan.least_seconds)} under client load.`),
   notices(plan.warnings, 'warn'), notices(plan.dangers, 'bad'));
@@ -149,7 +173,7 @@ function membersCard({ layout, waiting, healing }, does) {
     !layout.is_moving && ' No rebalance is in progress.', !waiting.length && ' To add a node, start it with the cluster secret and the address of a peer. The node then appears on this page.'));
 }
 
-const waitingCard = (waiting, does) => card('Nodes waiting to join', {}, table('Waiting nodes', [
+const waitingCard = (waiting, does) => card('Nodes waiting to join', { controls: waiting.length > 1 && does('Add all', () => addAll(waiting)) }, table('Waiting nodes', [
   { title: 'Node', kind: 'name', cell: (it) => it.name },
   { title: 'Zone', cell: (it) => it.zone },
   { title: 'Capacity', kind: 'number', cell: (it) => bytes(it.capacity) },

@@ -7,6 +7,7 @@ import { NONE, bytes, count, counted, percent, span } from './format.js';
 import { healingBadges, healingStates, isOut } from './healing.js';
 import { trafficPlots } from './plots.js';
 import { to } from './routes.js';
+import { NO_STORAGE, diskOf, notices, serverCards } from './servers.js';
 import { timeButton } from './time.js';
 import { drawUpgrade } from './upgrade.js';
 import { advice, badge, bar, card, heading, problem, sentence, table } from './widgets.js';
@@ -21,11 +22,11 @@ function finding({ code, level, summary, next }) {
 /** @type {(it: any, place: number, all: { next: string }[]) => any} */
 const withoutRepeatedAdvice = (it, place, all) => (all.findIndex(({ next }) => next === it.next) < place ? { ...it, next: '' } : it);
 
-function health({ health: { level, findings }, nodes, next }) {
+function health({ health: { level, findings }, nodes, next }, /** @type {string} */ unit) {
   const { word, tone } = HEALTH[level];
   // The node's summary counts past verifications, which would contradict the tile during an outage.
   const members = nodes.filter(isMember);
-  const shown = `${members.filter((node) => node.liveness === 'up').length}/${members.length} nodes up`;
+  const shown = `${members.filter((node) => node.liveness === 'up').length}/${members.length} ${unit}s up`;
   return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
     h('p', null, h('strong', null, word), h('span.note', null, shown)),
     findings.length > 0 && h('ul.findings', null, findings.map(withoutRepeatedAdvice).map(finding)),
@@ -38,28 +39,28 @@ function figure(label, value, detail, href, tone) {
 }
 
 /** `inSync` is the count for the nodes that are down now, or null until that count has arrived. */
-function syncFigure(status, inSync) {
+function syncFigure(status, inSync, /** @type {string} */ unit) {
   const { redundancy: proofs, without_quorum: { all: { partitions: unavailable } } } = status;
   const [down, oldest] = [downMembers(status).length, proofs?.oldest_proof_seconds];
-  const detail = unavailable.length ? `${count(unavailable.length)} without a quorum` : down ? `replicas on ${counted(down, 'node')} are down`
+  const detail = unavailable.length ? `${count(unavailable.length)} without a quorum` : down ? `replicas on ${counted(down, unit)} are down`
     : oldest == null ? 'some not yet verified' : `oldest verification ${span(oldest)} ago`;
   return figure('Partitions in sync', proofs ? `${count(down ? inSync : proofs.proven)} of ${count(proofs.partitions)}` : NONE, detail, to('repair'),
     unavailable.length ? 'bad' : down > 0 && 'warn');
 }
 
-function figures(status, inSync) {
+function figures(status, inSync, /** @type {string} */ unit) {
   const { nodes, layout_version: version, plan, without_quorum: shortfall } = status;
   const members = nodes.filter(isMember);
   const down = members.filter((node) => node.liveness !== 'up');
   const isFull = members.some((node) => node.disk !== 'ok');
   const silent = members.filter((node) => node.capacity && node.used == null).length;
   return h('div.figures', null,
-    figure('Nodes up', `${members.length - down.length} of ${members.length}`,
-      down.length ? `${down.length > 3 ? counted(down.length, 'node') : down.map((node) => node.name).join(', ')} down` : `in ${counted(new Set(members.map((node) => node.zone)).size, 'zone')}`,
+    figure(unit === 'disk' ? 'Disks up' : 'Nodes up', `${members.length - down.length} of ${members.length}`,
+      down.length ? `${down.length > 3 ? counted(down.length, unit) : down.map((node) => node.name).join(', ')} down` : `in ${counted(new Set(members.map((node) => node.zone)).size, 'zone')}`,
       to('ring'), shortfall.all.partitions.length ? 'bad' : down.length > 0 && 'warn'),
-    syncFigure(status, inSync),
+    syncFigure(status, inSync, unit),
     figure('Used', bytes(sum(members, (node) => node.used)),
-      silent ? `without ${counted(silent, 'node')} that did not report` : `of ${bytes(sum(members, (node) => node.capacity))}, including replicas`, to('disks'), isFull && 'warn'),
+      silent ? `without ${counted(silent, unit)} that did not report` : `of ${bytes(sum(members, (node) => node.capacity))}, including replicas`, to('disks'), isFull && 'warn'),
     figure('Layout', version ? `version ${version}` : 'not initialized',
       plan ? `partitions moved: ${count(plan.done)} of ${count(plan.partitions)}` : 'no rebalance in progress', to('layout'), plan && down.length > 0 && 'warn'));
 }
@@ -98,15 +99,18 @@ function nodeTable(nodes, report, healing) {
 }
 
 export async function show(page) {
-  const [top, nodes, plots] = [h('div.stack'), h('div'), trafficPlots()];
+  const [top, nodes, plots] = [h('div.stack'), h('div.stack'), trafficPlots()];
   const upgrade = h('div');
   let hints = null;
   let healing = new Map();
   let inSync = null;
+  let storage = await admin('GET', 'storage').catch(() => NO_STORAGE);
   const draw = ({ status, error }) => {
+    const ordinary = status?.nodes.filter((/** @type {{ name: string }} */ it) => !diskOf(storage, it)) ?? [];
+    const unit = ordinary.length ? 'node' : 'disk';
     // What was healthy when the node last answered is not called so now.
-    update(top, error ? problem(error) : health(status), status && figures(status, inSync));
-    update(nodes, status && nodeTable(status.nodes, hints, healing));
+    update(top, error ? problem(error) : health(status, unit), notices(storage), status && figures(status, inSync, unit));
+    update(nodes, serverCards(storage), ordinary.length > 0 && nodeTable(ordinary, hints, healing));
     page.root.classList.toggle('stale', Boolean(error));
   };
   fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes, upgrade);
@@ -115,6 +119,7 @@ export async function show(page) {
   // The status tells when the node is silent, so these need not.
   page.every(5000, () => admin('GET', 'hints').then((report) => { hints = report; }, () => { hints = null; }));
   page.every(5000, () => healingStates().then((states) => { healing = states; }));
+  page.every(2000, () => admin('GET', 'storage').then((report) => { storage = report; }, () => {}));
   page.every(5000, () => drawUpgrade(upgrade));
   page.every(2000, async () => {
     const status = await lastStatus();

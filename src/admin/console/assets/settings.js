@@ -4,6 +4,7 @@ import { askForAccess } from './access.js';
 import { admin, session } from './api.js';
 import { bucketHeading, loadBucket, may, mayUseValues, permissions } from './bucket.js';
 import { sh } from './commands.js';
+import { compressionFacts, loadCompression } from './compression.js';
 import { askToDelete } from './deletion.js';
 import { ask } from './dialog.js';
 import { SETTINGS } from './documents.js';
@@ -14,6 +15,7 @@ import { askToDeletePrefix } from './kv.js';
 import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
+import { survived } from './servers.js';
 import { actions, button, card, facts, note, problem, table, toast } from './widgets.js';
 
 /** What cannot be undone is done only by who types the bucket's name. */
@@ -45,15 +47,15 @@ async function changeOwner({ name }, keys, owner) {
 }
 
 /** The failures that the bucket survives now, for each way in which it stores data. */
-function survival({ survives, parts, limited_by: limits, nodes_down: down }) {
-  const column = (title, field) => ({
-    title, cell: ({ survives: { [field]: it } }) => (it ? `${counted(it.nodes, 'node')} or ${counted(it.zones, 'zone')}` : 'exceeded'),
-  });
+function survival({ survives, parts, limited_by: limits, nodes_down: down }, servers) {
+  const hasServers = servers.parts.length > 0;
+  const describe = hasServers ? survived : (it) => `${counted(it.nodes, 'node')} or ${counted(it.zones, 'zone')}`;
+  const column = (title, field) => ({ title, cell: ({ survives: { [field]: it } }) => (it ? describe(it) : 'exceeded') });
   return [table('Failures that the bucket survives', [
     { title: 'Data', kind: 'name', cell: (it) => it.name },
     column('Stays available', 'available'), column('Loses nothing', 'durable'), column('Loses no recent write', 'recent_writes'),
-  ], [{ name: 'whole bucket', survives }, ...parts]),
-  note(`Limited by: ${limits.join(', ')}.`, down > 0 && ` These failures are in addition to ${counted(down, 'node')} down.`,
+  ], hasServers ? servers.parts.map((it) => ({ name: it.name, survives: it })) : [{ name: 'whole bucket', survives }, ...parts]),
+  note(`Limited by: ${limits.join(', ')}.`, down > 0 && ` These failures are in addition to ${counted(down, hasServers ? 'disk' : 'node')} down.`,
     ' Small bodies that are not packed yet are replicated bodies in every storage class.')];
 }
 
@@ -65,7 +67,8 @@ function metadataReplicas({ metadata_replicas: now, metadata_replicas_wanted: wa
 const amount = (it) => (it?.objects ? `${bytes(it.bytes)} in ${counted(it.objects, 'object')}` : undefined);
 
 async function generalCard(bucket, changed) {
-  const [told, keys] = session.is_operator ? await Promise.all([admin('GET', `buckets/${bucket.name}`), admin('GET', 'keys')]) : [];
+  const [told, keys, compression, servers] = session.is_operator
+    ? await Promise.all([admin('GET', `buckets/${bucket.name}`), admin('GET', 'keys'), loadCompression(bucket), admin('GET', `buckets/${bucket.name}/survival`)]) : [];
   const does = (label, act) => button(label, () => act().then((done) => done && changed(), (error) => toast(error.message, 'bad')), { class: 'quiet' });
   const everything = [{ key: '', isFolder: true }];
   const empty = () => askToDelete(bucket, everything, { versions: Boolean(bucket.versioning), fields: [confirmation(bucket.name)] }).then(changed);
@@ -80,6 +83,7 @@ async function generalCard(bucket, changed) {
     'Metadata replicas': told?.redundancy && metadataReplicas(told.redundancy),
     Ranges: told?.redundancy?.ranges,
     'Storage class': told ? `${bucket.class}, stored as ${told.kept_as}` : bucket.class,
+    ...(compression && compressionFacts(compression)),
     Packed: amount(told?.packing?.packed),
     'To pack': amount(told?.packing?.pending),
     'Packing waits': told?.packing?.wait_reason,
@@ -88,7 +92,7 @@ async function generalCard(bucket, changed) {
     'Rate limits': rateLimits(bucket.rate_limits),
     [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : permissions(bucket),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),
-  }), told?.redundancy && survival(told.redundancy), !told && note('Only operators can change the consistency level, storage class, quota and rate limits.'),
+  }), told?.redundancy && survival(told.redundancy, servers), !told && note('Only operators can change the consistency level, storage class, quota and rate limits.'),
   actions(may(bucket, 'read') && may(bucket, 'write') && button('Empty bucket', empty),
     mayUseValues(bucket, 'read') && mayUseValues(bucket, 'write') && button('Delete all key-value entries', () => askToDeletePrefix(bucket.name, '', [confirmation(bucket.name)]).then(changed)),
     (told || may(bucket, 'owner')) && button('Delete bucket', () => deleteBucket(bucket))));

@@ -59,7 +59,7 @@ const promote = ({ name }) => ask({
 /** @param {Site} site */
 const remove = ({ name }) => ask({
   title: `Remove ${name}`,
-  text: 'The site will continue as a separate cluster. It must not store any bucket.',
+  text: 'The site will continue as a separate cluster. It must not store any bucket. It keeps the access keys of all replication targets, so rotate them afterwards.',
   action: 'Remove',
   isDangerous: true,
   line: () => sh`quorate site remove ${name}`,

@@ -322,7 +322,7 @@ fn auth_type(request: &Request) -> &'static str {
 fn signature_version(request: &Request) -> &'static str {
     let is_version_2 = match &request.form {
         Some(form) => form.is_version_2,
-        None => request.query.has("Signature"),
+        None => request.query.has("Signature") || request.header_v2_path.is_some(),
     };
     if is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" }
 }
@@ -330,8 +330,12 @@ fn signature_version(request: &Request) -> &'static str {
 fn signature_age(request: &Request, now: UnixMillis) -> Option<i64> {
     let date = match &request.form {
         Some(form) => form.date.as_deref(),
+        None if request.headers.contains_key("authorization") => {
+            request.header("x-amz-date").or_else(|| request.header("date"))
+        }
         None => request.query.get("X-Amz-Date").or_else(|| request.header("x-amz-date")),
-    };
-    let seconds = dates::parse_basic(date?)?;
+    }?;
+    let seconds =
+        dates::parse_basic(date).or_else(|| dates::parse_http(&date.replace("UTC", "GMT")))?;
     i64::try_from(now.0).ok()?.checked_sub(seconds.checked_mul(1000)?)
 }

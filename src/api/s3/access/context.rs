@@ -88,7 +88,7 @@ impl AccessContext {
     /// Returns whether the caller acts for the bucket owner, either as the owner or through an
     /// operator grant.
     pub(super) fn acts_for_owner(&self, action: Action) -> bool {
-        self.caller.owner().is_some_and(|owner| self.bucket.lets(owner, action.right()))
+        self.caller.owner().is_some_and(|owner| self.bucket.allows(owner, action.right()))
     }
 
     pub(super) fn allows(&self, action: Action, object: ObjectState<'_>) -> bool {

@@ -2,6 +2,11 @@
 //!
 //! A record has 26 fields that spaces separate. Text from a client is percent-encoded wherever it
 //! could end a field or a line.
+//!
+//! The requester is the owner ID for a root key, and the ARN for a user or a session. The
+//! turnaround time ends when the response headers are ready. DeleteObjects adds a
+//! `BATCH.DELETE.OBJECT` record for each key, and a copy logs `REST.COPY.OBJECT_GET` or
+//! `REST.COPY.PART_GET` at its source.
 
 use std::fmt::Display;
 
@@ -185,6 +190,7 @@ fn format_record(event: &Event, bucket: &BucketRecord, subject: &Subject<'_>) ->
     let time = time.ok().and_then(|time| time.format(TIME).ok()).unwrap_or_default();
     let (signature, authentication) = match event.authentication {
         Some(Authentication::Header) => (Some("SigV4"), Some("AuthHeader")),
+        Some(Authentication::HeaderV2) => (Some("SigV2"), Some("AuthHeader")),
         Some(Authentication::Presigned) => (Some("SigV4"), Some("QueryString")),
         Some(Authentication::PresignedV2) => (Some("SigV2"), Some("QueryString")),
         Some(Authentication::Bearer) | None => (None, None),

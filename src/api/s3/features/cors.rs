@@ -4,13 +4,13 @@
 //! CORS needs no signature and grants no access. It only lets a web page read the response that its
 //! request would receive anyway.
 
-use http::{Method, StatusCode};
+use http::{HeaderName, Method, StatusCode};
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use quorate_registry::Registry;
 use quorate_registry::settings::{CorsRequest, CorsRule};
+use quorate_registry::{BucketRecord, Registry};
 
 /// The header that names the method of the actual request.
 const REQUEST_METHOD_HEADER: &str = "access-control-request-method";
@@ -20,21 +20,18 @@ const REQUEST_HEADERS_HEADER: &str = "access-control-request-headers";
 /// The origin, method and headers of a cross-origin request or its preflight.
 #[derive(Clone, Debug)]
 pub(crate) struct CrossOriginRequest {
-    bucket: String,
     origin: String,
     method: String,
     headers: Vec<String>,
 }
 
 impl CrossOriginRequest {
-    /// Extracts the CORS attributes of `request`. Returns `None` if it has no bucket or no `Origin`
-    /// header.
+    /// Extracts the CORS attributes of `request`. Returns `None` if it has no `Origin` header.
     pub(crate) fn from_request(request: &Request) -> Option<Self> {
         let origin = request.header("origin")?.to_owned();
         let requested = request.header(REQUEST_HEADERS_HEADER).filter(|_| is_preflight(request));
         let headers = requested.unwrap_or_default().split(',').map(str::trim);
         Some(Self {
-            bucket: request.bucket.clone()?,
             origin,
             method: request
                 .header(REQUEST_METHOD_HEADER)
@@ -52,6 +49,13 @@ impl CrossOriginRequest {
     }
 
     fn write_headers(&self, rule: &CorsRule, reply: &mut Reply) {
+        let exposed = match &rule.exposed[..] {
+            // Browsers ignore the wildcard in the response to a request with credentials.
+            [all] if all == "*" => {
+                reply.headers().keys().map(HeaderName::as_str).collect::<Vec<_>>().join(", ")
+            }
+            names => names.join(", "),
+        };
         let mut set = |name: &str, value: &str| reply::set(reply, name, value);
         if rule.is_for_all() {
             set("access-control-allow-origin", "*");
@@ -63,13 +67,34 @@ impl CrossOriginRequest {
         if !self.headers.is_empty() {
             set("access-control-allow-headers", &self.headers.join(", ").to_ascii_lowercase());
         }
-        if !rule.exposed.is_empty() {
-            set("access-control-expose-headers", &rule.exposed.join(", "));
+        if !exposed.is_empty() {
+            set("access-control-expose-headers", &exposed);
         }
         if let Some(seconds) = rule.max_age {
             set("access-control-max-age", &seconds.to_string());
         }
     }
+}
+
+/// Returns the rule that allows every request from `origins`, and exposes every response header.
+pub(crate) fn default_rule(origins: &[String]) -> CorsRule {
+    CorsRule {
+        origins: origins.iter().map(|it| it.trim_end_matches('/').to_ascii_lowercase()).collect(),
+        methods: ["GET", "PUT", "HEAD", "POST", "DELETE"].map(str::to_owned).into(),
+        headers: vec!["*".to_owned()],
+        exposed: vec!["*".to_owned()],
+        ..CorsRule::default()
+    }
+}
+
+/// Returns the rules for a request. A bucket's own configuration replaces the default entirely, so
+/// that its owner can allow fewer origins.
+pub(crate) fn rules_of<'a>(
+    bucket: Option<&'a BucketRecord>,
+    default: Option<&'a CorsRule>,
+) -> &'a [CorsRule] {
+    let own = bucket.map(|it| &it.settings.cors[..]).filter(|rules| !rules.is_empty());
+    own.or(default.map(std::slice::from_ref)).unwrap_or_default()
 }
 
 /// Adds the CORS headers that the bucket's rules allow to `reply`.
@@ -106,7 +131,11 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
 /// # Errors
 /// Returns `BadRequest` if the origin or method is missing, `NoSuchBucket`, or `AccessForbidden` if
 /// no rule allows the request.
-pub(crate) fn preflight(registry: &Registry, request: &Request) -> Result<Reply, S3Error> {
+pub(crate) fn preflight(
+    registry: &Registry,
+    default: Option<&CorsRule>,
+    request: &Request,
+) -> Result<Reply, S3Error> {
     let insufficient = |message| S3Error::with(Code::BadRequest, message);
     if !request.headers.contains_key("origin") {
         let message = "Insufficient information. Origin request header needed.";
@@ -116,10 +145,16 @@ pub(crate) fn preflight(registry: &Registry, request: &Request) -> Result<Reply,
         return Err(insufficient("Invalid Access-Control-Request-Method: null"));
     }
     let cors_request = CrossOriginRequest::from_request(request).ok_or(Code::AccessForbidden)?;
-    let bucket = registry.bucket(&cors_request.bucket).ok_or(Code::NoSuchBucket)?;
-    match (&bucket.settings.cors[..], cors_request.rule(&bucket.settings.cors)) {
+    let bucket = request.bucket.as_deref().and_then(|name| registry.bucket(name));
+    let rules = rules_of(bucket.as_deref(), default);
+    match (rules, cors_request.rule(rules)) {
         (_, Some(_)) => Ok(reply::empty(StatusCode::OK)),
-        ([], None) => Err(Code::AccessForbidden.into()),
+        _ if bucket.is_none() && request.bucket.is_some() => Err(Code::NoSuchBucket.into()),
+        ([], None) => {
+            let message = "CORSResponse: CORS is not enabled for this bucket. Add a CORS \
+                           configuration to the bucket, or list the origin in s3.cors_origins.";
+            Err(S3Error::with(Code::AccessForbidden, message))
+        }
         (_, None) => {
             let message = "CORSResponse: This CORS request is not allowed. This is usually \
                            because the evaluation of Origin, request method / \

@@ -1,11 +1,13 @@
 //! Parsing, validation and rendering of `LifecycleConfiguration` documents.
+//!
+//! MinIO's clients omit an element whose value is zero or empty, so the parser supplies such values.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml, malformed};
 use quorate_base::env::UnixMillis;
 use quorate_registry::settings::lifecycle::{
     DAY, Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,
@@ -20,9 +22,11 @@ const RULES_MAX: usize = 1_000;
 const ID_CHARS_MAX: usize = 255;
 const NEWER_VERSIONS_MAX: u32 = 100;
 
-fn malformed() -> S3Error {
-    Code::MalformedXml.into()
-}
+/// The alternative to MinIO's actions that delete all versions of a key at once.
+const ALL_VERSIONS_REMEDY: &str = "Use Expiration together with NoncurrentVersionExpiration \
+    (mc ilm rule add --expire-days N --noncurrent-expire-days N).";
+const MARKER_REMEDY: &str = "Use ExpiredObjectDeleteMarker together with \
+    NoncurrentVersionExpiration (mc ilm rule add --expire-delete-marker --noncurrent-expire-days N).";
 
 fn invalid(message: impl Into<Cow<'static, str>>) -> S3Error {
     S3Error::with(Code::InvalidArgument, message)
@@ -38,7 +42,12 @@ const FILTER: Schema = Schema::of(
 );
 const EXPIRATION: Schema = Schema::of(
     "Expiration",
-    &[Schema::text("Days"), Schema::text("Date"), Schema::text("ExpiredObjectDeleteMarker")],
+    &[
+        Schema::text("Days"),
+        Schema::text("Date"),
+        Schema::text("ExpiredObjectDeleteMarker"),
+        Schema::unsupported_with("ExpiredObjectAllVersions", ALL_VERSIONS_REMEDY),
+    ],
 );
 const RULE: Schema = Schema::of(
     "Rule",
@@ -48,6 +57,8 @@ const RULE: Schema = Schema::of(
         PREFIX,
         FILTER,
         EXPIRATION,
+        Schema::unsupported_with("AllVersionsExpiration", ALL_VERSIONS_REMEDY),
+        Schema::unsupported_with("DelMarkerExpiration", MARKER_REMEDY),
         Schema::of(
             "NoncurrentVersionExpiration",
             &[Schema::text("NoncurrentDays"), Schema::text("NewerNoncurrentVersions")],
@@ -79,7 +90,7 @@ const SCHEMA: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
 pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
     if !(1..=RULES_MAX).contains(&root.children.len()) {
-        return Err(malformed());
+        return Err(malformed(format!("specify between 1 and {RULES_MAX} Rule elements")));
     }
     let rules = root.children.iter().map(rule).collect::<Result<Vec<_>, _>>()?;
     let mut names = BTreeSet::new();
@@ -91,50 +102,56 @@ pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
 }
 
 fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
-    let mut rule = LifecycleRule::default();
-    let (mut status, mut filter) = (None, None);
+    let id = element.child("ID").unwrap_or_default().trim().to_owned();
+    let mut rule = LifecycleRule { id, ..LifecycleRule::default() };
     for child in &element.children {
-        let text = child.text.trim();
         match child.name {
-            "ID" => text.clone_into(&mut rule.id),
-            "Status" => status = Some(text),
-            "Prefix" if filter.is_none() => {
-                let (prefix, is_bare) = (Some(child.text.clone()), true);
-                filter = Some(LifecycleFilter { prefix, is_bare, ..LifecycleFilter::default() });
-            }
-            "Filter" if filter.is_none() => filter = Some(parse_filter(child)?),
             "Expiration" => (rule.expiration, rule.keeps_markers) = expiration(child)?,
             "NoncurrentVersionExpiration" => {
-                let message = "'NoncurrentDays' for NoncurrentVersionExpiration action must be a \
-                               positive integer";
-                let days = days(child.child("NoncurrentDays"), message)?;
-                rule.noncurrent = Some(noncurrent(child, days)?);
+                let after = noncurrent(child)?;
+                // Without either limit, the rule would delete every noncurrent version at once.
+                if after.kept.is_none() {
+                    days(child, "NoncurrentDays")?;
+                }
+                rule.noncurrent = Some(after);
             }
             "Transition" => rule.transitions.push(transition(child)?),
             "NoncurrentVersionTransition" => {
-                let message =
-                    "'NoncurrentDays' in NoncurrentVersionTransition action must be nonnegative";
-                let after =
-                    noncurrent(child, days_or_zero(child.child("NoncurrentDays"), message)?)?;
-                let class = target(child)?;
+                let (after, class) = (noncurrent(child)?, target(child)?);
                 rule.noncurrent_transitions.push(NoncurrentTransition { after, class });
             }
             "AbortIncompleteMultipartUpload" => {
-                let message = "'DaysAfterInitiation' for AbortIncompleteMultipartUpload action \
-                               must be a positive integer";
-                rule.abort_uploads = Some(days(child.child("DaysAfterInitiation"), message)?);
+                rule.abort_uploads = Some(days(child, "DaysAfterInitiation")?);
             }
-            _ => return Err(malformed()),
+            // The other elements of the schema are not actions.
+            _ => {}
         }
     }
-    rule.enabled = match status {
+    rule.enabled = match element.child("Status").map(str::trim) {
         Some("Enabled") => true,
         Some("Disabled") => false,
-        _ => return Err(malformed()),
+        _ => return Err(malformed("Status must be Enabled or Disabled")),
     };
-    rule.filter = filter.ok_or_else(malformed)?;
+    rule.filter = rule_filter(element)?;
     check(&rule)?;
     Ok(rule)
+}
+
+/// Parses the `Filter` of a rule, or its legacy `Prefix`.
+fn rule_filter(rule: &Element) -> Result<LifecycleFilter, S3Error> {
+    let filter = rule.all("Filter").next().map(parse_filter).transpose()?;
+    let Some(prefix) = rule.child("Prefix") else {
+        let reason = "each Rule needs a Filter; use an empty Filter to select all objects";
+        return filter.ok_or_else(|| malformed(reason));
+    };
+    // `mc` adds this filter to a legacy rule whenever it writes the configuration back.
+    let blank = LifecycleFilter { prefix: Some(String::new()), ..LifecycleFilter::default() };
+    if filter.is_some_and(|filter| filter != blank) {
+        return Err(malformed(
+            "a Rule has both Prefix and Filter; move the Prefix into the Filter",
+        ));
+    }
+    Ok(LifecycleFilter { prefix: Some(prefix.to_owned()), is_bare: true, ..blank })
 }
 
 fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
@@ -152,11 +169,15 @@ fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
         !filter.tags.is_empty() || filter.larger_than.is_some() || filter.smaller_than.is_some();
     if by_object && rule.abort_uploads.is_some() {
         return reject(
-            "AbortIncompleteMultipartUpload cannot be specified with Tags or object sizes.",
+            "AbortIncompleteMultipartUpload cannot be specified with Tags or object sizes. \
+             Move it to a rule that filters only by prefix.",
         );
     }
     if by_object && rule.expiration == Some(Expiration::DeleteMarker) {
-        return reject("ExpiredObjectDeleteMarker cannot be specified with Tags or object sizes.");
+        return reject(
+            "ExpiredObjectDeleteMarker cannot be specified with Tags or object sizes. \
+             Move it to a rule that filters only by prefix.",
+        );
     }
     Ok(())
 }
@@ -205,6 +226,7 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
         }
     }
     if let Some(expiry) = rule.noncurrent
+        && expiry.days > 0
         && rule
             .noncurrent_transitions
             .iter()
@@ -225,34 +247,40 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
 fn parse_filter(element: &Element) -> Result<LifecycleFilter, S3Error> {
     let and = element.all("And").next();
     if and.is_some_and(|and| and.children.is_empty()) {
-        return Err(malformed());
+        return Err(malformed("And is empty; remove it from the Filter"));
     }
     let is_and = and.is_some();
     let mut filter = LifecycleFilter { is_and, ..LifecycleFilter::default() };
     let mut pairs = Vec::new();
-    let size = |element: &Element| element.text.trim().parse::<u64>().map(Some);
+    let size = |element: &Element| {
+        let size = element.text.trim().parse::<u64>().map(Some);
+        size.map_err(|_| malformed(format!("{} must be a number of bytes", element.name)))
+    };
+    let repeated = |name: &str| malformed(format!("specify {name} only once in a Filter"));
     let and = and.into_iter().flat_map(|and| &and.children);
     for element in element.children.iter().filter(|child| child.name != "And").chain(and) {
         match element.name {
             "Prefix" => {
                 let longer = match filter.prefix.take() {
                     Some(other) if other.starts_with(&element.text) => other,
-                    Some(other) if !element.text.starts_with(&other) => return Err(malformed()),
+                    Some(other) if !element.text.starts_with(&other) => {
+                        return Err(repeated("Prefix"));
+                    }
                     _ => element.text.clone(),
                 };
                 filter.prefix = Some(longer);
             }
             "Tag" => {
-                let text = |name: &str| element.child(name).map(str::to_owned);
-                pairs.push(text("Key").zip(text("Value")).ok_or_else(malformed)?);
+                let key = element.child("Key").ok_or_else(|| malformed("each Tag needs a Key"))?;
+                pairs.push((key.to_owned(), element.child("Value").unwrap_or_default().to_owned()));
             }
             "ObjectSizeGreaterThan" if filter.larger_than.is_none() => {
-                filter.larger_than = size(element).map_err(|_| malformed())?;
+                filter.larger_than = size(element)?;
             }
             "ObjectSizeLessThan" if filter.smaller_than.is_none() => {
-                filter.smaller_than = size(element).map_err(|_| malformed())?;
+                filter.smaller_than = size(element)?;
             }
-            _ => return Err(malformed()),
+            name => return Err(repeated(name)),
         }
     }
     let tags = Tags::new(pairs, OBJECT_TAGS_MAX);
@@ -260,15 +288,25 @@ fn parse_filter(element: &Element) -> Result<LifecycleFilter, S3Error> {
     Ok(filter)
 }
 
-/// Parses a required, positive number of days.
-fn days(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
-    Some(days_or_zero(text, message)?).filter(|days| *days > 0).ok_or_else(|| invalid(message))
+/// Parses the child `name` of an action as an integer, if it is present.
+fn integer(action: &Element, name: &str) -> Result<Option<i64>, S3Error> {
+    let number = action.child(name).map(|text| text.trim().parse::<i64>()).transpose();
+    number.map_err(|_| malformed(format!("{name} in {} must be an integer", action.name)))
 }
 
-/// Parses a required number of days that may be zero, as it may be for transitions.
-fn days_or_zero(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
-    let days = text.ok_or_else(malformed)?.trim().parse::<i64>().map_err(|_| malformed())?;
-    u32::try_from(days).map_err(|_| invalid(message))
+/// Parses a required, positive number of days.
+fn days(action: &Element, name: &str) -> Result<u32, S3Error> {
+    let missing = || malformed(format!("{} needs {name}", action.name));
+    let days = u32::try_from(integer(action, name)?.ok_or_else(missing)?).ok();
+    days.filter(|days| *days > 0).ok_or_else(|| {
+        invalid(format!("'{name}' for {} action must be a positive integer", action.name))
+    })
+}
+
+/// Parses a number of days whose default is zero.
+fn days_or_zero(action: &Element, name: &str) -> Result<u32, S3Error> {
+    u32::try_from(integer(action, name)?.unwrap_or(0))
+        .map_err(|_| invalid(format!("'{name}' in {} action must be nonnegative", action.name)))
 }
 
 /// Parses an `Expiration`. The returned flag is true if `ExpiredObjectDeleteMarker` is explicitly
@@ -277,25 +315,28 @@ fn expiration(element: &Element) -> Result<(Option<Expiration>, bool), S3Error> 
     let marker = match element.child("ExpiredObjectDeleteMarker").map(str::trim) {
         Some("true") => Some(true),
         Some("false") => Some(false),
-        Some(_) => return Err(malformed()),
+        Some(_) => return Err(malformed("ExpiredObjectDeleteMarker must be true or false")),
         None => None,
     };
     let expiration = match (element.child("Days"), element.child("Date"), marker) {
-        (Some(text), None, None | Some(false)) => {
-            let message = "'Days' for Expiration action must be a positive integer";
-            Some(Expiration::Days(days(Some(text), message)?))
-        }
+        (Some(_), None, None | Some(false)) => Some(Expiration::Days(days(element, "Days")?)),
         (None, Some(text), None | Some(false)) => Some(Expiration::Date(midnight(text)?)),
         (None, None, Some(true)) => Some(Expiration::DeleteMarker),
         (None, None, Some(false)) => None,
-        _ => return Err(malformed()),
+        _ => {
+            return Err(malformed(
+                "Expiration needs exactly one of Days, Date and ExpiredObjectDeleteMarker; use a \
+                 separate rule for each",
+            ));
+        }
     };
     Ok((expiration, marker == Some(false)))
 }
 
 fn midnight(text: &str) -> Result<UnixMillis, S3Error> {
     let seconds = dates::parse_iso(text.trim()).and_then(|date| u64::try_from(date).ok());
-    let seconds = seconds.ok_or_else(malformed)?;
+    let seconds =
+        seconds.ok_or_else(|| malformed("Date must have the form 2030-01-31T00:00:00Z"))?;
     if seconds % DAY.as_secs() != 0 {
         return Err(invalid("'Date' must be at midnight GMT"));
     }
@@ -305,34 +346,35 @@ fn midnight(text: &str) -> Result<UnixMillis, S3Error> {
 /// Parses the target storage class of a transition. `STANDARD` and `REDUCED_REDUNDANCY` are not
 /// valid targets.
 fn target(element: &Element) -> Result<StorageClass, S3Error> {
-    let text = element.child("StorageClass").ok_or_else(malformed)?.trim();
-    let named = StorageClass::ALL.into_iter().find(|class| class.name() == text);
-    named.filter(|class| *class > StorageClass::ReducedRedundancy).ok_or_else(malformed)
+    let text = element.child("StorageClass").unwrap_or_default().trim();
+    let targets =
+        || StorageClass::ALL.into_iter().filter(|it| *it > StorageClass::ReducedRedundancy);
+    targets().find(|class| class.name() == text).ok_or_else(|| {
+        let names: Vec<_> = targets().map(|class| class.name().to_owned()).collect();
+        malformed(format!(
+            "StorageClass in {} must be one of {}; remote tiers are not supported",
+            element.name,
+            names.join(", ")
+        ))
+    })
 }
 
 fn transition(element: &Element) -> Result<Transition, S3Error> {
     let after = match (element.child("Days"), element.child("Date")) {
-        (Some(text), None) => {
-            let message = "'Days' in Transition action must be nonnegative";
-            TransitionTime::Days(days_or_zero(Some(text), message)?)
-        }
+        (_, None) => TransitionTime::Days(days_or_zero(element, "Days")?),
         (None, Some(text)) => TransitionTime::Date(midnight(text)?),
-        _ => return Err(malformed()),
+        _ => return Err(malformed("specify either Days or Date in a Transition")),
     };
     Ok(Transition { after, class: target(element)? })
 }
 
-fn noncurrent(element: &Element, days: u32) -> Result<NoncurrentExpiration, S3Error> {
-    let retained = element.child("NewerNoncurrentVersions").map(|text| {
-        let retained = text.trim().parse::<u32>().map_err(|_| malformed())?;
-        let message = "'NewerNoncurrentVersions' must be between 1 and 100";
-        if (1..=NEWER_VERSIONS_MAX).contains(&retained) {
-            Ok(retained)
-        } else {
-            Err(invalid(message))
-        }
+fn noncurrent(action: &Element) -> Result<NoncurrentExpiration, S3Error> {
+    let kept = integer(action, "NewerNoncurrentVersions")?.map(|count| {
+        let count = u32::try_from(count).ok().filter(|it| (1..=NEWER_VERSIONS_MAX).contains(it));
+        count.ok_or_else(|| invalid("'NewerNoncurrentVersions' must be between 1 and 100"))
     });
-    Ok(NoncurrentExpiration { days, kept: retained.transpose()? })
+    let days = days_or_zero(action, "NoncurrentDays")?;
+    Ok(NoncurrentExpiration { days, kept: kept.transpose()? })
 }
 
 /// Renders `rules` as a `LifecycleConfiguration` document.
@@ -366,12 +408,16 @@ pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
         }
         if let Some(noncurrent) = rule.noncurrent {
             xml.open("NoncurrentVersionExpiration");
-            write_noncurrent(&mut xml, noncurrent);
+            if noncurrent.days > 0 {
+                xml.value("NoncurrentDays", noncurrent.days);
+            }
+            write_kept(&mut xml, noncurrent);
             xml.close();
         }
         for transition in &rule.noncurrent_transitions {
             xml.open("NoncurrentVersionTransition");
-            write_noncurrent(&mut xml, transition.after);
+            xml.value("NoncurrentDays", transition.after.days);
+            write_kept(&mut xml, transition.after);
             xml.text("StorageClass", transition.class.name()).close();
         }
         if let Some(days) = rule.abort_uploads {
@@ -382,8 +428,7 @@ pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
     xml
 }
 
-fn write_noncurrent(xml: &mut Xml, noncurrent: NoncurrentExpiration) {
-    xml.value("NoncurrentDays", noncurrent.days);
+fn write_kept(xml: &mut Xml, noncurrent: NoncurrentExpiration) {
     if let Some(retained) = noncurrent.kept {
         xml.value("NewerNoncurrentVersions", retained);
     }
@@ -608,7 +653,7 @@ mod tests {
         for (inner, code) in [
             (to(one, "STANDARD"), Code::MalformedXml),
             (to(one, "glacier"), Code::MalformedXml),
-            (to("", "GLACIER"), Code::MalformedXml),
+            (to(&format!("{one}{date}"), "GLACIER"), Code::MalformedXml),
             (to("<Days>-1</Days>", "GLACIER"), Code::InvalidArgument),
             (to(one, "GLACIER") + &to(zero, "GLACIER"), Code::InvalidRequest),
             (to(one, "STANDARD_IA") + &to(date, "GLACIER"), Code::InvalidRequest),
@@ -623,5 +668,26 @@ mod tests {
                 "{inner}"
             );
         }
+    }
+
+    #[test]
+    fn only_a_version_count_replaces_the_noncurrent_days() {
+        let action = |inner: &str| {
+            format!("<NoncurrentVersionExpiration>{inner}</NoncurrentVersionExpiration>")
+        };
+        let of = |inner: &str| parsed(&rule(&format!("<Filter/>{}", action(inner))));
+        let count = "<NewerNoncurrentVersions>3</NewerNoncurrentVersions>";
+
+        assert!(of(count).unwrap().contains(&action(count)));
+        assert_eq!(of(""), Err(Code::MalformedXml));
+        assert_eq!(of("<NoncurrentDays>0</NoncurrentDays>"), Err(Code::InvalidArgument));
+        assert_eq!(of(&count.replace('3', "0")), Err(Code::InvalidArgument));
+    }
+
+    #[test]
+    fn a_blank_filter_does_not_widen_a_legacy_prefix() {
+        let text = parsed(&rule(&format!("<Filter><Prefix/></Filter>{LEGACY_PREFIX}{DAYS}")));
+
+        assert!(text.unwrap().contains("<Prefix>a</Prefix><Status>"));
     }
 }

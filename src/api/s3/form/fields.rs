@@ -155,6 +155,7 @@ impl Form {
         // The length of the file is not known in advance, as in a chunked transfer.
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         let base = RequestParts {
+            header_v2_path: None,
             method: Method::PUT,
             path: format!("{}/{key}", post.path.trim_end_matches('/')),
             query: Query::default(),

@@ -106,7 +106,9 @@ fn check_attributes(call: &Call, sent: &NewObject, stored: &ObjectRecord) -> Res
         header.map(|(name, _)| name.as_str()),
         acl_header.filter(|_| settings.acl != stored.settings.acl),
         has_other_tags.then_some("x-amz-tagging"),
-        sent.class.filter(|class| class.told() != stored.class.told()).map(|_| CLASS_HEADER),
+        sent.class
+            .filter(|class| class.reported() != stored.class.reported())
+            .map(|_| CLASS_HEADER),
     ];
     let Some(name) = differences.into_iter().flatten().next() else { return Ok(()) };
     let message = format!(

@@ -17,9 +17,7 @@ use quorate_base::env::UnixMillis;
 use quorate_catalog::ObjectRecord;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::lifecycle::{
-    DAY, LifecycleSubject, VersionPosition, expiry, upload_expiry,
-};
+use quorate_registry::settings::lifecycle::{LifecycleSubject, VersionPosition, expiry};
 use quorate_registry::settings::{LifecycleRule, SettingsChange, SmallObjectRule};
 
 /// Size limit for the document. It fits 1,000 rules with long prefixes and tags.
@@ -126,10 +124,11 @@ impl DeleteBucketLifecycle {
 /// the key and the creation time of the upload.
 pub(super) fn add_abort_headers(
     reply: &mut Reply,
+    call: &Call,
     bucket: &BucketRecord,
     upload: (&str, UnixMillis),
 ) {
-    if let Some((end, rule)) = upload_expiry(&bucket.settings.lifecycle, upload, DAY) {
+    if let Some((end, rule)) = call.catalog().upload_abort_time(bucket, upload) {
         reply::set(reply, "x-amz-abort-date", &dates::http(end));
         reply::set(reply, "x-amz-abort-rule-id", rule);
     }

@@ -11,6 +11,7 @@ use ring::digest::{SHA256, digest};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::event_filters::{as_written, to_stored};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
@@ -71,15 +72,20 @@ impl GetBucketNotificationConfiguration {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let mut rules = Vec::new();
-        for subscription in call.bucket()?.settings.subscriptions.iter() {
-            if let SubscriptionRules::Notification(own) = &subscription.rules {
-                rules.extend(own.iter().cloned());
-            }
-        }
+        let mut rules: Vec<_> = stored_rules(call.bucket()?).iter().map(as_written).collect();
         rules.sort_by_key(|rule| rule.position);
         Ok(reply::xml(render(&rules)))
     }
+}
+
+fn stored_rules(bucket: &BucketRecord) -> Vec<NotificationRule> {
+    let mut rules = Vec::new();
+    for subscription in bucket.settings.subscriptions.iter() {
+        if let SubscriptionRules::Notification(own) = &subscription.rules {
+            rules.extend(own.iter().cloned());
+        }
+    }
+    rules
 }
 
 fn render(rules: &[NotificationRule]) -> Xml {
@@ -123,7 +129,8 @@ impl PutBucketNotificationConfiguration {
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let rules = parse(&read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?)?;
-        let bucket: &BucketRecord = call.bucket()?;
+        let current = call.registry().bucket_at_principal(call.bucket()?).await?;
+        let bucket: &BucketRecord = &current;
         if bucket.level != Level::Strong {
             return match rules.is_empty() {
                 true => Ok(reply::empty(StatusCode::OK)),
@@ -133,6 +140,12 @@ impl PutBucketNotificationConfiguration {
                 ))),
             };
         }
+        let (stored, agent) =
+            (stored_rules(bucket), call.request.header("user-agent").unwrap_or_default());
+        let rules: Vec<_> = rules
+            .into_iter()
+            .map(|rule| to_stored(rule, &stored, agent))
+            .collect::<Result<_, _>>()?;
         let wanted = group_by_target(call.registry(), bucket, rules)?;
         let edit = |settings: &mut BucketSettings| {
             settings.subscriptions.replace(Purpose::Notification, wanted.clone());
@@ -163,15 +176,23 @@ fn group_by_target(
             None => groups.push((target.name.clone(), vec![rule])),
             // Unlike Amazon S3, Quorate lets rules overlap if their targets differ.
             Some((_, others)) if others.iter().any(|other| other.overlaps(&rule)) => {
-                let message = "Configuration is ambiguously defined. Two rules for the same target \
-                               must not select the same event type for the same key.";
-                return Err(S3Error::argument("Id", &rule.id, message));
+                return Err(overlap_error(&rule));
             }
             Some((_, others)) => others.push(rule),
         }
     }
     let subscription = |(name, rules)| (name, SubscriptionRules::Notification(rules));
     Ok(groups.into_iter().map(subscription).collect())
+}
+
+/// Returns the error for overlapping rules. `mc event add --ignore-existing` recognizes the error by
+/// its second sentence.
+fn overlap_error(rule: &NotificationRule) -> S3Error {
+    let message = "Configuration is ambiguously defined. An object key name filtering rule defined \
+                   with overlapping prefixes, overlapping suffixes, or overlapping combinations of \
+                   prefixes and suffixes for the same event types. Two rules for the same target \
+                   must not select the same event type for the same key.";
+    S3Error::argument("Id", &rule.id, message)
 }
 
 pub(super) fn parse(document: &[u8]) -> Result<Vec<NotificationRule>, S3Error> {
@@ -184,6 +205,10 @@ pub(super) fn parse(document: &[u8]) -> Result<Vec<NotificationRule>, S3Error> {
     for (element, position) in root.children.iter().zip(0..) {
         let rule = parse_rule(element, position)?;
         if !ids.insert(rule.id.clone()) {
+            // A derived ID repeats only if the whole rule does.
+            if element.child("Id").is_none_or(str::is_empty) {
+                return Err(overlap_error(&rule));
+            }
             let message = "Same ID used for multiple configurations. IDs must be unique.";
             return Err(S3Error::argument("Id", &rule.id, message));
         }

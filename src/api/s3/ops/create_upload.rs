@@ -50,7 +50,7 @@ impl CreateMultipartUpload {
         for (name, value) in encryption_headers {
             reply::set(&mut reply, name, &value);
         }
-        add_abort_headers(&mut reply, bucket, (key.as_str(), initiated));
+        add_abort_headers(&mut reply, &call, bucket, (key.as_str(), initiated));
         if let Some((algorithm, kind)) = checksum {
             reply::set(&mut reply, "x-amz-checksum-algorithm", body::algorithm_name(algorithm));
             reply::set(&mut reply, "x-amz-checksum-type", reply::kind_name(kind));

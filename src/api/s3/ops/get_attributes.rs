@@ -82,7 +82,7 @@ impl GetObjectAttributes {
             self.parts(&mut xml, &record);
         }
         if wants("StorageClass") {
-            xml.text("StorageClass", record.class.told().name());
+            xml.text("StorageClass", record.class.reported().name());
         }
         if wants("ObjectSize") {
             xml.value("ObjectSize", record.size);

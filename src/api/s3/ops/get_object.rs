@@ -194,8 +194,8 @@ impl GetObject {
         reply::last_modified(reply, record.modified);
         reply.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         if !record.class.is_standard() {
-            reply::set(reply, CLASS_HEADER, record.class.told().name());
-            if record.class.told() != record.class {
+            reply::set(reply, CLASS_HEADER, record.class.reported().name());
+            if record.class.reported() != record.class {
                 reply::set(reply, "x-quorate-storage-class", record.class.name());
             }
         }

@@ -39,7 +39,7 @@ impl ListObjects {
             xml.open("Contents").text("Key", &listing.encoding.encode(record.key.as_str()));
             listing::write_object_fields(&mut xml, record);
             listing::owner(&mut xml, "Owner", &call, &record.settings)?;
-            xml.text("StorageClass", record.class.told().name()).close();
+            xml.text("StorageClass", record.class.reported().name()).close();
         }
         listing.prefixes(&mut xml, listing::prefixes(&page));
         let mut reply = reply::xml(xml);

@@ -78,7 +78,7 @@ impl ListObjectsV2 {
             if owners == Owners::Fetched {
                 listing::owner(&mut xml, "Owner", &call, &record.settings)?;
             }
-            xml.text("StorageClass", record.class.told().name());
+            xml.text("StorageClass", record.class.reported().name());
             if with_metadata {
                 listing::write_metadata_and_tags(&mut xml, record, &call);
             }

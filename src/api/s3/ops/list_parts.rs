@@ -68,7 +68,7 @@ impl ListParts {
         listing::owner(&mut xml, "Initiator", &call, &page.upload.object.settings)?;
         listing::owner(&mut xml, "Owner", &call, &page.upload.object.settings)?;
         let class = page.upload.object.class.unwrap_or_default();
-        xml.text("StorageClass", class.told().name()).value("PartNumberMarker", after);
+        xml.text("StorageClass", class.reported().name()).value("PartNumberMarker", after);
         let last = page.parts.last().map_or(after, |part| part.number);
         xml.value("NextPartNumberMarker", last).value("MaxParts", max);
         xml.value("IsTruncated", page.truncated);
@@ -84,7 +84,7 @@ impl ListParts {
         }
         let mut reply = reply::xml(xml);
         reply::served(&mut reply, page.served);
-        add_abort_headers(&mut reply, bucket, (key.as_str(), page.upload.initiated));
+        add_abort_headers(&mut reply, &call, bucket, (key.as_str(), page.upload.initiated));
         Ok(reply)
     }
 }

@@ -61,7 +61,7 @@ impl ListMultipartUploads {
             xml.text("UploadId", &upload.upload.to_string());
             listing::owner(&mut xml, "Initiator", &call, &upload.object.settings)?;
             listing::owner(&mut xml, "Owner", &call, &upload.object.settings)?;
-            xml.text("StorageClass", upload.object.class.unwrap_or_default().told().name());
+            xml.text("StorageClass", upload.object.class.unwrap_or_default().reported().name());
             xml.text("Initiated", &dates::iso_seconds(upload.initiated));
             checksum_elements(&mut xml, upload);
             xml.close();

@@ -102,6 +102,6 @@ fn write_version(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
         xml.text("LastModified", &dates::iso_seconds(record.modified));
     } else {
         listing::write_object_fields(xml, record);
-        xml.text("StorageClass", record.class.told().name());
+        xml.text("StorageClass", record.class.reported().name());
     }
 }

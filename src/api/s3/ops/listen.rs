@@ -17,6 +17,7 @@ use crate::s3::access::listening::{ListenerRights, Visibility};
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::event_filters::matches_patterns;
 use crate::s3::metrics;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
@@ -147,8 +148,8 @@ impl ListenBucketNotification {
         let hub = call.shared.watch_hub.get().ok_or(Code::NotImplemented)?;
         let permit = call.shared.admission.admit_listener(&call.caller)?;
         let topic = |feed: &Feed| Topic { feed: *feed, bucket: call.request.bucket.clone() };
-        let (topics, keys) =
-            (self.feeds.iter().map(topic).collect(), KeySelector::Prefix(self.prefix.clone()));
+        let start = self.prefix.split('*').next().unwrap_or_default().to_owned();
+        let (topics, keys) = (self.feeds.iter().map(topic).collect(), KeySelector::Prefix(start));
         let watch = hub.subscribe(topics, keys, QUEUE_BYTES).await.map_err(|error| {
             let code =
                 if error == WatchError::Full { Code::SlowDown } else { Code::ServiceUnavailable };
@@ -181,7 +182,7 @@ impl ListenBucketNotification {
             Some(group) => name.starts_with(group),
             None => name == pattern,
         };
-        key.ends_with(&self.suffix) && self.events.iter().any(matches)
+        matches_patterns(key, &self.prefix, &self.suffix) && self.events.iter().any(matches)
     }
 }
 
@@ -310,5 +311,13 @@ mod tests {
         ] {
             assert_eq!(parse(query).unwrap_err().code, Code::InvalidArgument, "{query}");
         }
+    }
+
+    #[test]
+    fn an_asterisk_in_a_filter_matches_any_characters() {
+        let listener = parse("events=s3:ObjectCreated:*&prefix=a/*/b*&suffix=*.j*g").unwrap();
+        let keys = ["a/1/b.jpeg", "a/*/b*.j*g", "a/b.jpg", "a/1/b.png"];
+        let selected = keys.map(|key| listener.selects("s3:ObjectCreated:Put", key));
+        assert_eq!(selected, [true, true, false, false]);
     }
 }

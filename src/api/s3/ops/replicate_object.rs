@@ -66,7 +66,7 @@ impl ReplicateObject {
         let key = self.key.as_ref().map(|key| format!("/{}", key.as_str())).unwrap_or_default();
         let resource = format!("{S3_ARN_PREFIX}{}{key}", bucket.name);
         let is_allowed = call.caller.principal().is_some_and(|caller| {
-            bucket.lets(caller.account(), right)
+            bucket.allows(caller.account(), right)
                 && (caller.has_all_rights() || caller.allows_iam(action, &resource, &context))
         });
         Ok(if is_allowed { EntryAccess::Allowed } else { EntryAccess::Denied })

@@ -24,7 +24,7 @@ impl RestoreObject {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (record, _) = call.access.target()?.read_record(call.catalog(), &self.key).await?;
-        let class = record.class.told().name();
+        let class = record.class.reported().name();
         Err(S3Error::new(Code::InvalidObjectState).detail("StorageClass", class))
     }
 }

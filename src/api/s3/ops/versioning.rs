@@ -12,10 +12,20 @@ use quorate_registry::Versioning;
 
 /// Size limit for a `VersioningConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
+/// The alternative to MinIO's exceptions from versioning.
+const EXCLUSION_REMEDY: &str = "Enable versioning for the whole bucket, and delete unwanted \
+    versions with a lifecycle rule (mc ilm rule add --prefix PREFIX --noncurrent-expire-days 1).";
 const SCHEMA: Schema = Schema::of(
     "VersioningConfiguration",
     // The S3 schema and the S3 API reference spell this element differently.
-    &[Schema::text("Status"), Schema::text("MfaDelete"), Schema::text("MFADelete")],
+    &[
+        Schema::text("Status"),
+        Schema::text("MfaDelete"),
+        Schema::text("MFADelete"),
+        Schema::unsupported_with("ExcludedPrefixes", EXCLUSION_REMEDY),
+        Schema::unsupported_with("ExcludeFolders", EXCLUSION_REMEDY),
+        Schema::unsupported_with("PurgeOnDelete", EXCLUSION_REMEDY),
+    ],
 );
 
 /// The GetBucketVersioning operation, which has no parameters.

@@ -5,5 +5,5 @@ mod schema;
 mod writer;
 
 pub(crate) use reader::{Element, parse};
-pub(crate) use schema::Schema;
+pub(crate) use schema::{Schema, malformed};
 pub(crate) use writer::{DECLARATION, Xml};

@@ -15,6 +15,16 @@ use super::Schema;
 /// Maximum number of elements in a document. It fits 10,000 parts with several fields each.
 const ELEMENTS_MAX: usize = 120_000;
 
+/// Root elements, each with another name for it. Some SDKs send the name of the type or of the
+/// parameter in the S3 service model.
+const ROOT_ALIASES: [(&str, &str); 5] = [
+    ("CompleteMultipartUpload", "CompletedMultipartUpload"),
+    ("CompleteMultipartUpload", "MultipartUpload"),
+    ("LifecycleConfiguration", "BucketLifecycleConfiguration"),
+    ("LegalHold", "ObjectLockLegalHold"),
+    ("Retention", "ObjectLockRetention"),
+];
+
 /// A parsed element, which has either text or children.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Element {
@@ -59,7 +69,13 @@ pub(crate) fn parse(document: &[u8], root: &'static Schema) -> Result<Element, S
                     Some((parent, element)) => {
                         parent.element(name, element.children.iter().map(|child| child.name))?
                     }
-                    None if found.is_none() && name == root.name.as_bytes() => root,
+                    None if found.is_none() && is_root_name(root, name) => root,
+                    None if found.is_none() => {
+                        return Err(super::malformed(format!(
+                            "the root element must be {}",
+                            root.name
+                        )));
+                    }
                     None => return Err(malformed()),
                 };
                 if elements > ELEMENTS_MAX {
@@ -96,6 +112,11 @@ pub(crate) fn parse(document: &[u8], root: &'static Schema) -> Result<Element, S
     }
     let unfinished = !stack.is_empty();
     found.filter(|_| !unfinished).ok_or_else(malformed)
+}
+
+fn is_root_name(root: &Schema, name: &[u8]) -> bool {
+    name == root.name.as_bytes()
+        || ROOT_ALIASES.iter().any(|(own, alias)| *own == root.name && alias.as_bytes() == name)
 }
 
 fn push_text(stack: &mut [(&Schema, Element)], text: &str) -> Result<(), S3Error> {
@@ -190,6 +211,15 @@ mod tests {
             assert_eq!(error.code, code, "{text}");
             assert!(error.message.contains(expected) && error.message.len() < 300, "{error}");
         }
+    }
+
+    #[test]
+    fn an_alias_stands_only_for_its_own_root_element() {
+        const COMPLETION: Schema = Schema::of("CompleteMultipartUpload", &[]);
+        let document = b"<CompletedMultipartUpload/>";
+
+        assert_eq!(parse(document, &COMPLETION).unwrap().name, "CompleteMultipartUpload");
+        assert!(parse(document, &DELETE).unwrap_err().message.contains("must be Delete"));
     }
 
     proptest! {

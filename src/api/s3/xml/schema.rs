@@ -18,7 +18,8 @@ pub(crate) struct Schema {
 enum ContentModel {
     Text,
     Elements(&'static [Schema]),
-    Unsupported,
+    /// An unsupported feature, with the remedy.
+    Unsupported(&'static str),
 }
 
 impl Schema {
@@ -34,7 +35,12 @@ impl Schema {
 
     /// Declares an element for an S3 feature that Quorate does not support.
     pub(crate) const fn unsupported(name: &'static str) -> Self {
-        Self { name, content: ContentModel::Unsupported, is_repeated: false }
+        Self::unsupported_with(name, "Remove the element.")
+    }
+
+    /// Declares an unsupported element, with a sentence that names the alternative.
+    pub(crate) const fn unsupported_with(name: &'static str, remedy: &'static str) -> Self {
+        Self { name, content: ContentModel::Unsupported(remedy), is_repeated: false }
     }
 
     /// Allows the element to be repeated.
@@ -60,16 +66,16 @@ impl Schema {
     ) -> Result<&'static Self, S3Error> {
         let elements = match self.content {
             ContentModel::Elements(elements) => elements,
-            ContentModel::Text | ContentModel::Unsupported => &[],
+            ContentModel::Text | ContentModel::Unsupported(_) => &[],
         };
         let found = elements.iter().find(|element| element.name.as_bytes() == name);
         let found = found.ok_or_else(|| {
             let name: String = String::from_utf8_lossy(name).chars().take(NAME_CHARS_MAX).collect();
             malformed(format!("unknown element {name} in {}", self.name))
         })?;
-        if matches!(found.content, ContentModel::Unsupported) {
+        if let ContentModel::Unsupported(remedy) = found.content {
             let message = format!(
-                "The element {} in {} is not supported. Nothing was changed.",
+                "The element {} in {} is not supported. {remedy} Nothing was changed.",
                 found.name, self.name
             );
             return Err(S3Error::with(Code::NotImplemented, message));
@@ -92,6 +98,7 @@ impl Schema {
     }
 }
 
-fn malformed(reason: String) -> S3Error {
+/// Returns a `MalformedXML` error that states its reason.
+pub(crate) fn malformed(reason: impl std::fmt::Display) -> S3Error {
     S3Error::with(Code::MalformedXml, format!("{} Reason: {reason}.", Code::MalformedXml.message()))
 }

@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum, checksum_combine};
 
+use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 use crate::body::{BodyError, BodySource, VerifiedBody};
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 use crate::error::CatalogError;
-use crate::records::PartMetadata;
+use crate::model::records::PartMetadata;
 use crate::rows::StoredObject;
 use quorate_base::codec::Md5;
 
@@ -133,8 +133,8 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::{chained_etag, extend, object_crc};
-    use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
-    use crate::records::PartMetadata;
+    use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+    use crate::model::records::PartMetadata;
 
     fn sum_of(algorithm: ChecksumAlgorithm, data: &[u8]) -> Checksum {
         let value = STANDARD.encode(ChecksumHasher::of(algorithm, data));

@@ -5,6 +5,11 @@
 //! compaction. Without merging, a log of short records would need one network round trip per record
 //! to read. A merged extent never exceeds the limit for small bodies, so the data that an append
 //! rewrites does not depend on the size of the object.
+//!
+//! The metadata does grow. Each append rewrites the manifest of an object with more than 64
+//! extents, which takes about 30 bytes per extent, and adds about 30 bytes to the record of an
+//! encrypted object. Replaced extents and manifests stay on disk until `store.read_grace` has
+//! passed.
 
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;

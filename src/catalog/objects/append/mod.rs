@@ -34,22 +34,22 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::checksum::{Checksum, split_by_compatibility};
-use crate::condition::WriteCondition;
+use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::error::CatalogError;
+use crate::model::condition::WriteCondition;
+use crate::model::records::{ObjectRecord, PartMetadata};
+use crate::model::row_keys::object_row;
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::quota_ledger::QuotaReservation;
-use crate::records::{ObjectRecord, PartMetadata};
-use crate::row_keys::object_row;
 use crate::rows::{BodyLocation, ObjectRow, StoredObject};
 use crate::service::{Catalog, ReplicationParams};
+use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Salt;
 use quorate_base::codec::encode_format;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::Key;
-use quorate_cluster::membership::facts::IDENTITY_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome, ReadDetail};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageAmount};
@@ -168,7 +168,8 @@ impl Catalog {
         key: &Key,
     ) -> Result<Option<AppendTarget>, AppendError> {
         check_bucket(bucket)?;
-        let older = self.coordinator.member_below(IDENTITY_REVISION).map_err(CatalogError::from)?;
+        let older =
+            self.coordinator.member_without(Feature::Appends).map_err(CatalogError::from)?;
         if let Some(name) = older {
             let reason = format!(
                 "node {name} runs a release that does not support appends; upgrade it first"
@@ -260,7 +261,8 @@ impl Catalog {
         let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
         let mut body = ChecksummedBody::new(body, &crcs);
         let encryption = target.head.encryption.clone();
-        let data = self.store_body(params, &mut body, encryption, SmallBodies::Buffer).await?;
+        let data =
+            self.store_body(bucket, params, &mut body, encryption, SmallBodies::Buffer).await?;
         if data.size == 0 {
             let reason = "Request body cannot be empty when 'write offset' is specified.".into();
             return Err(CatalogError::Refused { reason }.into());
@@ -314,7 +316,7 @@ impl Catalog {
             let (write, before) = (base.row.original_write(), base.object.body.clone());
             let part = part.clone();
             let update = move |current: Option<&ObjectRow>, _: &Bytes| {
-                let is_any_base = is_planted(Mutation::AppendAnyBase);
+                let is_any_base = has_bug("append-any-base");
                 let row = current.filter(|row| row.original_write() == write || is_any_base);
                 let object = row.and_then(|row| row.object.as_ref());
                 let object = object.filter(|object| object.body == before || is_any_base);

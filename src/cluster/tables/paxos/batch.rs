@@ -23,7 +23,7 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::Schema;
 use crate::tables::replica::version::Version;
 use quorate_base::consensus::{Ballot, Lineage};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, metrics, probe};
 
 use super::Coordinator;
@@ -105,8 +105,7 @@ impl RowChange for BatchChange {
         let (mut state, mut results) = (current.clone(), Vec::new());
         let mut decision = RowDecision::Mismatch;
         for (kind, ballot) in &self.operations {
-            let seen =
-                if is_planted(Mutation::BatchIgnoresEarlierWrites) { current } else { &state };
+            let seen = if has_bug("batch-ignores-earlier-writes") { current } else { &state };
             let own = match kind {
                 OperationKind::Read | OperationKind::Renewed => {
                     results.push(Resolution::Read(state.clone()));
@@ -177,13 +176,18 @@ impl Coordinator {
             is_first
         };
         if is_first {
-            let serve = self.clone().serve_queue(row.clone());
-            self.context.tasks.spawn("Paxos batches", serve.boxed()).detach();
+            self.spawn_queue(row);
         }
         receiver.await.unwrap_or_else(|_| {
             let (outcome, reason) = (Outcome::Unknown, "this node is shutting down".to_owned());
             Err(ReplicationError::Unavailable { answered: 0, needed: 1, outcome, reason })
         })
+    }
+
+    /// Spawns the task outside an async body, so that the calling crates do not compile it again.
+    fn spawn_queue(&self, row: &RowKey) {
+        let serve = self.clone().serve_queue(row.clone());
+        self.context.tasks.spawn("Paxos batches", serve.boxed()).detach();
     }
 
     async fn serve_queue(self, row: RowKey) {
@@ -237,7 +241,8 @@ impl Coordinator {
                 shared.tombstone = tombstone;
             }
             let now = self.context.now();
-            kinds.push((wanted, self.paxos_state.ballot_generator.lock().draw(era, now, begun)));
+            kinds
+                .push((wanted, self.paxos_state.ballot_generator.lock().generate(era, now, begun)));
         }
         let schema = Arc::clone(self.replica.schema(row.table)?);
         let change = Arc::new(BatchChange { schema, operations: kinds, results: Mutex::default() });

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use crate::membership::facts::SUSTAINED_LOAD_REVISION;
+use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::{
     CoordinatorParts, HeldBy, NewWrite, QuorumCoordinator, ReadReceipt, RowReader, ScanPage,
@@ -21,7 +21,7 @@ use crate::tables::replica::read::check_inline;
 use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::env::{metrics, probe};
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 
 use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
 use super::state::PaxosState;
@@ -216,16 +216,16 @@ impl Coordinator {
         Ok(page)
     }
 
-    /// Works like [`Coordinator::scan`], but returns only the rows in `segment` if one is given. The
-    /// segment must belong to the query's only slice.
+    /// Works like [`Coordinator::scan`], but returns only the rows in `scan_range` if one is given.
+    /// The scan range must belong to the query's only slice.
     #[doc(hidden)]
     pub async fn scan_within(
         &self,
         query: &ScanQuery,
-        segment: Option<&ShardSegment>,
+        scan_range: Option<&ScanRange>,
     ) -> Result<ScanPage, ReplicationError> {
-        match segment {
-            Some(segment) => self.quorum.scan_segment(query, segment, self).await,
+        match scan_range {
+            Some(scan_range) => self.quorum.scan_in_range(query, scan_range, self).await,
             None => self.scan(query).await,
         }
     }
@@ -236,14 +236,14 @@ impl Coordinator {
     pub async fn scan_indexed(
         &self,
         query: &ScanQuery,
-        segment: Option<&ShardSegment>,
+        scan_range: Option<&ScanRange>,
     ) -> Result<ScanPage, ReplicationError> {
         // An older replica would return all rows, and each of them would then be read individually.
-        let is_supported = self.member_below(SUSTAINED_LOAD_REVISION)?.is_none();
+        let is_supported = self.member_without(Feature::IndexedScans)?.is_none();
         let indexed = IndexedReader(self);
         let rows: &dyn RowReader = if is_supported { &indexed } else { self };
-        match segment {
-            Some(segment) => self.quorum.scan_segment(query, segment, rows).await,
+        match scan_range {
+            Some(scan_range) => self.quorum.scan_in_range(query, scan_range, rows).await,
             None => self.quorum.scan(query, rows).await,
         }
     }

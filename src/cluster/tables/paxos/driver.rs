@@ -27,7 +27,7 @@ use quorate_base::consensus::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
@@ -61,7 +61,7 @@ pub(super) struct SafetyRules;
 impl Rules for SafetyRules {
     fn may_tell_mismatch(&self, voter_config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
         ProductionRules.may_tell_mismatch(voter_config, holders)
-            || is_planted(Mutation::MismatchFromMinority)
+            || has_bug("mismatch-from-minority")
     }
 }
 
@@ -129,7 +129,7 @@ impl ProposerDriver {
         let (coordinator, schema) = (self.coordinator.clone(), Arc::clone(&self.schema));
         let (request, row) = (self.request_number, WireRowKey::of(&self.row));
         let (layout, n, begun) = (self.plan.keepers.epoch().0, self.plan.n, self.operation.begun);
-        let (electorate, route) = (self.proposer.electorate().number(), self.route());
+        let (electorate, route) = (self.proposer.voter_config().number(), self.route());
         let vote = ReplicaRequest::Vote { layout, electorate, row, n, begun, ask };
         async move {
             let timer = coordinator.time_request(to, RequestKind::Write);
@@ -214,7 +214,7 @@ impl ProposerDriver {
 
     /// Returns whether a new voter configuration has interrupted the operation, and time remains.
     fn may_follow_voters(&self, deadline: Monotonic) -> bool {
-        self.newer_config > Some(self.proposer.electorate().number())
+        self.newer_config > Some(self.proposer.voter_config().number())
             && !self.is_declined()
             && self.coordinator.context.clock.monotonic() < deadline
             && !has_bug("new-voters-end-write")
@@ -223,7 +223,7 @@ impl ProposerDriver {
     /// Continues in the newer voter configuration, which may prove that the write took effect (R10).
     async fn follow_voters(&mut self) -> Step<Value> {
         let Some(number) = self.newer_config.take() else { return Step::Done(Outcome::Unknown) };
-        if self.coordinator.replica.electorates().follow(number).await.is_err() {
+        if self.coordinator.replica.voter_state().follow(number).await.is_err() {
             return Step::Done(Outcome::Unknown);
         }
         let retry_mode = self.continue_with(self.plan.clone());
@@ -244,7 +244,7 @@ impl ProposerDriver {
 
     /// Switches to the replicas of `plan` and to this node's current voter configuration.
     fn continue_with(&mut self, plan: ReplicaPlan) -> RetryMode {
-        let number = self.coordinator.replica.electorates().voting();
+        let number = self.coordinator.replica.voter_state().voting();
         let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
         // Responses from the previous voters no longer count.
         self.responses = FutureSet::new();
@@ -268,12 +268,12 @@ impl ProposerDriver {
     /// Returns whether the bucket was changed or deleted, or the objecting replicas prevent a
     /// majority.
     pub(super) fn is_declined(&self) -> bool {
-        self.is_bucket_stale() || !self.proposer.electorate().can_do_without(&self.objectors)
+        self.is_bucket_stale() || !self.proposer.voter_config().can_do_without(&self.objectors)
     }
 
     fn give_up(&mut self) -> Outcome<Value> {
         match self.proposer.give_up() {
-            Outcome::Unknown if is_planted(Mutation::UnknownIsFailed) => Outcome::NotBegun,
+            Outcome::Unknown if has_bug("unknown-is-failed") => Outcome::NotBegun,
             outcome => outcome,
         }
     }
@@ -286,7 +286,7 @@ impl ProposerDriver {
         retry_mode: RetryMode,
     ) -> Step<Value> {
         let now = self.coordinator.context.now();
-        let ballot = self.coordinator.paxos_state.ballot_generator.lock().draw(
+        let ballot = self.coordinator.paxos_state.ballot_generator.lock().generate(
             self.operation.era,
             now,
             above,
@@ -498,7 +498,7 @@ impl ProposerDriver {
                     why: RejectionReason::OtherElectorate { number },
                     ..
                 }) = &answer
-                    && *number > self.proposer.electorate().number()
+                    && *number > self.proposer.voter_config().number()
                 {
                     let reason = "the replica votes in a newer voter configuration".to_owned();
                     self.reasons.push(from, FailureCause::Rejected(reason));

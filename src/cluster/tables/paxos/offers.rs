@@ -1,6 +1,11 @@
 //! The driver's part of an [`Offer`], with which a write that depends on the current value takes
 //! one round trip (rule 15).
 //!
+//! An offer costs two peer requests and four commits, instead of four and six. It still waits for
+//! two consecutive fsyncs. Its ballot is fresh and no state outlives the round, so purges, repair
+//! and replica changes need no further rules. No offer is made for a contended key or the registry,
+//! or while a peer is unreachable, rejects writes or cannot vote.
+//!
 //! # Failure handling
 //! - *The condition fails on the local value, or the local replica does not promise.* The peers
 //!   receive the same `Prepare`, and the round continues as an ordinary one.
@@ -17,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
 
-use crate::membership::facts::SMALL_REQUEST_REVISION;
+use crate::membership::Feature;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::votes::message::PaxosRequest;
 use crate::tables::replica::votes::value::Value;
@@ -66,7 +71,7 @@ impl ProposerDriver {
         let is_ready = |&peer: &NodeId| {
             !coordinator.is_silent(peer)
                 && !peers.is_restarting(peer)
-                && peers.revision(peer) >= SMALL_REQUEST_REVISION
+                && coordinator.peer_supports(peer, Feature::PaxosOffers)
         };
         let has_passed = |until| until <= coordinator.context.clock.monotonic();
         matches!(self.operation.wanted, OperationKind::Change(_))

@@ -78,7 +78,7 @@ impl Coordinator {
         operation: PaxosOperation,
         (deadline, mut turn): (Monotonic, Option<Turn>),
     ) -> Result<PaxosReceipt, ReplicationError> {
-        let mut number = self.replica.electorates().voting();
+        let mut number = self.replica.voter_state().voting();
         let mut retry = self.new_retry_state();
         let mut offer_use = OfferUse::Unused;
         // A repetition needs enough time to finish, or its outcome would be unknown.
@@ -88,7 +88,7 @@ impl Coordinator {
             let resolved = self
                 .resolve_locked(row, operation.clone(), deadline, &mut turn, &mut offer_use)
                 .await;
-            let voting = self.replica.electorates().voting();
+            let voting = self.replica.voter_state().voting();
             let may_retry = match &resolved {
                 Err(ReplicationError::Overtaken) => row.table.is_index() && has_time(),
                 // A lost offer must not fail a request, because a lost `Prepare` would not.
@@ -153,7 +153,7 @@ impl Coordinator {
     ) -> Result<PaxosReceipt, ReplicationError> {
         let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
-        let number = self.replica.electorates().voting();
+        let number = self.replica.voter_state().voting();
         let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
         let intent = request.wanted.intent(&schema);
@@ -196,7 +196,7 @@ impl Coordinator {
         if let Some(newer_config) = driver.newer_config {
             // A replica already votes in the newer configuration, so all members know its number.
             // This node must adopt it, or all its future rounds would be rejected.
-            self.replica.electorates().follow(newer_config).await?;
+            self.replica.voter_state().follow(newer_config).await?;
         }
         driver.finish(outcome)
     }

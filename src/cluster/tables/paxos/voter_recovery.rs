@@ -30,13 +30,19 @@ impl Coordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if a member does not respond. The caller should
     /// retry.
-    pub async fn begin_electorate(&self) -> Result<VoterConfigNumber, ReplicationError> {
+    #[doc(hidden)]
+    pub async fn begin_voter_config(&self) -> Result<VoterConfigNumber, ReplicationError> {
         let known = self.send_to_members(VoterConfigRequest::Query).await?;
         let VoterConfigNumber(highest) = known.into_iter().max().unwrap_or(VoterConfigNumber(1));
         let number = VoterConfigNumber(highest.saturating_add(1));
         self.send_to_members(VoterConfigRequest::Learn(number)).await?;
         self.send_to_members(VoterConfigRequest::Follow(number)).await?;
         Ok(number)
+    }
+
+    #[doc(hidden)]
+    pub async fn begin_electorate(&self) -> Result<VoterConfigNumber, ReplicationError> {
+        self.begin_voter_config().await
     }
 
     /// Sends a request to all members, starting with this node.
@@ -46,7 +52,7 @@ impl Coordinator {
     ) -> Result<Vec<VoterConfigNumber>, ReplicationError> {
         let me = self.context.node;
         let layout = self.layout()?;
-        let own = self.replica.electorates().handle_request(request).await?;
+        let own = self.replica.voter_state().handle_request(request).await?;
         let others = layout.members().iter().map(|member| member.node).filter(|node| *node != me);
         let mut known = try_join_all(others.map(|peer| self.send_to_member(peer, request))).await?;
         known.push(own);

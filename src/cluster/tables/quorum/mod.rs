@@ -12,6 +12,7 @@
 //!    skew.
 
 mod fanout;
+mod feature_gate;
 mod forward;
 pub(super) mod inspect;
 pub(super) mod level;
@@ -44,12 +45,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
-use crate::membership::facts::SCALING_REVISION;
-use crate::membership::{LayoutHolder, Liveness};
+use crate::membership::{Feature, LayoutHolder, Liveness};
 use quorate_base::codec::encode_message;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::ring::{Epoch, Layout, Partition};
@@ -157,6 +159,8 @@ pub struct CoordinatorState {
     /// The time of each peer's last response.
     last_responses: Arc<LastResponses>,
     epoch_mismatches: Arc<EpochMismatchCounter>,
+    /// The other sites that reported that they lack a feature.
+    missing_at_sites: ArcSwap<Vec<(String, Feature)>>,
 }
 
 /// The dependencies of a coordinator.
@@ -203,6 +207,7 @@ impl QuorumCoordinator {
             response_times: ResponseTimes::default(),
             last_responses: Arc::default(),
             epoch_mismatches: Arc::default(),
+            missing_at_sites: ArcSwap::default(),
         };
         Self { shared: Arc::new(state) }
     }
@@ -222,22 +227,34 @@ impl QuorumCoordinator {
 
     /// Returns the ledger with approximate totals of the hints stored on this node.
     #[must_use]
-    pub fn kept(&self) -> &Arc<HintLedger> {
+    #[doc(hidden)]
+    pub fn hint_ledger(&self) -> &Arc<HintLedger> {
         &self.hint_ledger
+    }
+
+    #[doc(hidden)]
+    pub fn kept(&self) -> &Arc<HintLedger> {
+        self.hint_ledger()
     }
 
     /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
     /// time.
-    pub async fn kept_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
+    #[doc(hidden)]
+    pub async fn hint_stats_of(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
         match self.call_replica(peer, &ReplicaRequest::HintStats, Bytes::new()).await {
             Ok((ReplicaReply::HintStats { owners }, _)) => Some(owners.into_iter().collect()),
             _ => None,
         }
     }
 
+    #[doc(hidden)]
+    pub async fn kept_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
+        self.hint_stats_of(peer).await
+    }
+
     /// Returns whether the local replica of `partition` counts toward quorums.
     pub(in crate::tables) fn quorum_status(&self, partition: Partition) -> QuorumStatus {
-        self.replica.standings().of(partition).counts
+        self.replica.local_status().of(partition).counts
     }
 
     /// Returns whether this node is rebuilding `partition`.
@@ -248,8 +265,14 @@ impl QuorumCoordinator {
 
     /// Returns the timeouts.
     #[must_use]
-    pub fn patience(&self) -> Timeouts {
+    #[doc(hidden)]
+    pub fn timeouts(&self) -> Timeouts {
         self.timeouts
+    }
+
+    #[doc(hidden)]
+    pub fn patience(&self) -> Timeouts {
+        self.timeouts()
     }
 
     /// Returns the node context.
@@ -294,36 +317,6 @@ impl QuorumCoordinator {
     #[must_use]
     pub fn first_live<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Option<NodeId> {
         nodes.into_iter().copied().find(|node| self.is_live(*node))
-    }
-
-    /// Returns the name of the first member that runs a release older than
-    /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES).
-    /// While such a member exists, callers must not store anything that the member cannot read, or
-    /// that the member would drop when it rewrites a row.
-    ///
-    /// # Errors
-    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
-    pub fn member_behind(&self) -> Result<Option<String>, ReplicationError> {
-        let layout = self.layout()?;
-        let mut members = layout.members().iter().map(|member| member.node);
-        let behind =
-            members.find(|node| !self.peers.knows_kept(*node) && !layout.course().is_out(*node));
-        Ok(behind.map(|node| self.peers.name_of(node)))
-    }
-
-    /// Returns the name of the first member whose [feature
-    /// revision](crate::membership::facts::REVISION) is below `revision`. For a member that is
-    /// down, its last reported revision is used.
-    ///
-    /// # Errors
-    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
-    pub fn member_below(&self, revision: u32) -> Result<Option<String>, ReplicationError> {
-        let layout = self.layout()?;
-        let mut members = layout.members().iter().map(|member| member.node);
-        // A node that joined after a member was marked out may never have seen that member.
-        let implied = |node| if layout.course().is_out(node) { SCALING_REVISION } else { 0 };
-        let older = members.find(|node| self.peers.revision(*node).max(implied(*node)) < revision);
-        Ok(older.map(|node| self.peers.name_of(node)))
     }
 
     /// Records that a peer uses this partition epoch. If the local layout is older, this node
@@ -393,13 +386,22 @@ impl QuorumCoordinator {
         Ok((reply, response.attachment))
     }
 
+    /// Boxes the handler outside an async body, so that the calling crates do not compile it again.
+    fn handle_boxed(
+        &self,
+        request: ReplicaRequest,
+        attachment: Bytes,
+    ) -> BoxFuture<'_, Result<(ReplicaReply, Bytes), HandlerError>> {
+        self.handle_request(request, attachment).boxed()
+    }
+
     async fn call_local_replica(
         &self,
         request: ReplicaRequest,
         attachment: Bytes,
     ) -> Result<(ReplicaReply, Bytes), PeerError> {
         let peer = self.context.node;
-        let mut response = self.handle_request(request, attachment).boxed();
+        let mut response = self.handle_boxed(request, attachment);
         let result = match (&mut response).now_or_never() {
             Some(result) => Some(result),
             // Treat a hung local disk like a replica that does not respond.

@@ -6,7 +6,7 @@ use std::fmt::Display;
 
 use crate::membership::{LayoutHolder, Liveness};
 use crate::tables::replica::table::TableId;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{NodeId, name_of};
 
@@ -97,7 +97,7 @@ impl ReplicaPlan {
         if owners.is_empty() {
             return Err(ReplicationError::NoLayout);
         }
-        let sloppy = level.is_sloppy() || is_planted(Mutation::FallbackInQuorum);
+        let sloppy = level.is_sloppy() || has_bug("fallback-in-quorum");
         let fallbacks = if sloppy { keepers.fallbacks(n).to_vec() } else { Vec::new() };
         let level = if partition.is_range() { level.widened(n, owners.len()) } else { level };
         let n = u8::try_from(n).unwrap_or(u8::MAX);
@@ -107,7 +107,7 @@ impl ReplicaPlan {
     /// Returns the number of replicas that must respond to a read.
     #[must_use]
     pub fn reads(&self) -> usize {
-        if is_planted(Mutation::ReadOne) {
+        if has_bug("read-one") {
             return 1;
         }
         self.level.reads(self.owners.len())
@@ -116,7 +116,7 @@ impl ReplicaPlan {
     /// Returns the number of replicas that must have a write on stable storage.
     #[must_use]
     pub fn writes(&self) -> usize {
-        if is_planted(Mutation::WriteOne) {
+        if has_bug("write-one") {
             return 1;
         }
         self.level.writes(self.owners.len())

@@ -160,7 +160,7 @@ impl QuorumCoordinator {
     /// record may be stale, so it is only a guess at the current value.
     pub async fn own_copy(&self, row: &RowKey, n: usize) -> Option<RowContents> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong).ok()?;
-        if !plan.is_owner(self.context.node) || !self.replica.electorates().is_trusted() {
+        if !plan.is_owner(self.context.node) || !self.replica.voter_state().is_trusted() {
             return None;
         }
         match self.read_replica(self.context.node, &plan, row, ReadDetail::Record).await {

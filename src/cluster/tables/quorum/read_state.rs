@@ -17,7 +17,7 @@ use crate::tables::replica::read::RowContents;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::{MergeEffect, TableId};
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
@@ -105,7 +105,7 @@ impl<'a> QuorumRead<'a> {
                     if self.is_absence_unproven() || self.needs_more_replicas() => {}
                 ReadDecision::Agreed => return Ok(self.unanimous_result()),
                 ReadDecision::Merge if self.uses_paxos() => {
-                    if is_planted(Mutation::MinorityRead) {
+                    if has_bug("minority-read") {
                         return self.merged();
                     }
                     // A value held by a majority of the replicas is decided, regardless of the
@@ -119,7 +119,7 @@ impl<'a> QuorumRead<'a> {
                     continue;
                 }
                 ReadDecision::Merge => return self.merged(),
-                ReadDecision::Impossible if is_planted(Mutation::AbsentForUnknown) => {
+                ReadDecision::Impossible if has_bug("absent-for-unknown") => {
                     return Ok(self.unanimous_result());
                 }
                 ReadDecision::Impossible => return Err(self.quorum_error()),

@@ -36,7 +36,7 @@ impl QuorumCoordinator {
             ReplicaReply::StaleLayout { version } => self.record_epoch_mismatch(Epoch(*version)),
             ReplicaReply::Rebuilding
             | ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. }
-                if self.layout.current().is_some_and(|it| !it.course().shifts.is_empty()) =>
+                if self.layout.current().is_some_and(|it| !it.rebalance().shifts.is_empty()) =>
             {
                 self.epoch_mismatches.0.fetch_add(1, Ordering::Relaxed);
             }

@@ -50,14 +50,14 @@ impl QuorumCoordinator {
         if !plan.is_owner(me) {
             return Err(ReplicationError::Moved);
         }
-        if begun <= self.replica.standings().floors.of(plan.partition).fence {
+        if begun <= self.replica.local_status().floors.of(plan.partition).fence {
             let reason = "the revision started before the partition's write fence";
             return Err(ReplicationError::TooLate(reason.to_owned()));
         }
         record.set_version(record.version().revised());
         let record = encode_record(&record)?;
         self.replicate(me, row, plan.n, record.clone()).await?;
-        let lost = &layout.course().lost;
+        let lost = &layout.rebalance().lost;
         let others = plan.owners.iter().filter(|node| **node != me && !lost.contains(node));
         let sent = others.map(|node| self.replicate(*node, row, plan.n, record.clone()));
         let sent: Result<(), ReplicationError> = join_all(sent).await.into_iter().collect();

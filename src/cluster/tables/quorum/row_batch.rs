@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
-use crate::membership::facts::SUSTAINED_LOAD_REVISION;
+use crate::membership::Feature;
 use crate::tables::replica::message::{
     BatchAction, BatchResult, BatchRow, ReplicaReply, ReplicaRequest, WireRowKey,
 };
@@ -53,7 +53,7 @@ impl QuorumCoordinator {
     #[doc(hidden)]
     #[must_use]
     pub fn batch(&self, rows: Vec<(RowKey, usize)>) -> RowBatch<'_> {
-        let is_supported = matches!(self.member_below(SUSTAINED_LOAD_REVISION), Ok(None));
+        let is_supported = self.supports(Feature::RowBatches);
         let plan = |(row, n): (RowKey, usize)| {
             is_supported.then_some(())?;
             let plan = ReplicaPlan::for_row(&self.layout, &row, n, Level::Strict).ok()?;

@@ -20,7 +20,7 @@ use crate::tables::replica::message::ReadDetail;
 use crate::tables::replica::row_key::{RowKey, partition_in};
 use crate::tables::replica::scan_codec::{ScanItem, Tombstone};
 use quorate_base::env::probe;
-use quorate_base::ring::{Layout, ShardSegment};
+use quorate_base::ring::{Layout, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_store::next_prefix;
 
@@ -91,22 +91,22 @@ impl QuorumCoordinator {
         self.scan_until(query, (None, ReadDetail::Record), rows).await
     }
 
-    /// Scans one page of the rows in `segment`, which must belong to the query's only slice. The
-    /// scan contacts only the replicas of those rows, even if the segment has since been split.
+    /// Scans one page of the rows in `scan_range`, which must belong to the query's only slice. The
+    /// scan contacts only the replicas of those rows, even if the scan range has since been split.
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if the rows cannot be read from a quorum.
-    pub(in crate::tables) async fn scan_segment(
+    pub(in crate::tables) async fn scan_in_range(
         &self,
         query: &ScanQuery,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         rows: &dyn RowReader,
     ) -> Result<ScanPage, ReplicationError> {
-        if segment.is_whole_shard() {
+        if scan_range.is_whole_shard() {
             return self.scan(query, rows).await;
         }
         let first = (&query.from).max(&query.prefix);
-        let mut intervals = sort_intervals(segment, query.table)
+        let mut intervals = sort_intervals(scan_range, query.table)
             .map(|(start, end)| (start.max(first.clone()), end))
             .filter(|(from, end)| {
                 from.starts_with(&query.prefix) && end.as_ref().is_none_or(|end| from < end)
@@ -140,7 +140,12 @@ impl QuorumCoordinator {
 }
 
 impl PageScan<'_> {
-    pub(super) async fn page(&self) -> Result<ScanPage, ReplicationError> {
+    /// Reads one page. The future is boxed, so that the calling crates do not compile it again.
+    pub(super) fn page(&self) -> BoxFuture<'_, Result<ScanPage, ReplicationError>> {
+        Box::pin(self.assemble_page())
+    }
+
+    async fn assemble_page(&self) -> Result<ScanPage, ReplicationError> {
         let query = self.query;
         let layout = self.coordinator.layout()?;
         let mut slices = Vec::with_capacity(query.slices.len());

@@ -84,7 +84,7 @@ impl PageScan<'_> {
                 max: 1,
                 ..self.query.clone()
             };
-            let page = Box::pin(PageScan { query: &below, ..*self }.page()).await?;
+            let page = PageScan { query: &below, ..*self }.page().await?;
             if !page.entries.is_empty() {
                 return Ok(Some(ScanEntry::Prefix(prefix.clone())));
             }

@@ -17,7 +17,7 @@ use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::digest::optional_digest;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
-use crate::tables::replica::key_intervals::end_of_segment;
+use crate::tables::replica::key_intervals::end_of_scan_range;
 use crate::tables::replica::local::WriteResult;
 use crate::tables::replica::message::{
     HandoffRow, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
@@ -65,10 +65,10 @@ impl QuorumCoordinator {
         Ok(match request {
             ReplicaRequest::Write { layout, row, n, purpose, record } => {
                 let row = row.key();
-                match self.locate(layout, &row) {
+                match self.locate_write(layout, &row, purpose) {
                     Err(reply) => (reply, Bytes::new()),
-                    Ok((partition, _)) => {
-                        let (record, inline, epoch) = (&record, &attachment, Some(Epoch(layout)));
+                    Ok((partition, epoch)) => {
+                        let (record, inline) = (&record, &attachment);
                         let write =
                             RowWrite { row: &row, partition, n, purpose, record, inline, epoch };
                         (Box::pin(self.handle_write(write)).await?, Bytes::new())
@@ -108,12 +108,12 @@ impl QuorumCoordinator {
                 Box::pin(self.vote(vote)).await?
             }
             ReplicaRequest::Electorate { ask } => {
-                let known = Box::pin(self.replica.electorates().handle_request(ask)).await;
+                let known = Box::pin(self.replica.voter_state().handle_request(ask)).await;
                 let known = known.map_err(|error| HandlerError::Failed(error.to_string()))?;
                 (ReplicaReply::Electorate { known }, Bytes::new())
             }
             ReplicaRequest::HintStats => {
-                let owners = self.hint_ledger.figures().into_iter().collect();
+                let owners = self.hint_ledger.stats().into_iter().collect();
                 (ReplicaReply::HintStats { owners }, Bytes::new())
             }
             ReplicaRequest::Scan { layout, scan } => {
@@ -190,7 +190,7 @@ impl QuorumCoordinator {
             // The coordinator relies on this field as it would on a read.
             exact: table == TableId::Uploads
                 && !result.knew_more
-                && self.replica.electorates().is_trusted(),
+                && self.replica.voter_state().is_trusted(),
             newer: result.newer.map(Box::new),
             quorum_status: self.quorum_status(partition),
         }))
@@ -230,7 +230,7 @@ impl QuorumCoordinator {
                 }
                 // A replica that is being rebuilt, or is about to be discarded, must not confirm the
                 // row, because the sender may hold the only other copy.
-                let is_kept = self.replica.electorates().check_copies_count().is_ok()
+                let is_kept = self.replica.voter_state().check_copies_count().is_ok()
                     || has_bug("rolled-back-node-confirms-hints");
                 written.is_ok() && counted && is_kept
             });
@@ -288,7 +288,7 @@ impl QuorumCoordinator {
         table: TableId,
         routing: &[u8],
     ) -> Result<(), ReplicationError> {
-        let voter_state = self.replica.electorates();
+        let voter_state = self.replica.voter_state();
         let mode = || self.replica.replication_mode(table, routing);
         if voter_state.is_trusted() || table.is_full_copy() {
             return Ok(());
@@ -323,7 +323,7 @@ impl QuorumCoordinator {
             if self.is_rebuilding(partition) {
                 return Err(ReplicaReply::Rebuilding);
             }
-            let end = end_of_segment(&layout, scan.table, &first.routing, &first.sort);
+            let end = end_of_scan_range(&layout, scan.table, &first.routing, &first.sort);
             locations.push(SliceLocation { partition, end });
         }
         let busy = |error: ReplicationError| ReplicaReply::Busy { reason: error.to_string() };
@@ -341,6 +341,24 @@ impl QuorumCoordinator {
         row: &RowKey,
     ) -> Result<(Partition, ReplicaSet), ReplicaReply> {
         self.locate_in(&*self.layout_or_refusal()?, epoch, row)
+    }
+
+    /// Returns the partition of a write, and the epoch that the partition must still have.
+    ///
+    /// A decided registry row is valid under any set of metadata voters. A member that rejected it
+    /// during a voter change would keep serving requests without an acknowledged bucket or
+    /// revocation.
+    fn locate_write(
+        &self,
+        epoch: u64,
+        row: &RowKey,
+        purpose: WritePurpose,
+    ) -> Result<(Partition, Option<Epoch>), ReplicaReply> {
+        let is_decision = row.table.is_full_copy() && purpose == WritePurpose::Repair;
+        if is_decision && !has_bug("decision-needs-voter-epoch") {
+            return Ok((row.partition(&*self.layout_or_refusal()?), None));
+        }
+        Ok((self.locate(epoch, row)?.0, Some(Epoch(epoch))))
     }
 
     fn layout_or_refusal(&self) -> Result<Arc<Layout>, ReplicaReply> {

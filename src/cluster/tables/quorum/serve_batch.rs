@@ -76,7 +76,7 @@ impl QuorumCoordinator {
             versioned = Some(record);
             CallerWaiting::Yes
         };
-        self.replica.mint(write, None, on_versioned).await.ok()?;
+        self.replica.write_new_version(write, None, on_versioned).await.ok()?;
         versioned.map(BatchResult::Record)
     }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::tables::replica::digest::Digest;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 
 use crate::tables::replica::error::Outcome;
@@ -132,7 +132,7 @@ impl WriteTally {
     pub fn outcome(&self) -> Outcome {
         let mut answers = self.slots.values().flat_map(Slot::answers);
         let not_done = answers.all(|answer| answer == Some(WriteAnswer::NotDone));
-        let not_done = not_done || is_planted(Mutation::UncertainIsFailed);
+        let not_done = not_done || has_bug("uncertain-is-failed");
         if not_done { Outcome::None } else { Outcome::Unknown }
     }
 

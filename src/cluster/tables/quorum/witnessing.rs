@@ -7,18 +7,17 @@ use quorate_base::types::NodeId;
 use quorate_network::net::{HandlerError, Message, PeerError};
 
 use super::QuorumCoordinator;
-use crate::membership::facts::GRAY_FAILURE_REVISION;
-use crate::membership::{Testimony, Witness};
+use crate::membership::{Feature, Testimony, Witness};
 use crate::tables::replica::message::ReplicaReply;
 
 impl QuorumCoordinator {
     fn witness(&self) -> Option<&Witness> {
-        self.replica.electorates().witness()
+        self.replica.voter_state().witness()
     }
 
     /// Adds a testimony to the encoded request `body` if `peer` understands it, and returns it.
     pub(super) fn testify(&self, peer: NodeId, body: &mut Vec<u8>) -> Option<Testimony> {
-        let is_supported = self.peers.revision(peer) >= GRAY_FAILURE_REVISION
+        let is_supported = self.peer_supports(peer, Feature::Witnesses)
             && !has_bug("acknowledgement-not-witnessed");
         let witness = self.witness().filter(|it| is_supported && it.reporter().is_none())?;
         let testimony = witness.testimony_for(peer);

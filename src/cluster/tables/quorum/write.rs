@@ -17,7 +17,7 @@ use crate::tables::replica::table::TableId;
 use crate::tables::replica::version::Version;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::Epoch;
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
@@ -228,7 +228,7 @@ impl QuorumCoordinator {
                 Err(error) => return Err(plan.write_error(0, Outcome::Unknown, &error)),
             };
             match newer {
-                Some(newer) if first && !is_planted(Mutation::NotMintedAgain) => {
+                Some(newer) if first && !has_bug("not-minted-again") => {
                     REVERSIONED_WRITES.inc();
                     probe::sometimes("a write is versioned again above a newer write");
                     above = Some(newer);
@@ -414,7 +414,8 @@ impl QuorumCoordinator {
                 inline: &inline,
                 epoch,
             };
-            let local_write = coordinator.replica.mint(write, above.as_ref(), on_versioned);
+            let local_write =
+                coordinator.replica.write_new_version(write, above.as_ref(), on_versioned);
             // Treat a hung local disk like a replica that does not respond.
             let result =
                 timeout_at(&*coordinator.context.clock, coordinator.deadline(), local_write).await;

@@ -11,7 +11,7 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::mode::ReplicationMode;
 use crate::tables::replica::repair_queue::ContestedRow;
 use crate::tables::replica::row_key::RowKey;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log};
 
 /// The delay before a failed resolution is retried.
@@ -45,7 +45,7 @@ impl Coordinator {
         row: &RowKey,
         details: ContestedRow,
     ) -> Result<(), ReplicationError> {
-        if is_planted(Mutation::NeverSettled) {
+        if has_bug("never-settled") {
             return Ok(());
         }
         // If the bucket no longer uses Paxos, the next exchange repairs the row like any other.

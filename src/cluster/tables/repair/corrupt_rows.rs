@@ -15,7 +15,7 @@
 //! - *A Paxos round wrote the record very recently.* The record may still be in flight to the other
 //!   replicas, so it is not erased until the maximum time in flight has passed.
 //! - *All copies are corrupt, or there is no other replica.* The row remains, and reads report the
-//!   corruption. Clients can replace or delete the current version of an object.
+//!   corruption. Clients can delete the object or the version.
 //! - *More rows are corrupt than the queue holds.* Once it has drained, an extra scrub finds the rest.
 //! - *The record itself cannot be decoded.* Another replica's record replaces it if the replacement
 //!   covers all writes in the corrupt record, or has the same or a higher ballot. Otherwise the
@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::membership::facts::VERIFIED_COPY_REVISION;
+use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::digest::digest_of;
@@ -240,9 +240,14 @@ impl Coordinator {
             return Err(error);
         }
         // An earlier release would take the empty bytes of a promise for the object's data.
-        if row.table == TableId::Objects
+        let feature = match row.table {
+            TableId::Objects => Some(Feature::LostInlineObjects),
+            TableId::Versions => Some(Feature::LostInlineVersions),
+            _ => None,
+        };
+        if let Some(feature) = feature
             && (responded < all || all == 0)
-            && self.member_below(VERIFIED_COPY_REVISION)?.is_none()
+            && self.member_without(feature)?.is_none()
             && let Some(copies) = self.copies_if_corrupt(row, flags.n.into()).await
             && copies.unknown == 0
             && !copies.intact.contains(&record)

@@ -18,7 +18,7 @@ use quorate_base::ring::{
     Descent, Epoch, Layout, LayoutVersion, Partition, Reassignment, VoterSet,
 };
 use quorate_base::types::NodeId;
-use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
+use quorate_store::{Batch, Family, KeyRange, OfflineMeta, Rows, StoreError, Visit};
 
 /// The key prefix in the local column family. The big-endian partition number follows it.
 const KEY_PREFIX: &[u8] = b"tenure|";
@@ -61,6 +61,35 @@ fn since(reassignment: &Reassignment, node: NodeId) -> Epoch {
         Some(assignment) => assignment.since,
         None => reassignment.since(node),
     }
+}
+
+/// Returns whether a replica has caught up for an assignment. The first layout has no earlier data
+/// to merge, and `RebuildTracker` covers the assignments that predate a wiped data directory.
+fn is_assignment_complete(
+    since: Epoch,
+    rejoin_version: u64,
+    recorded: impl FnOnce() -> Option<Epoch>,
+) -> bool {
+    since == Epoch::FIRST
+        || since.version().0 <= rejoin_version
+        || replica_counts(since, recorded())
+}
+
+/// Returns whether a stopped node had caught up with a partition of its `layout`.
+#[must_use]
+pub fn had_caught_up(
+    meta: &OfflineMeta,
+    layout: &Layout,
+    node: NodeId,
+    partition: Partition,
+) -> bool {
+    let read = |key: &[u8]| decode_u64(&meta.get(Family::Local, key).ok()??);
+    layout.reassignment(partition).is_none_or(|shift| {
+        let rejoin_version = read(REJOIN_VERSION_KEY).unwrap_or_default();
+        is_assignment_complete(since(shift, node), rejoin_version, || {
+            read(&key(partition)).map(Epoch)
+        })
+    })
 }
 
 impl CatchUpState {
@@ -120,15 +149,12 @@ impl CatchUpState {
 
     fn joining_in(&self, layout: &Layout, partition: Partition) -> Option<Epoch> {
         let since = match partition {
-            METADATA_PARTITION => since(&layout.course().deciders.as_ref()?.shift, self.node),
-            _ => since(layout.shift(partition)?, self.node),
+            METADATA_PARTITION => since(&layout.rebalance().deciders.as_ref()?.shift, self.node),
+            _ => since(layout.reassignment(partition)?, self.node),
         };
-        // The first layout has no earlier data to merge. `RebuildTracker` covers the assignments
-        // that predate a wiped data directory.
-        let is_caught_up = since == Epoch::FIRST
-            || since.version().0 <= self.rejoin_version.load(Ordering::Acquire)
-            || replica_counts(since, self.caught_up.read().get(&partition).copied());
-        (!is_caught_up).then_some(since)
+        let rejoin_version = self.rejoin_version.load(Ordering::Acquire);
+        let recorded = || self.caught_up.read().get(&partition).copied();
+        (!is_assignment_complete(since, rejoin_version, recorded)).then_some(since)
     }
 
     /// Records durably that the local replica has caught up for the assignment that began in epoch
@@ -174,7 +200,7 @@ impl CatchUpState {
     /// [`METADATA_PARTITION`].
     pub(super) fn serves(&self, partition: Partition, requested: Epoch) -> bool {
         let epoch = |layout: Arc<Layout>| match partition {
-            METADATA_PARTITION => voter_epoch(layout.course().deciders.as_ref()),
+            METADATA_PARTITION => voter_epoch(layout.rebalance().deciders.as_ref()),
             _ => layout.epoch(partition),
         };
         self.layout.current().map(epoch) == Some(requested)

@@ -20,6 +20,7 @@ use super::local::Replica;
 use super::message::WireRowKey;
 use super::repair_queue::RepairQueue;
 use super::row_key::RowKey;
+use super::table::TableId;
 
 /// The key of the [`StoredDamage`] in [`Family::Local`]. It exists only while there is damage.
 const KEY: &[u8] = b"row-damage";
@@ -48,7 +49,7 @@ pub trait LossRecorder: Send + Sync {
 #[derive(Default)]
 pub(in crate::tables) struct RowDamage {
     pub(in crate::tables) rows: RepairQueue<Partition>,
-    /// The queued object records whose inline bytes no replica could supply.
+    /// The queued object and version records whose inline bytes no replica could supply.
     pub(in crate::tables) beyond_repair: Mutex<BTreeSet<RowKey>>,
     pub(in crate::tables) recorder: OnceLock<Weak<dyn LossRecorder>>,
     /// The failed reads of corrupt blocks, whose rows may belong to any partition.
@@ -85,6 +86,15 @@ impl RowDamage {
 }
 
 impl Replica {
+    /// Returns a version's record without its embedded data, if that data is beyond repair. The version
+    /// can then be listed and deleted, but no replica stores a record that lacks its data.
+    pub(super) fn without_lost_data(&self, row: &RowKey, record: &[u8]) -> Option<Bytes> {
+        if row.table != TableId::Versions || !self.damage.beyond_repair.lock().contains(row) {
+            return None;
+        }
+        Some(self.schema(row.table).ok()?.listed(record)?.into_owned().into())
+    }
+
     /// Calls [`LossRecorder::record_discarded`]. The row must stay if this fails.
     pub(in crate::tables) async fn record_discarded(
         &self,

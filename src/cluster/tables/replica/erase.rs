@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows};
 
@@ -55,8 +55,8 @@ impl Replica {
     }
 
     fn is_split_off(&self, row: &RowKey, partition: Partition) -> bool {
-        self.standings().partition_now(row, partition) != partition
-            && !is_planted(Mutation::EraseSplitOffRow)
+        self.local_status().partition_now(row, partition) != partition
+            && !has_bug("erase-split-off-row")
     }
 
     /// Erases a row if it is at or below the purge watermark of `partition`, and the row or its
@@ -147,14 +147,14 @@ impl Replica {
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
         let Some(value) = stored.value else { return Ok(()) };
-        let partition = self.standings().partition_now(row, partition);
+        let partition = self.local_status().partition_now(row, partition);
         let key = row.stored(partition);
         // The write of a tombstone has already deleted the inline bytes.
         if row.table == TableId::Objects && !stored.is_tombstone() {
             batch.delete(Family::Inline, key.clone());
         }
         if row.table.has_rounds() {
-            let purged = self.standings().vote_state(row.table, partition).purged;
+            let purged = self.local_status().vote_state(row.table, partition).purged;
             self.retire_votes(row.table, &key, stored, purged, batch)?;
         }
         self.context.retire_row_actor((row.table, row_hash(&key)));

@@ -133,8 +133,14 @@ impl HintLedger {
 
     /// Returns the hint statistics for each target replica.
     #[must_use]
-    pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
+    #[doc(hidden)]
+    pub fn stats(&self) -> BTreeMap<NodeId, HintStats> {
         self.totals.lock().by_target.clone()
+    }
+
+    #[doc(hidden)]
+    pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
+        self.stats()
     }
 
     /// Returns whether the totals include estimates for hints that the last count may have missed.

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::membership::{ActivationGuard, LayoutPreparer};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Layout, LayoutVersion, Partition};
 use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
@@ -59,7 +59,7 @@ impl StaleLeaves {
             marks.extend(partition.map(|partition| (partition, version)));
             Visit::Next
         })?;
-        if is_planted(Mutation::StaleLeavesForgotten) {
+        if has_bug("stale-leaves-forgotten") {
             marks.clear();
         }
         Ok(Self { rows, marks: Mutex::new(marks), marked: Arc::default() })
@@ -111,13 +111,13 @@ impl LocalStatus {
         // The state in memory may precede the commit, because nothing uses a new partition before
         // its layout is active.
         for &descent in &changes.created {
-            if !is_planted(Mutation::SplitForgetsWatermark) {
+            if !has_bug("split-forgets-watermark") {
                 self.floors.inherit(descent, &mut batch)?;
             }
-            if !is_planted(Mutation::SplitForgetsCatchUp) {
+            if !has_bug("split-forgets-catch-up") {
                 self.tenures.inherit(descent, &mut batch);
             }
-            if !is_planted(Mutation::SplitForgetsRebuild) {
+            if !has_bug("split-forgets-rebuild") {
                 self.rebuilt.inherit(descent, &mut batch);
             }
         }

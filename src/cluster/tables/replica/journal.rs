@@ -4,6 +4,9 @@
 //! The journal only suggests rows. The leaf sums decide whether those rows are the whole
 //! difference, so a missing or wrong entry costs a scan and nothing else. Entries are stored by
 //! home, like rows, so that they remain valid after a split.
+//!
+//! A permanent index of all rows by leaf would store every key twice, and a thousand missed writes
+//! would still touch most leaves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

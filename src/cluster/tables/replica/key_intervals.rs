@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
-use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::ring::{Layout, Partition, PartitionBounds, ShardSegment};
+use quorate_base::env::mutation::has_bug;
+use quorate_base::ring::{Layout, Partition, PartitionBounds, ScanRange};
 use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
 
 use super::table::TableId;
@@ -25,7 +25,7 @@ pub(super) fn split_sort_key(table: TableId, sort: &[u8]) -> (&[u8], &[u8]) {
 
 /// Returns the first sort key after `from` that belongs to another partition, or `None` if the
 /// partition of `from` stores the rest of the shard.
-pub(in crate::tables) fn end_of_segment(
+pub(in crate::tables) fn end_of_scan_range(
     layout: &Layout,
     table: TableId,
     routing: &Bytes,
@@ -33,29 +33,29 @@ pub(in crate::tables) fn end_of_segment(
 ) -> Option<Bytes> {
     if !table.is_index()
         || layout.splits().shard(routing)?.ranges.len() == 1
-        || is_planted(Mutation::ScanPastRange)
+        || has_bug("scan-past-range")
     {
         return None;
     }
     let (kind, key) = split_sort_key(table, from);
     // An empty sort key of an upload precedes the first kind.
     let kind = if kind.is_empty() { sort_prefixes(table)[0] } else { kind };
-    match layout.segment_of_key(routing, key).end {
+    match layout.scan_range_of_key(routing, key).end {
         Some(end) => Some([kind, &end].concat().into()),
         None => sort_prefixes(table).iter().find(|next| **next > kind).map(|it| Bytes::from(*it)),
     }
 }
 
-/// Returns the intervals of sort keys that a segment covers in an index table, in order. Each has
-/// its first key and the first key after it.
+/// Returns the intervals of sort keys that a scan range covers in an index table, in order. Each
+/// has its first key and the first key after it.
 pub(in crate::tables) fn sort_intervals(
-    segment: &ShardSegment,
+    scan_range: &ScanRange,
     table: TableId,
 ) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + '_ {
     sort_prefixes(table).iter().map(|kind| {
-        let end = segment.end.as_ref().map(|end| [*kind, &end[..]].concat());
+        let end = scan_range.end.as_ref().map(|end| [*kind, &end[..]].concat());
         let end = end.or_else(|| next_prefix(kind));
-        ([*kind, &segment.start[..]].concat().into(), end.map(Bytes::from))
+        ([*kind, &scan_range.start[..]].concat().into(), end.map(Bytes::from))
     })
 }
 
@@ -76,7 +76,9 @@ impl KeyIntervals {
             false => layout.bounds(partition).filter(|_| !partition.is_range()),
         };
         let intervals = match bounds {
-            Some(PartitionBounds::Range(segment)) => return Self::of_segment(&segment, table),
+            Some(PartitionBounds::Range(scan_range)) => {
+                return Self::of_scan_range(&scan_range, table);
+            }
             Some(PartitionBounds::Ring { mut start, end, split_shards }) => {
                 let mut intervals = Vec::new();
                 for routing in split_shards.iter().filter(|_| table.is_index()) {
@@ -94,17 +96,23 @@ impl KeyIntervals {
         Self { home: partition.home(), intervals }
     }
 
-    /// Returns the intervals of a segment of an index shard.
+    /// Returns the intervals of a scan range of an index shard.
     #[must_use]
-    pub fn of_segment(segment: &ShardSegment, table: TableId) -> Self {
+    #[doc(hidden)]
+    pub fn of_scan_range(scan_range: &ScanRange, table: TableId) -> Self {
         let interval = |kind: &&[u8]| {
-            let base = [&segment.routing[..], kind].concat();
-            let end = segment.end.as_ref().map(|end| [&base[..], end].concat());
+            let base = [&scan_range.routing[..], kind].concat();
+            let end = scan_range.end.as_ref().map(|end| [&base[..], end].concat());
             let end = end.or_else(|| next_prefix(&base));
-            KeyRange { start: [&base[..], &segment.start].concat(), end }
+            KeyRange { start: [&base[..], &scan_range.start].concat(), end }
         };
         let kinds = sort_prefixes(table).iter().filter(|_| table.is_index());
-        Self { home: segment.partition.home(), intervals: kinds.map(interval).collect() }
+        Self { home: scan_range.partition.home(), intervals: kinds.map(interval).collect() }
+    }
+
+    #[doc(hidden)]
+    pub fn of_segment(scan_range: &ScanRange, table: TableId) -> Self {
+        Self::of_scan_range(scan_range, table)
     }
 
     /// Returns the stored keys of the table's rows, starting at the key `from`.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::ring::ShardSegment;
+use quorate_base::ring::ScanRange;
 use quorate_store::{KeyRange, StoreError, Visit, next_prefix};
 
 use super::local::Replica;
@@ -31,7 +31,7 @@ impl Replica {
     pub async fn last_keys(
         &self,
         table: TableId,
-        range: &ShardSegment,
+        range: &ScanRange,
         (prefix, delimiter): (Bytes, Option<Bytes>),
         max: usize,
     ) -> Result<LastKeys, StoreError> {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use quorate_base::causality::{HybridTime, Stamp};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Pacer, probe};
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows, StoreError};
@@ -172,14 +172,26 @@ impl Replica {
 
     /// Returns this node's voter configuration state.
     #[must_use]
-    pub fn electorates(&self) -> &VoterState {
+    #[doc(hidden)]
+    pub fn voter_state(&self) -> &VoterState {
         &self.local_status.electorates
+    }
+
+    #[doc(hidden)]
+    pub fn electorates(&self) -> &VoterState {
+        self.voter_state()
     }
 
     /// Returns the quorum and voting status of this node's partitions.
     #[must_use]
-    pub const fn standings(&self) -> &Arc<LocalStatus> {
+    #[doc(hidden)]
+    pub const fn local_status(&self) -> &Arc<LocalStatus> {
         &self.local_status
+    }
+
+    #[doc(hidden)]
+    pub const fn standings(&self) -> &Arc<LocalStatus> {
+        self.local_status()
     }
 
     /// Returns the queue of local rows that failed their checksum.
@@ -242,7 +254,7 @@ impl Replica {
         if purpose.begun().is_none() {
             return Ok(());
         }
-        self.electorates().check_copies_count()?;
+        self.voter_state().check_copies_count()?;
         let waiting = self.rows.waiting();
         if waiting < CLIENT_COMMITS_MAX {
             return Ok(());
@@ -344,7 +356,8 @@ impl Replica {
     /// # Errors
     /// Returns the errors of [`Replica::write`]. If `on_versioned` was not called, nothing was
     /// changed.
-    pub async fn mint(
+    #[doc(hidden)]
+    pub async fn write_new_version(
         &self,
         write: RowWrite<'_>,
         above: Option<&Version>,
@@ -396,10 +409,20 @@ impl Replica {
         let changed = updated?
             .inspect_err(|error| self.report_if_corrupt(write.row, write.partition, error))?;
         self.pacer.observe_write(started);
-        if let Some(witness) = self.electorates().witness() {
+        if let Some(witness) = self.voter_state().witness() {
             witness.note_own_vote();
         }
         self.notify(write.row, changed).await
+    }
+
+    #[doc(hidden)]
+    pub async fn mint(
+        &self,
+        write: RowWrite<'_>,
+        above: Option<&Version>,
+        on_versioned: impl FnOnce(Bytes) -> CallerWaiting + Send,
+    ) -> Result<(), ReplicationError> {
+        self.write_new_version(write, above, on_versioned).await
     }
 
     /// Builds the batch for a merge result. The batch covers the row, its inline bytes, its Merkle
@@ -414,7 +437,7 @@ impl Replica {
     ) -> Result<PreparedChange, ReplicationError> {
         let mut batch = Batch::new();
         if let WritePurpose::Hinted { owner: target, begun } = write.purpose
-            && !is_planted(Mutation::DropHints)
+            && !has_bug("drop-hints")
         {
             let stored_record = match &merged {
                 MergeEffect::Changed { record, .. } => &record[..],

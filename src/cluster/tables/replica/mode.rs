@@ -20,7 +20,7 @@
 
 use bytes::Bytes;
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_store::Family;
 
@@ -107,7 +107,7 @@ impl Replica {
         purpose: WritePurpose,
         requested: u32,
     ) -> Option<u32> {
-        if !matches!(purpose, WritePurpose::Round { .. }) || is_planted(Mutation::IgnoreEpochs) {
+        if !matches!(purpose, WritePurpose::Round { .. }) || has_bug("ignore-epochs") {
             return None;
         }
         match self.replication_mode(row.table, &row.routing) {
@@ -143,7 +143,7 @@ impl Replica {
             return Ok(());
         };
         let paxos_epoch = self.latest_paxos_epoch(write.row, key, value.map(record_in))?;
-        if paxos_epoch <= Some(era_of(epoch)) || is_planted(Mutation::PlainOnStrong) {
+        if paxos_epoch <= Some(era_of(epoch)) || has_bug("plain-on-strong") {
             return Ok(());
         }
         probe::sometimes("a last-write-wins write meets a ballot from a later bucket epoch");

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::membership::{ClusterClock, ConfirmedTime, PeerClocks, TimeFault};
 use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, Tasks, UnixMillis, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_network::net::FrameMetadata;
@@ -130,7 +130,7 @@ impl NodeContext {
         let lower_bound = above.map_or(HybridTime::default(), time_of);
         let (time, clock) = {
             let mut hybrid = self.lock_hybrid(wall);
-            let seen = match is_planted(Mutation::StampBelowSeen) {
+            let seen = match has_bug("stamp-below-seen") {
                 true => HybridTime::default(),
                 false => seen.max(lower_bound),
             };
@@ -148,7 +148,7 @@ impl NodeContext {
             }
             (current, above) => current.or_else(|| above.cloned()),
         };
-        let actor = match is_planted(Mutation::ReuseActors) {
+        let actor = match has_bug("reuse-actors") {
             true => Actor { node: self.node, boot: 0, stint: 0 },
             false => self.actors_for(table).actor(row, current.map(|version| &version.seen)),
         };
@@ -401,7 +401,7 @@ impl NodeContext {
         // Do not use a wall clock that is known to be wrong, because it may be behind.
         let is_hlc_ahead =
             u128::from(ahead) > CLOCK_DRIFT_MAX.as_millis() && self.check_clock().is_ok();
-        if is_hlc_ahead && !is_planted(Mutation::DateByStamps) { wall } else { now }
+        if is_hlc_ahead && !has_bug("date-by-stamps") { wall } else { now }
     }
 
     /// Returns the start time for an operation whose data other nodes may reference. This is
@@ -430,7 +430,7 @@ impl FrameMetadata for NodeContext {
 
     fn incoming(&self, peer: NodeId, _layout_version: u64, hybrid_time: u64) {
         let now = self.clock.wall().0;
-        let wall = if is_planted(Mutation::FollowAnyClock) { u64::MAX } else { now };
+        let wall = if has_bug("follow-any-clock") { u64::MAX } else { now };
         // The response of an idle node must carry the current time, by which a resumed peer notices
         // its suspension.
         let latest = HybridTime(hybrid_time).max(HybridTime::from_millis(now));

@@ -6,7 +6,7 @@
 //!   under the row lock, so the row is retained.
 //! - *The row is stored for several replicas.* It is removed together with the last hint.
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
@@ -36,7 +36,7 @@ impl Replica {
         partition: Partition,
         non_owned: NonOwnedRow<'_>,
     ) -> Result<bool, ReplicationError> {
-        self.standings().check_epoch(row.table, partition, Some(non_owned.epoch))?;
+        self.local_status().check_epoch(row.table, partition, Some(non_owned.epoch))?;
         let mut has_hint = false;
         for &target in non_owned.hint_targets {
             let hint = HintKey { target, partition, row: row.clone() };
@@ -66,7 +66,7 @@ impl Replica {
                 return Ok(RowUpdate { batch, outcome: true });
             };
             let is_needed = self.has_other_hint(&hint_key.row, hint_key.partition, non_owned)?;
-            if is_needed && !is_planted(Mutation::GuestForOneOnly) {
+            if is_needed && !has_bug("guest-for-one-only") {
                 probe::sometimes("a hinted row is retained for another replica");
             } else {
                 self.remove(&hint_key.row, hint_key.partition, stored, &mut batch)?;

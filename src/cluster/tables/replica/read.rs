@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
 
@@ -66,7 +66,8 @@ impl Replica {
     }
 
     /// Reads a row like [`Replica::fetch`], and also validates records that embed client data (KV
-    /// values and object versions). A corrupt record returns an error and is queued for repair.
+    /// values and object versions). A corrupt record is queued for repair, and returns an error
+    /// unless it is a version whose data is beyond repair. That record is returned without the data.
     /// Records of other tables are validated when the caller decodes them.
     ///
     /// # Errors
@@ -85,7 +86,8 @@ impl Replica {
             && let Err(error) = self.schema(row.table)?.record_info(record)
         {
             self.damage.rows.enqueue(row, partition);
-            return Err(error.into());
+            let record = self.without_lost_data(row, record).ok_or(error)?;
+            return Ok(RowContents { record: Some(record), inline: Bytes::new() });
         }
         Ok(contents)
     }
@@ -126,12 +128,12 @@ impl Replica {
                 return Ok(RowContents { record: Some(record), inline: Bytes::new() });
             };
             let inline = self.rows.get(Family::Inline, &key)?.unwrap_or_default();
-            let unchecked = is_planted(Mutation::InlineUnchecked);
+            let unchecked = has_bug("inline-unchecked");
             if check_inline(Some(info), &inline).is_ok() || unchecked {
                 return Ok(RowContents { record: Some(record), inline });
             }
         }
-        if is_planted(Mutation::DamageIsAbsence) {
+        if has_bug("damage-is-absence") {
             return Ok(RowContents::default());
         }
         Err(ReplicationError::Damaged(format!(

@@ -44,12 +44,14 @@ impl ReplicaSet {
     /// Returns the replica set like [`ReplicaSet::of`], but includes incoming and outgoing
     /// replicas.
     #[must_use]
-    pub fn with_guests(layout: &Layout, partition: Partition) -> Self {
+    #[doc(hidden)]
+    pub fn with_moving_replicas(layout: &Layout, partition: Partition) -> Self {
         let before = layout
-            .shift(partition)
+            .reassignment(partition)
             .map(|reassignment| &reassignment.before[..])
             .unwrap_or_default();
-        let target = layout.course().goal.as_ref().map(|target| target.preference_list(partition));
+        let target =
+            layout.rebalance().goal.as_ref().map(|target| target.preference_list(partition));
         // For a ring partition, every listed node is a replica at some replication factor.
         let incoming = target.iter().flat_map(|list| list.owners(usize::MAX)).copied().enumerate();
         let outgoing = before.iter().map(|assignment| assignment.node).enumerate();
@@ -58,10 +60,15 @@ impl ReplicaSet {
         Self { transitional, ..Self::of(layout, partition) }
     }
 
+    #[doc(hidden)]
+    pub fn with_guests(layout: &Layout, partition: Partition) -> Self {
+        Self::with_moving_replicas(layout, partition)
+    }
+
     /// Returns the metadata voters, which decide the rows of fully replicated tables.
     #[must_use]
     pub fn of_metadata_voters(layout: &Layout) -> Self {
-        let voters = layout.deciders();
+        let voters = layout.voters();
         let (epoch, nodes) = (voters.shift.epoch, PreferenceList::new(voters.nodes.into_iter()));
         Self { epoch, nodes, placement: Placement::AllMembers, transitional: Vec::new() }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::merkle::{Leaf, RowHash};
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family};
@@ -79,7 +79,7 @@ pub(crate) fn record_of(value: &Bytes) -> Bytes {
 }
 
 /// Returns the record in a stored value as a slice.
-pub(crate) fn record_in(value: &[u8]) -> &[u8] {
+pub fn record_in(value: &[u8]) -> &[u8] {
     value.get(1..).unwrap_or_default()
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn update_merkle_tree(
     partition: Partition,
     (before, after): (Option<&[u8]>, Option<&[u8]>),
 ) {
-    if row.table.is_full_copy() || is_planted(Mutation::LeafLeftBehind) {
+    if row.table.is_full_copy() || has_bug("leaf-left-behind") {
         return;
     }
     let mut sums: BTreeMap<(u8, TreeEntry), u128> = BTreeMap::new();

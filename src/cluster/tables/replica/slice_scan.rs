@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use bytes::{Bytes, BytesMut};
 
 use quorate_base::env::metrics;
-use quorate_base::ring::{Partition, ShardSegment};
+use quorate_base::ring::{Partition, ScanRange};
 use quorate_store::{KeyRange, Rows, ScanCache, StoreError, Visit};
 
 use super::digest::digest_of;
@@ -115,17 +115,27 @@ impl Replica {
         self.fold_ranges(table, prefix.len(), vec![KeyRange::prefix(prefix)], visit).await
     }
 
-    /// Works like [`Replica::fold_slice_rows`] for one segment of an index shard.
+    /// Works like [`Replica::fold_slice_rows`] for one scan range of an index shard.
+    #[doc(hidden)]
+    pub async fn fold_scan_range<T: Default + Send + 'static>(
+        &self,
+        table: TableId,
+        scan_range: &ScanRange,
+        visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let sort_offset = stored_key(scan_range.partition, &scan_range.routing, b"").len();
+        let ranges = KeyIntervals::of_scan_range(scan_range, table).stored_ranges(b"");
+        self.fold_ranges(table, sort_offset, ranges, visit).await
+    }
+
     #[doc(hidden)]
     pub async fn fold_segment<T: Default + Send + 'static>(
         &self,
         table: TableId,
-        segment: &ShardSegment,
+        scan_range: &ScanRange,
         visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
     ) -> Result<T, StoreError> {
-        let sort_offset = stored_key(segment.partition, &segment.routing, b"").len();
-        let ranges = KeyIntervals::of_segment(segment, table).stored_ranges(b"");
-        self.fold_ranges(table, sort_offset, ranges, visit).await
+        self.fold_scan_range(table, scan_range, visit).await
     }
 
     async fn fold_ranges<T: Default + Send + 'static>(

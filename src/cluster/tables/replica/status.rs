@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::membership::{DataDirectoryState, LayoutHolder};
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{PartitionVoteState, VoteMemory};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_store::{KeyRange, Rows};
 
@@ -69,7 +69,7 @@ impl LocalStatus {
         let memory = match directory {
             DataDirectoryState::Whole => VoteMemory::Whole,
             DataDirectoryState::Rebuilding => {
-                floors.begin_anew().await?;
+                floors.record_rejoin().await?;
                 VoteMemory::Lost
             }
         };
@@ -101,10 +101,9 @@ impl LocalStatus {
     /// Returns the status of the local replica of a partition.
     #[must_use]
     pub fn of(&self, partition: Partition) -> PartitionStatus {
-        let is_joining =
-            self.tenures.joining(partition).is_some() && !is_planted(Mutation::NewcomerCounts);
+        let is_joining = self.tenures.joining(partition).is_some() && !has_bug("newcomer-counts");
         let is_caught_up = self.rebuilt.has(partition) && !is_joining;
-        let counts = match is_caught_up || is_planted(Mutation::CountRebuilding) {
+        let counts = match is_caught_up || has_bug("count-rebuilding") {
             true => QuorumStatus::Counted,
             false => QuorumStatus::Rebuilding,
         };

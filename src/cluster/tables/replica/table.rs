@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{HybridTime, Stamp};
 use quorate_base::codec::{Crc32c, Format, FormatError, decode_format};
 use quorate_base::consensus::{Ballot, Lineage};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_store::Family;
 
 use super::error::ReplicationError;
@@ -184,7 +184,7 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
     fn merge(self, other: Self) -> Self {
         let version = self.version().clone().merge(other.version().clone());
         let greater = self.version().order() >= other.version().order();
-        let greater = greater != is_planted(Mutation::OlderWins);
+        let greater = greater != has_bug("older-wins");
         let mut winner = if greater { self } else { other };
         winner.set_version(version);
         winner

@@ -55,15 +55,16 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Descent, Partition};
-use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
+use quorate_store::{Batch, Family, KeyRange, OfflineMeta, Rows, StoreError, Visit};
 
 use super::error::ReplicationError;
 use super::hooks::{Guard, IncomingWrite, Verdict, WritePurpose};
 use super::node_context::NodeContext;
 use super::purge_watermarks::PurgeWatermarks;
+use super::table::TableId;
 
 const PREFIX: &[u8] = b"floor|";
 
@@ -126,6 +127,17 @@ fn key_of(partition: Partition) -> Vec<u8> {
     [PREFIX, &partition.to_be_bytes()].concat()
 }
 
+/// Returns a purge watermark of a stopped node, if it has a readable one.
+#[must_use]
+pub fn stored_watermark(
+    meta: &OfflineMeta,
+    partition: Partition,
+    table: TableId,
+) -> Option<HybridTime> {
+    let stored = meta.get(Family::Local, &key_of(partition)).ok()??;
+    Some(decode_format::<Watermark>(&stored).ok()?.watermarks().of(table))
+}
+
 impl Watermarks {
     /// Loads the stored fences and watermarks.
     ///
@@ -137,7 +149,7 @@ impl Watermarks {
         rows.meta().scan(Family::Local, &KeyRange::prefix(PREFIX), &mut |key, value| {
             let partition = key.last_chunk::<4>().copied().map(Partition::from_be_bytes);
             match (partition, decode_format::<Watermark>(value)) {
-                _ if is_planted(Mutation::ForgetFloors) => {}
+                _ if has_bug("forget-floors") => {}
                 (Some(partition), Ok(watermark)) => drop(by_partition.insert(partition, watermark)),
                 (_, Err(error)) => corruption = Some(error),
                 (None, Ok(_)) => {}
@@ -160,13 +172,19 @@ impl Watermarks {
     ///
     /// # Errors
     /// Returns an error if the time cannot be stored.
-    pub async fn begin_anew(&self) -> Result<(), ReplicationError> {
+    #[doc(hidden)]
+    pub async fn record_rejoin(&self) -> Result<(), ReplicationError> {
         let HybridTime(now) = self.context.now();
         let mut batch = Batch::new();
         batch.put(Family::Local, REJOINED_KEY, now.to_le_bytes().to_vec());
         self.rows.commit(batch).await?;
         self.rejoined_at.store(now, Ordering::Release);
         Ok(())
+    }
+
+    #[doc(hidden)]
+    pub async fn begin_anew(&self) -> Result<(), ReplicationError> {
+        self.record_rejoin().await
     }
 
     /// Returns the time at which this node rejoined after losing its data directory. The result is
@@ -306,15 +324,14 @@ impl Guard for Watermarks {
             return Ok(Verdict::Take);
         }
         let watermark = self.of(incoming.partition);
-        let is_fenced =
-            |begun: HybridTime| begun <= watermark.fence && !is_planted(Mutation::IgnoreFence);
+        let is_fenced = |begun: HybridTime| begun <= watermark.fence && !has_bug("ignore-fence");
         // If the write is also behind the fence, report that error below instead. It is permanent,
         // so the caller can stop retrying.
         if incoming
             .purpose
             .begun()
             .is_some_and(|begun| begun <= self.rejoined_at() && !is_fenced(begun))
-            && !is_planted(Mutation::ForgetFloors)
+            && !has_bug("forget-floors")
         {
             probe::sometimes("a wiped node rejects a request that started before it rejoined");
             let reason = "this node lost its data directory after the request started".to_owned();
@@ -331,7 +348,7 @@ impl Guard for Watermarks {
         if let Some(begun) = incoming.purpose.begun() {
             let timestamp = incoming.stamp.map_or_else(|| self.context.now(), |stamp| stamp.time);
             let late = begun <= watermark.fence || timestamp <= watermark.fence;
-            if late && !is_planted(Mutation::IgnoreFence) {
+            if late && !has_bug("ignore-fence") {
                 probe::sometimes("a fence rejects a late write");
                 let reason = "it started before the partition's write fence";
                 return Err(ReplicationError::TooLate(reason.to_owned()));
@@ -350,7 +367,7 @@ impl Guard for Watermarks {
             _ => HybridTime::default(),
         };
         let purged = watermark.watermarks().of(incoming.row.table);
-        if sender_watermark >= purged || is_planted(Mutation::IgnoreFloors) {
+        if sender_watermark >= purged || has_bug("ignore-floors") {
             return Ok(Verdict::Take);
         }
         let old = incoming.stamp.is_some_and(|stamp| stamp.time <= purged);
@@ -536,7 +553,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let watermarks = open(directory.path()).await;
         let before = watermarks.context.now().millis();
-        watermarks.begin_anew().await.unwrap();
+        watermarks.record_rejoin().await.unwrap();
         drop(watermarks);
 
         let watermarks = open(directory.path()).await;

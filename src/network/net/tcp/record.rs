@@ -7,6 +7,8 @@
 //! XORed with the record sequence number. The additional authenticated data is the header and the
 //! stream id. Records are larger than TLS records, so that an entire chunk can be decrypted in the
 //! buffer that it was read into.
+//!
+//! TLS itself would limit records to 16 KiB, and rustls would copy each record several times.
 
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 

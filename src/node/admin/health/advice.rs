@@ -7,10 +7,11 @@
 //!    whether it needs `--force`.
 //! 3. Advice never suggests starting a node that the current membership change has declared lost,
 //!    unless the change cannot proceed without that node.
+//! 4. Advice never suggests emptying a directory that may hold the only replica of some data.
 
 use std::collections::BTreeSet;
 
-use quorate_admin::admin_api::{DiskState, Finding, MemberState, NodeStatus};
+use quorate_admin::admin_api::{DiskState, Finding, MemberState, NodeStatus, StorageServer};
 use quorate_base::consensus::majority;
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
@@ -18,6 +19,8 @@ use quorate_cluster::membership::Liveness;
 use quorate_topology::{HealingMember, PlanProgress};
 
 use super::codes::HealthCode;
+use super::disks::BEING_RESTORED;
+use super::servers::{disk_named, outage, return_step, subject};
 
 /// The recovery procedure that needs no majority and works for any number of lost nodes.
 const REBUILD_ADVICE: &str = "start it with an empty data directory and the same node.name, either after running 'quorate \
@@ -46,6 +49,8 @@ pub(crate) struct FailureState<'a> {
     missing_voters: Vec<&'a NodeStatus>,
     /// The self-healing state of the members.
     healing: &'a [HealingMember],
+    /// The servers whose nodes are reported as disks.
+    servers: &'a [StorageServer],
     /// Whether this node reaches at most half of the members, so the fault may be on its own side.
     may_be_isolated: bool,
 }
@@ -56,8 +61,8 @@ fn names(nodes: &[&NodeStatus]) -> String {
 
 impl<'a> FailureState<'a> {
     pub(crate) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
-        let voters = layout.map(|layout| layout.deciders().nodes).unwrap_or_default();
-        let lost = layout.map(|layout| layout.course().lost.clone()).unwrap_or_default();
+        let voters = layout.map(|layout| layout.voters().nodes).unwrap_or_default();
+        let lost = layout.map(|layout| layout.rebalance().lost.clone()).unwrap_or_default();
         Self::from_voters(nodes, &voters, &lost)
     }
 
@@ -87,6 +92,7 @@ impl<'a> FailureState<'a> {
             declared_lost,
             missing_voters,
             healing: &[],
+            servers: &[],
         }
     }
 
@@ -95,15 +101,36 @@ impl<'a> FailureState<'a> {
         Self { healing, ..self }
     }
 
+    /// Makes the findings and the advice name the disks of `servers` instead of their nodes.
+    pub(crate) fn with_servers(self, servers: &'a [StorageServer]) -> Self {
+        Self { servers, ..self }
+    }
+
     fn isolation_caveat(&self) -> &'static str {
-        if self.may_be_isolated { ISOLATION_ADVICE } else { "" }
+        // The network does not explain a disk whose server is reachable.
+        let is_remote = |node: &&NodeStatus| {
+            disk_named(self.servers, &node.name).is_none_or(|(server, _)| !server.is_up())
+        };
+        if self.may_be_isolated && self.down.iter().any(is_remote) { ISOLATION_ADVICE } else { "" }
     }
 
     /// Returns the step that brings back the members that are down, or `None` if there are none.
     fn start_members(&self) -> Option<String> {
-        let (names, caveat) = (names(&self.down), self.isolation_caveat());
-        (!self.down.is_empty())
-            .then(|| format!("{caveat}start {names}; if a node's data is lost, {REBUILD_ADVICE}"))
+        let (mut steps, mut nodes) = (Vec::new(), Vec::new());
+        for &node in &self.down {
+            match disk_named(self.servers, &node.name) {
+                Some((server, disk)) => steps.push(return_step(server, disk)),
+                None => nodes.push(node),
+            }
+        }
+        steps.dedup();
+        if !nodes.is_empty() {
+            steps.push(format!(
+                "start {}; if a node's data is lost, {REBUILD_ADVICE}",
+                names(&nodes)
+            ));
+        }
+        (!steps.is_empty()).then(|| format!("{}{}", self.isolation_caveat(), steps.join("; and ")))
     }
 
     /// Returns the step that restores a majority of the metadata voters, or `None` if a majority is
@@ -126,13 +153,23 @@ impl<'a> FailureState<'a> {
     /// Returns the findings about members that are down and about the metadata voters. `loses_data`
     /// returns whether removing a node without its data would lose acknowledged writes.
     pub(crate) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
-        let down = self.down.iter().map(|node| {
+        let mut reported = BTreeSet::new();
+        let distinct = self.down.iter().filter(|node| {
+            disk_named(self.servers, &node.name)
+                .is_none_or(|(server, _)| server.is_up() || reported.insert(server.name.clone()))
+        });
+        let down = distinct.map(|node| {
             // A member that is blocked or out has a finding of its own, with the explanation.
             let member = self.healing.iter().find(|it| {
                 it.node_id == node.node_id && !it.is_blocked && it.out_since_unix_ms.is_none()
             });
             let explanation = member.and_then(|member| member.explanation.as_ref());
             let explanation = explanation.map(|text| format!("; {text}")).unwrap_or_default();
+            if let Some((server, disk)) = disk_named(self.servers, &node.name) {
+                let (code, summary) = outage(server, disk);
+                let next = format!("{}{}", self.isolation_caveat(), return_step(server, disk));
+                return code.finding(summary + &explanation, next);
+            }
             let summary = format!("node {} ({}) is down{explanation}", node.name, node.address);
             let next = format!(
                 "{}start node {} if it is not running, and check its log; if its data is lost, {}",
@@ -219,6 +256,34 @@ impl<'a> FailureState<'a> {
     }
 }
 
+/// Corrects the findings that assume other replicas, for the nodes whose names `is_last_replica`
+/// accepts.
+pub(crate) fn protect_last_replicas(
+    findings: &mut [Finding],
+    is_last_replica: &dyn Fn(&str) -> bool,
+) {
+    for finding in findings {
+        let first = match HealthCode::of(finding) {
+            Some(HealthCode::DiskStopped) => "check the log and the disk, then restart the node",
+            Some(HealthCode::DataDamaged) => "keep all nodes running, and check the disks",
+            Some(HealthCode::DiskFailed | HealthCode::DiskMissing) => "",
+            _ => continue,
+        };
+        if !subject(&finding.summary).is_some_and(is_last_replica) {
+            continue;
+        }
+        if first.is_empty() {
+            let warning = "; keep the disk, because it may hold the only copy of some data";
+            finding.summary = finding.summary.replace(BEING_RESTORED, warning);
+        } else {
+            finding.next = format!(
+                "{first}; erase nothing, because some data may have no other replica; if the fault \
+                 remains, stop the node and export its data with 'quorate salvage'"
+            );
+        }
+    }
+}
+
 /// Returns a finding if the running plan makes no progress.
 pub(crate) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
     let summary = format!(
@@ -234,7 +299,8 @@ pub(crate) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{FailureState, HealthCode, ISOLATION_ADVICE};
+    use super::{FailureState, HealthCode, ISOLATION_ADVICE, protect_last_replicas};
+    use crate::admin::health::servers::tests::server;
     use quorate_admin::admin_api::NodeStatus;
     use quorate_base::types::NodeId;
 
@@ -281,6 +347,32 @@ mod tests {
         for blocked in [nodes(2, &[2]), nodes(3, &[2, 3]), nodes(5, &[4, 5]), one_non_voting] {
             assert!(!advises_replacement(&blocked), "{blocked:?}");
         }
+    }
+
+    #[test]
+    fn a_server_that_is_down_is_one_finding() {
+        let nodes = nodes(5, &[1, 2]);
+        let codes = |states: &[&str]| -> Vec<String> {
+            let servers = [server(states)];
+            let state = FailureState::from_voters(&nodes, &[id(5)], &BTreeSet::new());
+            let findings = state.with_servers(&servers).findings(&|_| false);
+            findings.into_iter().map(|finding| finding.code).collect()
+        };
+
+        assert_eq!(codes(&["down", "down"]), ["SERVER_DOWN"]);
+        assert_eq!(codes(&["missing", "failed", "ok"]), ["DISK_DOWN", "DISK_DOWN"]);
+    }
+
+    #[test]
+    fn the_last_replica_is_salvaged_and_not_rebuilt() {
+        let mut findings = ["n1", "n2"].map(|name| {
+            HealthCode::DiskStopped.finding(format!("failed on node {name}, which"), "rebuild")
+        });
+
+        protect_last_replicas(&mut findings, &|name| name == "n1");
+
+        assert!(findings[0].next.ends_with("'quorate salvage'"), "{findings:?}");
+        assert_eq!(findings[1].next, "rebuild");
     }
 
     #[test]

@@ -12,8 +12,9 @@
 //! - *A replica is up, but is joining or being rebuilt.* It does not count toward any quorum of
 //!   that partition.
 //! - *A bucket has ranges.* Each range is evaluated with its own replicas and its bucket's level. A
-//!   bucket whose shards have all left the ring needs no quorum there: any one replica serves a
-//!   body, and the object health check reports the bodies that cannot be read.
+//!   bucket whose shards have all left the ring needs no quorum there for reads: any one replica
+//!   serves a body, and the object health check reports the bodies that cannot be read. A new body
+//!   avoids the ring partitions without a quorum, so those count only once they are half of the ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,6 +75,10 @@ impl PartitionShortfall {
         self.partitions.len()
     }
 
+    pub(crate) fn range_count(&self) -> usize {
+        self.partitions.iter().filter(|partition| partition.is_range()).count()
+    }
+
     fn named(&self, name: &dyn Fn(NodeId) -> String) -> QuorumShortfall {
         QuorumShortfall {
             partitions: self.partitions.iter().map(|partition| partition.as_u32()).collect(),
@@ -104,6 +109,8 @@ pub(crate) struct QuorumRequirements {
     pub(crate) majorities: BTreeSet<usize>,
     /// The replication factor and the consistency level of each bucket.
     pub(crate) levels: BTreeSet<(usize, Level)>,
+    /// The same for the buckets that have only their bodies on the ring.
+    pub(crate) bodies: BTreeSet<(usize, Level)>,
     /// The requirements of each range, which replace those of the ring. The ranges of deleted
     /// buckets have no entry.
     pub(crate) ranges: BTreeMap<Partition, Vec<RangeQuorum>>,
@@ -122,9 +129,29 @@ impl RangeQuorum {
         QuorumRequirements {
             majorities: self.needs_majority.then_some(self.replicas).into_iter().collect(),
             levels: BTreeSet::from([(self.replicas, self.level)]),
-            ranges: BTreeMap::new(),
+            ..QuorumRequirements::default()
         }
     }
+}
+
+/// Returns the requirements of the buckets whose new bodies may find no partition with a write
+/// quorum. A write tries 16 random partitions.
+fn blocked_bodies(
+    layout: &Layout,
+    requirements: &QuorumRequirements,
+    ability_of: &dyn Fn(&NodeId) -> NodeAbility,
+) -> QuorumRequirements {
+    let is_blocked = |&(n, level): &(usize, Level)| {
+        let unwritable = layout.ring_partitions().filter(|partition| {
+            let set = ReplicaSet::of(layout, *partition);
+            let serving = if level.is_sloppy() { set.all() } else { set.owners(n) };
+            let writable = serving.iter().filter(|it| ability_of(it) >= NodeAbility::NonVoting);
+            writable.count() < level.writes(set.owners(n).len())
+        });
+        2 * unwritable.count() >= layout.ring_partitions().count()
+    };
+    let levels = requirements.bodies.iter().copied().filter(is_blocked).collect();
+    QuorumRequirements { levels, ..QuorumRequirements::default() }
 }
 
 /// Evaluates the quorums of every partition. `ability_of` returns the ability of a member.
@@ -142,6 +169,7 @@ pub(crate) fn availability(
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
     let largest_factor =
         requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+    let bodies = blocked_bodies(layout, requirements, &of_member);
     for partition in layout.all_partitions() {
         let replica_set = ReplicaSet::of(layout, partition);
         let of_replica = |node: &NodeId| {
@@ -151,6 +179,7 @@ pub(crate) fn availability(
         let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
         if !partition.is_range() {
             availability.evaluate(partition, &nodes, requirements);
+            availability.evaluate(partition, &nodes, &bodies);
         }
         let quorums = requirements.ranges.get(&partition).map_or(&[][..], Vec::as_slice);
         for range in quorums {
@@ -247,6 +276,8 @@ impl Node {
                 majority_factors(on_ring.iter().map(|it| (it.n, it.level, it.settings.kv)));
             requirements.levels = on_ring.iter().map(|it| (usize::from(it.n), it.level)).collect();
         }
+        let levels: BTreeSet<_> = buckets.iter().map(|it| (usize::from(it.n), it.level)).collect();
+        requirements.bodies = &levels - &requirements.levels;
         let needs = |it: &BucketRecord| {
             (it.n, it.level, !it.level.is_sloppy() || it.settings.kv == KvMode::Strong)
         };
@@ -483,5 +514,19 @@ mod tests {
             summary.ends_with(": 0, 1, 2, 3, 4, 5, 6, 7 and 8 more, waiting for n1, n3"),
             "{summary}"
         );
+    }
+
+    #[test]
+    fn bodies_need_ring_quorums_once_writes_cannot_avoid_the_failures() {
+        let unwritable = |down: &[u8], n: usize, level| {
+            let requirements =
+                QuorumRequirements { bodies: BTreeSet::from([(n, level)]), ..<_>::default() };
+            evaluate_cluster(down, &requirements, &UncountedReplicas::new()).unwritable.count()
+        };
+
+        assert_eq!(unwritable(&[1, 2], 3, Level::Strong), 16);
+        assert_eq!(unwritable(&[1, 2], 3, Level::Eventual), 0);
+        assert_eq!(unwritable(&[1], 1, Level::Strong), 8, "node 1 has half of the ring");
+        assert_eq!(unwritable(&[2], 1, Level::Strong), 0, "most of the ring remains");
     }
 }

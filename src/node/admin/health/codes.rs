@@ -9,6 +9,8 @@ use quorate_admin::admin_api::{CREDENTIALS_SEALED, Finding, HealthLevel, READ_ON
 /// The health level at which a code is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {
+    /// A risk that the operator may have chosen. It affects neither health nor exit codes.
+    Notice,
     Warning,
     Critical,
     /// A warning that becomes critical under a condition which the code's meaning states.
@@ -93,8 +95,8 @@ health_codes! {
         action: "Delete objects, add nodes, or raise the capacity with \
             `quorate layout stage set NAME --capacity SIZE` and `quorate layout commit`.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Warning,
-        meaning: "The TLS certificate of the queried node has expired, expires within a week, or is \
-            not valid yet.",
+        meaning: "The TLS certificate of the queried node has expired, is not valid yet, or has \
+            less than a week and less than a quarter of its lifetime left.",
         action: "Renew the files in `s3.tls_cert` and `s3.tls_key`, then send `SIGHUP` to the node.";
     ClassesDiffer = "CLASSES_DIFFER", Warning,
         meaning: "The nodes have different settings for a storage class. The class uses its default \
@@ -107,7 +109,8 @@ health_codes! {
             them.";
     ClassZoneUnsafe = "CLASS_ZONE_UNSAFE", Warning,
         meaning: "The erasure code of a storage class would not survive the loss of a zone, because \
-            one zone would hold more fragments than the code can lose.",
+            one zone would hold more fragments than the code can lose. Within a single zone, the \
+            codes that end in `ZONE_UNSAFE` refer to servers.",
         action: "Configure the code that the finding suggests on all nodes, and restart them one at \
             a time. Stored objects are then re-encoded in the background.";
     ClockSkew = "CLOCK_SKEW", Warning,
@@ -127,13 +130,21 @@ health_codes! {
     DataDamaged = "DATA_DAMAGED", Warning,
         meaning: "A node has found corrupt, truncated or missing data on its disks, and has not \
             repaired it yet.",
-        action: "Keep all nodes running, and check the disks of that node. Rebuild the node if a \
-            corrupt metadata block remains.";
+        action: "Keep all nodes running, and check the disks of that node. If a corrupt \
+            metadata block remains, rebuild the node from other replicas. Without other replicas, \
+            use `quorate salvage`.";
     DataLost = "DATA_LOST", Critical,
         meaning: "A partition lost all of its replicas, or the data of some objects is lost. Keys in \
             a lost partition return 404. The finding survives restarts until you acknowledge it.",
         action: "Run `quorate loss list`, restore the listed buckets from a backup, then run \
             `quorate loss acknowledge`.";
+    DisksShareDevice = "DISKS_SHARE_DEVICE", Notice,
+        meaning: "Several directories of a server are on one device, so they fail together.",
+        action: "Give each directory its own disk, or set `node.accept_no_redundancy`.";
+    DiskDown = "DISK_DOWN", Warning,
+        meaning: "A disk of a running server is missing, empty, hung, failed or still starting.",
+        action: "Mount the disk. If it is lost, mount a new disk in its place and run \
+            `quorate disk replace PATH` on that server.";
     DiskFailed = "DISK_FAILED", Warning,
         meaning: "One of a node's data disks has failed. The node restores that disk's data from \
             other replicas onto its remaining disks.",
@@ -180,8 +191,8 @@ health_codes! {
         meaning: "A write or fsync failed on a node. The node serves reads, but rejects writes until \
             it is restarted.",
         action: "Check the node's log and disk, then restart the node. If the log reports corrupt \
-            tables, stop the node, empty its data directory, run `quorate node rebuild NAME` on \
-            another member, and start the node.";
+            tables, rebuild the node from other replicas. Without other replicas, keep its \
+            directories and use `quorate salvage`.";
     DiskSyncSlow = "DISK_SYNC_SLOW", Warning,
         meaning: "For 20 seconds, every probe of a disk has taken at least 400 ms to fsync. Writes \
             are slow whenever their quorum needs this node.",
@@ -190,12 +201,17 @@ health_codes! {
         meaning: "A directory is listed in `node.disks`, but the node does not use it.",
         action: "Run `quorate disk list` to see the reason. Mount the correct, empty disk there and \
             run `quorate disk replace PATH`.";
+    FilterWildcardLiteral = "FILTER_WILDCARD_LITERAL", Notice,
+        meaning: "The key filter of a notification rule contains a `*` that matches only an asterisk, \
+            as in Amazon S3. The rule probably selects no events.",
+        action: "Remove the `*` from the filter, for example by changing the suffix `*.jpg` to `.jpg`.";
     DataDirectoryRolledBack = "FOLDER_ROLLED_BACK", Critical,
         meaning: "The queried node's data directory is older than the one that its peers last saw, \
             because a snapshot was restored or the disk lost fsynced writes. The node stops, \
             because it may have lost writes that it acknowledged.",
-        action: "Empty the node's data directory and every directory in `node.disks`, then start the \
-            node once with `--rebuild`.";
+        action: "If other nodes hold replicas, give the node an empty data directory and empty \
+            `node.disks`, and start it once with `--rebuild`. Otherwise, keep its directories and \
+            use `quorate salvage`.";
     HealingBlocked = "HEALING_BLOCKED", Warning,
         meaning: "A member has been down for longer than `repair.out_after`, but the cluster cannot \
             mark it out and restore its redundancy. The finding states the reason.",
@@ -231,6 +247,10 @@ health_codes! {
             use QUIC instead, which needs more CPU.",
         action: "Allow TCP on the peer port and keep other listeners off that port, or set \
             `peer.tcp = false`.";
+    MetadataBackupFailed = "METADATA_BACKUP_FAILED", Warning,
+        meaning: "A sole storage node cannot back up its metadata to another disk. It retries every \
+            five minutes.",
+        action: "Remove the cause that the finding names, or change `node.metadata_backup_dir`.";
     MetadataNarrow = "METADATA_NARROW", Warning,
         meaning: "A bucket has fewer metadata replicas than its erasure code needs, so its \
             objects become unavailable after fewer failures. The finding states the reason.",
@@ -265,7 +285,8 @@ health_codes! {
             disk is not mounted, mount the disk and restart the node. Shut down a removed node.";
     NotVerified = "NOT_PROVEN", Warning,
         meaning: "Some partitions have not been verified in sync within three times \
-            `repair.interval`, or since one of their replicas restarted.",
+            `repair.interval`, or since one of their replicas restarted. A new sole server or a cluster \
+            without buckets has two minutes for its first verification.",
         action: "Start any node that is down, then run `quorate repair start --wait`.";
     NoLayout = "NO_LAYOUT", Critical,
         meaning: "The cluster has not been initialized and serves no requests.",
@@ -275,6 +296,10 @@ health_codes! {
             credentials cannot be changed.",
         action: "Start the nodes that the finding names. Rebuild any node whose data is lost with \
             `quorate node rebuild NAME`, which needs no quorum.";
+    NoRedundancy = "NO_REDUNDANCY", Notice,
+        meaning: "The only storage node has several disks, and the failure of any of them loses data.",
+        action: "Add nodes, replace the node with a server that runs one node for each disk, or set \
+            `node.accept_no_redundancy`.";
     NoStrongQuorum = "NO_STRONG_QUORUM", Critical,
         meaning: "In some partitions, fewer than a majority of the replicas can vote in Paxos rounds. \
             Requests for `strong` keys in those partitions return 503.",
@@ -294,7 +319,8 @@ health_codes! {
             returns. GET requests for them return 503.",
         action: "Run `quorate object list --lost`, then upload each object again or delete it.";
     ObjectsUnreadable = "OBJECTS_UNREADABLE", Critical,
-        meaning: "Some objects cannot be read because nodes or disks are down.",
+        meaning: "Some objects cannot be read because nodes or disks are down, or because \
+            their only copy is on a disk that was replaced or retired.",
         action: "Bring back those nodes and disks. `quorate object list --unreadable` lists the \
             objects.";
     ObjectsZoneUnsafe = "OBJECTS_ZONE_UNSAFE", Warning,
@@ -344,6 +370,10 @@ health_codes! {
             differs. The finding is critical on the node whose secret is wrong.",
         action: "Restart the misconfigured nodes with the secret of the other members. During a \
             rotation, also set the old secret as `cluster.previous_secret`.";
+    ServerDown = "SERVER_DOWN", Warning,
+        meaning: "No disk of a server is reachable.",
+        action: "Start the server and check its log. If its disks are lost, run \
+            `quorate node rebuild SERVER` and start it with new disks.";
     SiteChangesLost = "SITE_CHANGES_LOST", Warning,
         meaning: "Another site was promoted to principal by force, and did not have the latest \
             changes to buckets, identities or settings. This site has discarded those changes. \
@@ -385,11 +415,19 @@ health_codes! {
             seconds, and heals it automatically.",
         action: "Repair the disks of the target. If the finding stays, run \
             `quorate replication verify BUCKET --repair`.";
+    TargetDiffers = "TARGET_DIFFERS", Warning,
+        meaning: "A verification found missing or different objects at a replication target.",
+        action: "Run `quorate replication verify BUCKET --repair`.";
     TargetFailing = "TARGET_FAILING", Warning,
         meaning: "Deliveries to a target or a site fail, and a change has been pending for more than \
             10 seconds. Pending changes are retried and are not lost.",
         action: "Run `quorate target test NAME`. Repair the target, or correct its address or secret \
             with `quorate target set NAME`.";
+    TargetIncomplete = "TARGET_INCOMPLETE", Warning,
+        meaning: "The replication of a change failed permanently, and no verification has been clean \
+            since.",
+        action: "Correct the cause, or exclude the objects from the rule. Then run \
+            `quorate replication verify BUCKET --repair` until nothing differs.";
     TargetLagging = "TARGET_LAGGING", Warning,
         meaning: "A change has been pending for a target or a site for more than 5 minutes, although \
             recent deliveries succeeded.",
@@ -465,6 +503,7 @@ impl HealthCode {
     ) -> Finding {
         let level = match self.severity() {
             Severity::Critical => HealthLevel::Critical,
+            Severity::Notice => HealthLevel::Ok,
             Severity::Warning => HealthLevel::Warn,
             Severity::Conditional => level,
         };

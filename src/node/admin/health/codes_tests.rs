@@ -20,6 +20,8 @@ The cluster's health is the severity of its worst finding:
 - `HEALTH_WARN`: data can be read and written, but something needs attention.
 - `HEALTH_CRITICAL`: some data cannot be read or written.
 
+A notice affects neither the health nor the exit code, and is listed in `storage.notices`.
+
 | Code | Severity | Meaning | Action |
 |---|---|---|---|
 ";
@@ -29,6 +31,7 @@ fn health_code_reference_is_up_to_date() {
     let mut page = INTRODUCTION.to_owned();
     for code in HealthCode::ALL {
         let severity = match code.severity() {
+            Severity::Notice => "notice",
             Severity::Warning => "warning",
             Severity::Critical => "critical",
             Severity::Conditional => "warning or critical",

@@ -46,7 +46,7 @@ impl Node {
     }
 
     fn publish_damage(&self, published: &mut String) {
-        let (replica, hints) = (self.coordinator.replica(), self.coordinator.kept().figures());
+        let (replica, hints) = (self.coordinator.replica(), self.coordinator.hint_ledger().stats());
         let counts = [
             ("segment", self.blobs.segments().suspect_count() as u64),
             ("extent", self.blobs.corrupt_extents() as u64),

@@ -3,8 +3,8 @@
 
 use crate::admin::status::name_of;
 use crate::disk_probe::report::StallReport;
-use crate::disk_watcher::FULL_DIRECTORY;
-use crate::disks::{CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, REACHED, WORST_DISK};
+use crate::storage::disk_watcher::FULL_DIRECTORY;
+use crate::storage::disks::{CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, REACHED, WORST_DISK};
 use quorate_admin::admin_api::{DiskState, Finding, NodeStatus};
 use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_store::{DiskCondition, DiskDetails};
@@ -13,6 +13,9 @@ use super::codes::HealthCode;
 
 /// Maximum length in bytes of a directory path in a gossip value.
 const PATH_BYTES_MAX: usize = 200;
+
+/// The progress of a failed or missing disk, provided that its data has other replicas.
+pub(super) const BEING_RESTORED: &str = "; its data is being restored onto the other disks";
 
 /// A disk problem: its health code, its description and the operator's next step.
 pub(crate) struct DiskProblem {
@@ -98,9 +101,7 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
         DiskCondition::Failed | DiskCondition::Missing if is_restored => {
             "; its data has been restored onto the other disks"
         }
-        DiskCondition::Failed | DiskCondition::Missing => {
-            "; its data is being restored onto the other disks"
-        }
+        DiskCondition::Failed | DiskCondition::Missing => BEING_RESTORED,
         _ => "",
     };
     let more = match count {

@@ -1,8 +1,8 @@
 //! Health findings about fast and regular disks.
 
 use crate::admin::status::name_of;
-use crate::media::PublishedMedia;
 use crate::start::Node;
+use crate::storage::media::PublishedMedia;
 use quorate_admin::admin_api::Finding;
 use quorate_base::types::{ByteCount, Medium};
 use quorate_cluster::membership::{Liveness, PeerState};

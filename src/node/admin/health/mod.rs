@@ -19,6 +19,7 @@ mod placements;
 pub(super) mod ranges;
 pub(super) mod repair;
 mod secrets;
+pub(super) mod servers;
 mod sites;
 mod slow_disks;
 mod stalls;

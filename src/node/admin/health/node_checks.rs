@@ -4,7 +4,7 @@
 use crate::admin::status::name_of;
 use crate::start::Node;
 use crate::{federation, vault};
-use quorate_admin::admin_api::{DiskState, Finding, NodeStatus, RebuildProgress};
+use quorate_admin::admin_api::{DiskState, Finding, NodeStatus, RebuildProgress, StorageServer};
 use quorate_base::types::counted;
 use quorate_catalog::ClassFault;
 use quorate_cluster::membership::{Liveness, PeerState, facts, find_node_conflict};
@@ -21,13 +21,18 @@ pub(crate) fn rebuild_progress(peer: &PeerState) -> Option<RebuildProgress> {
 impl Node {
     /// Collects the findings that do not depend on quorums or on repair: secrets, rebuilds, disks,
     /// clocks, Vault, storage classes, nodes of other clusters and this node's data directory.
-    pub(crate) fn node_findings(&self, peers: &[PeerState], nodes: &[NodeStatus]) -> Vec<Finding> {
+    pub(crate) fn node_findings(
+        &self,
+        peers: &[PeerState],
+        nodes: &[NodeStatus],
+        servers: &[StorageServer],
+    ) -> Vec<Finding> {
         // A wrong secret comes first, because it causes other findings.
         let mut findings = self.secret_findings();
         findings.extend(nodes.iter().filter_map(rebuilding_finding));
         findings.extend(nodes.iter().filter_map(no_vote_finding));
         findings.extend(super::stalls::findings(peers));
-        findings.extend(super::links::findings(peers));
+        findings.extend(super::links::findings(peers, servers));
         findings.extend(disks::findings(peers));
         findings.extend(self.media_findings(peers));
         findings.extend(peers.iter().filter_map(super::slow_disks::finding));
@@ -51,6 +56,7 @@ impl Node {
         findings.extend(crate::audit::findings(peers));
         findings.extend(federation::findings(peers));
         findings.extend(peers.iter().filter_map(super::damage::finding));
+        findings.extend(peers.iter().filter_map(crate::metadata_backups::finding));
         findings.extend(self.target_findings());
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
@@ -70,8 +76,8 @@ impl Node {
             ));
         }
         if let Some(reason) = self.membership.verdict().borrow().clone() {
-            let next = "stop this node, empty its data directory and every directory in node.disks, and \
-                 start it once with --rebuild";
+            let next = "stop this node; if other nodes hold replicas, start it once with --rebuild on empty \
+                 directories; otherwise keep its directories and run 'quorate salvage'";
             findings.push(HealthCode::DataDirectoryRolledBack.finding(reason, next));
         }
         findings
@@ -185,11 +191,16 @@ impl Node {
                  'quorate transfers' shows the progress"
                 .to_owned(),
         };
-        if self.coordinator.layout().is_ok_and(|layout| !layout.course().healing.out.is_empty()) {
+        if self.coordinator.layout().is_ok_and(|layout| !layout.rebalance().healing.out.is_empty())
+        {
             next = format!("start, replace or remove the members that are out; then {next}");
         }
+        let is_one_zone = self.coordinator.layout().is_ok_and(|layout| {
+            layout.has_servers() && layout.members().windows(2).all(|it| it[0].zone == it[1].zone)
+        });
+        let domain = if is_one_zone { "server" } else { "zone" };
         let summary = format!(
-            "{} would not survive the loss of a zone, because one zone holds too many fragments",
+            "{} would not survive the loss of a {domain}, because one {domain} holds too many fragments",
             counted(objects, "erasure-coded object")
         );
         Some(HealthCode::ObjectsZoneUnsafe.finding(summary, next))

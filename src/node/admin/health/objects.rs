@@ -14,6 +14,7 @@ use quorate_admin::admin_api::{
 use quorate_admin::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
 use quorate_base::env::{deadline_in, log, timeout_at};
 use quorate_base::types::counted;
+use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Inventory, Level};
 use quorate_registry::{BucketRecord, ShardId};
 
@@ -22,6 +23,39 @@ use super::node_checks::abbreviated_list;
 
 /// The time for which a node with a hung disk waits for the state of repair.
 const HUNG_TIMEOUT: Duration = Duration::from_secs(3);
+
+const RETURN_ADVICE: &str = "bring back the nodes and disks that are down; 'quorate object list \
+     --unreadable' lists the objects, which you must restore or delete if a disk is gone";
+const FORMER_DISK_ADVICE: &str = "keep the former disk, which 'quorate salvage' may still read; upload \
+     again or delete the objects in 'quorate object list --unreadable'";
+
+/// The reason why objects are unreadable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outage {
+    Down,
+    /// Nothing is down, apart from a disk that the operator has given up.
+    FormerDisk,
+}
+
+impl Outage {
+    fn of(status: &ClusterStatus, tally: &Tally) -> Self {
+        let has = |code: HealthCode| status.health.findings.iter().any(|it| it.code == code.name());
+        let faults = [
+            HealthCode::DiskFailed,
+            HealthCode::DiskMissing,
+            HealthCode::DiskHung,
+            HealthCode::DiskStopped,
+            HealthCode::DiskUnused,
+            HealthCode::Rebuilding,
+        ];
+        let is_down = faults.into_iter().any(has)
+            || tally.shards.values().any(|shard| shard.is_offline)
+            || status.nodes.iter().any(|node| node.liveness == Liveness::Down);
+        // A healthy disk that is being drained causes no damage.
+        let is_given_up = has(HealthCode::DiskRetiring) && has(HealthCode::DataDamaged);
+        if is_given_up && !is_down { Self::FormerDisk } else { Self::Down }
+    }
+}
 
 impl Node {
     /// Returns the cluster status that `quorate status` shows.
@@ -68,6 +102,7 @@ impl Node {
     pub(crate) fn add_object_health(&self, status: &mut ClusterStatus, objects: &ClusterObjects) {
         let counts = counts_of(&objects.tally);
         status.objects = Some(counts);
+        let cause = Outage::of(status, &objects.tally);
         let health = &mut status.health;
         let states = [(counts.lost, "lost"), (counts.unreadable, "unreadable")];
         for (count, state) in states.into_iter().chain([(counts.degraded, "degraded")]) {
@@ -80,7 +115,14 @@ impl Node {
         // Lost data comes first among the critical findings, because starting nodes does not
         // restore it.
         health.findings.splice(0..0, data_lost_finding(&self.loss_report(objects)));
-        health.findings.extend(self.object_findings(&objects.tally, counts));
+        health.findings.extend(self.object_findings(&objects.tally, counts, cause));
+        if cause == Outage::FormerDisk && counts.unreadable > 0 {
+            let is_retiring =
+                |it: &&mut Finding| HealthCode::of(it) == Some(HealthCode::DiskRetiring);
+            for finding in health.findings.iter_mut().filter(is_retiring) {
+                FORMER_DISK_ADVICE.clone_into(&mut finding.next);
+            }
+        }
         health.findings.extend(possible_loss_finding(self.possible_losses(objects)));
         health.findings.sort_by_key(urgency);
         if let Some(worst) = health.findings.first() {
@@ -89,7 +131,7 @@ impl Node {
         }
     }
 
-    fn object_findings(&self, tally: &Tally, counts: ObjectCounts) -> Vec<Finding> {
+    fn object_findings(&self, tally: &Tally, counts: ObjectCounts, cause: Outage) -> Vec<Finding> {
         let buckets = |has: fn(&ShardTally) -> bool| {
             let shards = tally.shards.iter().filter(|(_, shard)| has(shard));
             let buckets =
@@ -116,12 +158,14 @@ impl Node {
             let shards = || format!("all keys of {}", counted(offline, "index shard"));
             affected.extend((offline > 0).then(shards));
             let names = buckets(|it| it.unreadable > 0 || it.is_offline);
-            let summary = format!(
-                "{} in {names} cannot be read because nodes or disks are down",
-                affected.join(" and ")
-            );
-            let next = "bring back the nodes and disks that are down; 'quorate object list \
-                 --unreadable' lists the objects, which you must restore or delete if a disk is gone";
+            let (cause, next) = match cause {
+                Outage::Down => ("nodes or disks are down", RETURN_ADVICE),
+                Outage::FormerDisk => {
+                    ("the data is on a disk that was replaced or retired", FORMER_DISK_ADVICE)
+                }
+            };
+            let summary =
+                format!("{} in {names} cannot be read because {cause}", affected.join(" and "));
             findings.push(HealthCode::ObjectsUnreadable.finding(summary, next));
         }
         if counts.degraded > 0 {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::start::Node;
 use quorate_admin::admin_api::Finding;
 use quorate_base::ring::{Layout, RANGES_MAX, SharedPool, SplitShard};
-use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::{
@@ -42,18 +42,26 @@ pub(crate) fn replicas_needed(layout: &Layout, bucket: &BucketRecord) -> usize {
 /// widening has added and that are still joining.
 fn counting_replicas(layout: &Layout, shards: &[SplitShard]) -> Option<usize> {
     let counts = shards.iter().flat_map(|shard| &shard.ranges).map(|range| {
-        let before = layout.shift(range.partition).map(|it| it.before.len()).filter(|it| *it > 0);
+        let before =
+            layout.reassignment(range.partition).map(|it| it.before.len()).filter(|it| *it > 0);
         usize::from(range.replicas).min(before.unwrap_or(usize::MAX))
     });
     counts.min()
 }
 
 /// Returns the number of metadata replicas that survive as many failures as those codes of a bucket
-/// that fit a cluster with `nodes` storage nodes. Only a sloppy quorum can do without a majority.
-fn replicas_for_codes(bucket: &BucketRecord, nodes: usize) -> usize {
+/// that fit the cluster. Only a sloppy quorum can do without a majority.
+fn replicas_for_codes(bucket: &BucketRecord, layout: &Layout) -> usize {
+    let nodes = layout.storage_nodes();
     let codes = bucket.settings.codes.iter().filter(|code| code.fragments() <= nodes);
     let replicas = codes.map(|code| 2 * code.parity() + 1).max().unwrap_or(0);
-    if bucket.level.is_sloppy() { replicas.min(nodes) } else { replicas }
+    match (bucket.level.is_sloppy(), layout.has_servers()) {
+        (true, _) => replicas.min(nodes),
+        // Servers use 2+2 on four disks by design, and their status shows the lower tolerance. An even
+        // number of replicas tolerates no more failures than the odd number below it.
+        (false, true) => replicas.min(nodes.saturating_sub(1) | 1),
+        (false, false) => replicas,
+    }
 }
 
 impl Node {
@@ -70,7 +78,7 @@ impl Node {
                 .unwrap_or(usize::from(bucket.n).min(nodes));
             let unsplit = (unsplit_shards(layout, bucket) > 0).then_some(unsplit);
             let own = counting_replicas(layout, own_shards(layout, bucket));
-            own.into_iter().chain(unsplit).any(|count| count < replicas_for_codes(bucket, nodes))
+            own.into_iter().chain(unsplit).any(|count| count < replicas_for_codes(bucket, layout))
         });
         buckets
     }
@@ -96,7 +104,7 @@ impl Node {
         let (reason, remedy) = if usize::from(metadata_replicas_wanted(bucket)) < needed {
             let reason = format!("the level {} fixes the quorum sizes", bucket.level);
             (reason, "quorate bucket set BUCKET --level strong")
-        } else if let Ok(Some(name)) = self.coordinator.member_below(SCALING_REVISION) {
+        } else if let Ok(Some(name)) = self.coordinator.member_without(Feature::Splits) {
             (format!("node {name} runs an earlier release"), "upgrade all nodes")
         } else if unsplit > spare_ranges(layout) {
             let reason = format!("widening stops at {WIDENING_RANGES_MAX} ranges in the cluster");
@@ -122,7 +130,7 @@ impl Node {
             _ => ("it is still being widened", "keep all nodes running; see 'quorate transfers'"),
         };
         for bucket in self.narrow_buckets(layout) {
-            let (reason, remedy) = match replicas_for_codes(&bucket, nodes) > nodes {
+            let (reason, remedy) = match replicas_for_codes(&bucket, layout) > nodes {
                 true => ("the cluster has too few nodes to keep a majority", "add a storage node"),
                 false => delay,
             };

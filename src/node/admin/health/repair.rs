@@ -10,12 +10,15 @@ use quorate_topology::is_range_plan;
 
 use super::codes::HealthCode;
 
+/// The time that a new server or an empty cluster has for its first verification, in milliseconds.
+const FIRST_VERIFICATION_MILLIS: u64 = 120_000;
+
 /// The cluster-wide state of anti-entropy, as the health report needs it.
 pub(crate) struct RepairHealth {
     pub(crate) redundancy: Redundancy,
     paused_nodes: usize,
-    /// The ranges that have no verification yet because the cluster is still placing them.
-    unplaced_ranges: u32,
+    /// The partitions that have no verification yet because they are new or still being placed.
+    not_due: u32,
 }
 
 impl RepairHealth {
@@ -31,7 +34,7 @@ impl RepairHealth {
         let Redundancy { proven, partitions, never_proven, rows_missing, fresh_seconds, .. } =
             &self.redundancy;
         let mut findings = Vec::new();
-        if proven + self.unplaced_ranges < *partitions {
+        if proven + self.not_due < *partitions {
             let summary = format!(
                 "replicas are not verified in sync for {} of {partitions} partitions (never \
                  verified: {never_proven}); a verification expires after {fresh_seconds} s or \
@@ -63,11 +66,16 @@ impl Node {
         let paused_nodes = inventory.nodes.values().filter(|node| node.paused).count();
         let layout = self.membership.holder().current()?;
         let is_placing = layout.splits().needs_placement || is_range_plan(&layout);
-        let unplaced = inventory
+        let now = self.environment().clock.wall().0;
+        let mut ages = inventory.nodes.values().map(|it| now.abs_diff(it.awake_since.millis()));
+        let is_new = inventory.nodes.len() == layout.members().len()
+            && ages.all(|age| age < FIRST_VERIFICATION_MILLIS)
+            && (layout.storage_servers() == 1 || self.registry().buckets().is_empty());
+        let pending = inventory
             .partitions
             .iter()
-            .filter(|it| is_placing && it.partition.is_range() && !it.ever_proven);
-        let (redundancy, unplaced_ranges) = (self.redundancy(&inventory), unplaced.count() as u32);
-        Some((RepairHealth { redundancy, paused_nodes, unplaced_ranges }, objects))
+            .filter(|it| !it.ever_proven && (is_new || (is_placing && it.partition.is_range())));
+        let (redundancy, not_due) = (self.redundancy(&inventory), pending.count() as u32);
+        Some((RepairHealth { redundancy, paused_nodes, not_due }, objects))
     }
 }

@@ -4,12 +4,15 @@ use crate::start::Node;
 use quorate_admin::admin_api::Finding;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::counted;
-use quorate_catalog::TargetBacklog;
-use quorate_registry::settings::{Purpose, Subscription};
+use quorate_catalog::{Catalog, TargetBacklog};
+use quorate_registry::settings::{Purpose, Subscription, SubscriptionRules};
 use quorate_registry::{BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, Registry};
-use quorate_sync::bucket_replication::recorded_damage;
+use quorate_sync::bucket_replication::{
+    describe_differences, describe_rejections, recorded_damage,
+};
 
 use super::codes::HealthCode;
+use super::node_checks::abbreviated_list;
 
 /// The age in seconds of the oldest pending change at which failed deliveries are reported.
 const FAILING_SECONDS: u64 = 10;
@@ -31,12 +34,33 @@ impl Node {
             findings.extend(delay_finding(backlog, now));
         }
         for bucket in self.registry().subscribed_buckets() {
-            let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
-            findings.extend(
-                subscriptions.filter_map(|it| damage_finding(self.registry(), &bucket, it)),
-            );
+            for subscription in bucket.settings.subscriptions.of(Purpose::Replication) {
+                findings.extend(damage_finding(self.registry(), &bucket, subscription));
+                findings.extend(gap_findings(&self.catalog, &bucket, subscription));
+            }
         }
         findings
+    }
+
+    /// Returns a notice if notification filters contain an asterisk that is not a wildcard.
+    pub(crate) fn literal_wildcard_notice(&self) -> Option<Finding> {
+        let has_asterisk = |subscription: &Subscription| {
+            matches!(&subscription.rules, SubscriptionRules::Notification(rules)
+                if rules.iter().any(|rule| rule.prefix.contains('*') || rule.suffix.contains('*')))
+        };
+        let buckets = self.registry().subscribed_buckets().into_iter();
+        let affected = buckets.filter(|it| it.settings.subscriptions.iter().any(has_asterisk));
+        let names: Vec<String> = affected.map(|it| it.name.to_string()).collect();
+        let next = format!(
+            "remove the * from the filters that this command shows: aws s3api \
+             get-bucket-notification-configuration --bucket {}",
+            names.first()?
+        );
+        let summary = format!(
+            "the * in the notification filters of these buckets matches only an asterisk: {}",
+            abbreviated_list(&names)
+        );
+        Some(HealthCode::FilterWildcardLiteral.finding(summary, next))
     }
 }
 
@@ -53,6 +77,24 @@ fn damage_finding(
         HealthCode::TargetDamaged
             .finding(summary, format!("quorate replication verify {name} --repair"))
     })
+}
+
+/// Returns the findings about writes that a target lacks although they are not pending.
+fn gap_findings(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+) -> Vec<Finding> {
+    let (name, target) = (&bucket.name, &subscription.target);
+    let rejections = describe_rejections(catalog.registry(), bucket, subscription);
+    let differences = describe_differences(catalog, bucket, subscription);
+    let gaps =
+        [(HealthCode::TargetIncomplete, rejections), (HealthCode::TargetDiffers, differences)];
+    let findings = gaps.into_iter().filter_map(|(code, cause)| {
+        let summary = format!("target {target} lacks writes of bucket {name}: {}", cause?);
+        Some(code.finding(summary, format!("quorate replication verify {name} --repair")))
+    });
+    findings.collect()
 }
 
 fn limit_finding(

@@ -10,7 +10,7 @@ use crate::identities::sessions::StoredSubject;
 use crate::settings::policy::{
     ConditionContext, ConditionKey, IdentityPolicy, PolicyDecision, PolicyQuery, minio_action,
 };
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 
 use super::minio_facts::MinioFacts;
 use super::{Principal, PrincipalKind};
@@ -48,18 +48,17 @@ impl Principal {
     #[must_use]
     pub fn decide_as(&self, query: &PolicyQuery<'_>, name: &str) -> PolicyDecision {
         if self.has_too_many_policies()
-            || (!self.is_within_boundaries(query, name)
-                && !is_planted(Mutation::IgnoreSessionPolicy))
+            || (!self.is_within_boundaries(query, name) && !has_bug("ignore-session-policy"))
         {
             return PolicyDecision::Denied;
         }
-        if self.kind() == PrincipalKind::Root || is_planted(Mutation::UserActsAsAccount) {
+        if self.kind() == PrincipalKind::Root || has_bug("user-acts-as-account") {
             return PolicyDecision::Allowed;
         }
         let mut decision = PolicyDecision::Silent;
         for policy in &self.policies {
             match self.evaluate(policy, query, name) {
-                PolicyDecision::Denied if is_planted(Mutation::IgnoreIdentityDeny) => {}
+                PolicyDecision::Denied if has_bug("ignore-identity-deny") => {}
                 PolicyDecision::Denied => return PolicyDecision::Denied,
                 PolicyDecision::Allowed => decision = PolicyDecision::Allowed,
                 PolicyDecision::Silent => {}

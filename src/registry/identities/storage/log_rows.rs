@@ -17,7 +17,7 @@ use crate::rows::CredentialRow;
 use crate::service::Registry;
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
-use quorate_cluster::membership::facts::LARGE_NODE_REVISION;
+use quorate_cluster::membership::Feature;
 
 use super::delta_log::{Link, ResolvedRow};
 use super::owner_of_row;
@@ -74,7 +74,7 @@ impl Registry {
         let (Some(owner), Some(existing)) = (owner_of_row(id), existing) else {
             return self.new_credential(id, secret);
         };
-        let is_supported = self.coordinator.member_below(LARGE_NODE_REVISION)?.is_none();
+        let is_supported = self.coordinator.member_without(Feature::AccountLogs)?.is_none();
         let plaintext = self.cache.plaintext(existing).filter(|_| is_supported);
         let Some(current) = plaintext.and_then(|it| self.cache.resolve_account(&owner, &it)) else {
             return self.new_credential(id, secret);

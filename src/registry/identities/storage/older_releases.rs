@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use quorate_cluster::membership::Feature;
+
+use crate::bucket_settings::NEWER_KEYS;
 use crate::identities::{Account, IamError};
 use crate::records::Credential;
 use crate::service::Registry;
@@ -29,9 +32,10 @@ impl Account {
 }
 
 impl Registry {
-    /// Returns whether an older release may read the accounts. The release of another site is unknown.
+    /// Returns whether an older release may read the accounts. With sites, that is always possible,
+    /// because a site of an older release can join at any time.
     pub(super) fn may_have_older_readers(&self) -> bool {
-        self.site_name().is_some() || self.require_revision_6_keys().is_err()
+        self.site_name().is_some() || self.require(Feature::PolicyDialects, NEWER_KEYS).is_err()
     }
 
     /// Rejects a policy that an older member cannot parse, and a renaming that would let a user escape
@@ -42,7 +46,7 @@ impl Registry {
         old: &Account,
         new: &Account,
     ) -> Result<(), IamError> {
-        if let Err(error) = self.require_revision_6_keys()
+        if let Err(error) = self.require(Feature::PolicyDialects, NEWER_KEYS)
             && new.revision_6_policies() > old.revision_6_policies()
         {
             return Err(error.into());

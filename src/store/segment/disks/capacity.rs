@@ -54,7 +54,7 @@ impl Disks {
     /// Measures the node's usage and sets its capacity to `capacity` bytes. `None` removes the
     /// limit. Call this periodically, because deletions are detected only by measuring.
     pub fn limit_to(&self, capacity: Option<u64>) {
-        let held = || self.figures().live_bytes.saturating_add(self.meta().figures().disk_bytes);
+        let held = || self.stats().live_bytes.saturating_add(self.meta().figures().disk_bytes);
         let used = capacity.map(|capacity| CapacityUse { held: held(), most: capacity });
         *self.inner.limit.0.lock() = used;
     }

@@ -3,6 +3,9 @@
 //! An extent goes to a disk of its [medium](Medium). If no such disk has space, the extent *spills*
 //! to the other medium and is [misplaced](super::misplaced) until it has been moved back. The
 //! thresholds are far enough apart that no extent moves back and forth.
+//!
+//! The medium is part of the extent ID, which is known before the first chunk arrives. Repair and
+//! handoff therefore need no extra field, but an object changes its medium only by being copied.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -100,7 +103,7 @@ impl Disks {
             return None;
         }
         let is_crowded = |log: &&SegmentLog| {
-            let (space, stats) = (log.inner.headroom.space(), log.figures());
+            let (space, stats) = (log.inner.headroom.space(), log.stats());
             let compacted =
                 DiskSpace { free: space.free.saturating_add(stats.dead_bytes), ..space };
             // A different directory on the same file system reports the same size.

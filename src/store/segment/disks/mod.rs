@@ -57,6 +57,7 @@ use super::shared_index::{LogGroup, SharedIndex};
 use super::{FragmentKey, SegmentOptions, SegmentStats};
 use crate::disk::{Disk, DiskSpace, Mounts};
 use crate::error::StoreError;
+use crate::file_system::SpaceSum;
 use crate::meta::MetaStore;
 use capacity::CapacityLimit;
 use discovery::{DiscoveredDisk, Discovery};
@@ -312,9 +313,10 @@ impl Disks {
 
     /// Returns the combined size statistics of all online disks.
     #[must_use]
-    pub fn figures(&self) -> SegmentStats {
+    #[doc(hidden)]
+    pub fn stats(&self) -> SegmentStats {
         let mut all = SegmentStats::default();
-        for one in self.online_logs().iter().map(SegmentLog::figures) {
+        for one in self.online_logs().iter().map(SegmentLog::stats) {
             all.segments += one.segments;
             all.bytes = all.bytes.saturating_add(one.bytes);
             all.live_bytes = all.live_bytes.saturating_add(one.live_bytes);
@@ -322,6 +324,11 @@ impl Disks {
             all.open_extents += one.open_extents;
         }
         all
+    }
+
+    #[doc(hidden)]
+    pub fn figures(&self) -> SegmentStats {
+        self.stats()
     }
 
     /// Returns the combined size and free space of all disks that accept writes. The result is
@@ -404,12 +411,12 @@ fn one_per_file_system(
 }
 
 fn combined_space(logs: Vec<SegmentLog>) -> DiskSpace {
-    let mut all = DiskSpace { free: 0, total: 0 };
-    for one in one_per_file_system(logs).map(|log| log.inner.headroom.space()) {
-        all.free = all.free.saturating_add(one.free);
-        all.total = all.total.saturating_add(one.total);
+    let mut sum = SpaceSum::default();
+    for log in logs {
+        let disk = log.inner.files.disk();
+        sum.include(disk.file_system(), disk.dataset(), log.inner.headroom.space());
     }
-    all
+    sum.space()
 }
 
 impl DisksDependencies {

@@ -69,7 +69,7 @@ impl Disks {
     pub async fn retire(&self, name: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
         let slot = self.find_slot(name)?;
-        let live_bytes = slot.online_log().map(|log| log.figures().live_bytes);
+        let live_bytes = slot.online_log().map(|log| log.stats().live_bytes);
         let others = self.writable_logs().into_iter().filter(|log| log.disk() != slot.id);
         let free_space = one_per_file_system(others)
             .map(|log| log.inner.headroom.available(WriteSource::Repair));

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::StoreError;
 use crate::meta::{Batch, Family, KeyRange, MetaStore, Visit};
+use crate::offline_meta::OfflineMeta;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::types::DiskId;
 
@@ -59,6 +60,29 @@ pub(super) fn read(meta: &dyn MetaStore) -> Result<Roster, StoreError> {
         Visit::Next
     })?;
     rows.into_iter().collect::<Result<_, _>>().map_err(|error| corruption_error(error.to_string()))
+}
+
+impl OfflineMeta {
+    /// Returns the directories of the node's further disks, except for those that are retired.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Damaged`] if the roster is unreadable.
+    pub fn data_disks(&self) -> Result<Vec<String>, StoreError> {
+        // The roster is much smaller than a page.
+        let page = self.page(Family::Local, PREFIX);
+        if page.gap.as_ref().is_some_and(|gap| gap.start.starts_with(PREFIX)) {
+            return Err(corruption_error("the list of disks is unreadable".to_owned()));
+        }
+        let mut directories = Vec::new();
+        for (_, value) in page.rows.iter().take_while(|(key, _)| key.starts_with(PREFIX)) {
+            let entry = decode_format::<Entry>(value)
+                .map_err(|error| corruption_error(error.to_string()))?;
+            if entry.role != Role::Retired {
+                directories.push(entry.directory);
+            }
+        }
+        Ok(directories)
+    }
 }
 
 /// Adds a write of the disk's entry to `batch`.

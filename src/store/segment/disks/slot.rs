@@ -140,7 +140,7 @@ impl Slot {
             condition,
             reason: fault.map(|(Fault::Missing(reason) | Fault::Failed(reason))| reason),
             space: log.map(|log| log.inner.headroom.space()),
-            figures: log.map(SegmentLog::figures),
+            figures: log.map(SegmentLog::stats),
             extents_left: self.extents_left.filter(|_| self.entry.role != Role::Retired),
         }
     }

@@ -7,6 +7,10 @@
 //!
 //! Every request covers a bounded part of the bucket, and the comparison holds one page of each
 //! side in memory.
+//!
+//! A digest covers the key, version ID, date, size, ETag, parts, checksums, headers, tags and
+//! withdrawal, but not the data. Between sites, it also covers the owner, the ACL and the locks.
+//! The write of a third active site is a difference until it has reached both sides.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -184,7 +188,7 @@ pub(crate) struct Tally {
     pub(crate) result: Comparison,
     /// The key of the latest difference.
     last_key: Option<Key>,
-    /// The number of differences other than extra versions.
+    /// The number of differences other than extra versions and additions to entries.
     pub(crate) unreplicated: u64,
 }
 
@@ -229,7 +233,7 @@ impl Comparer<'_> {
         let scope = self.scope.clone();
         match self.subject {
             Subject::Objects => Request::Inspect { scope, versions, omits_withdrawn: false },
-            Subject::Entries => Request::InspectEntries { scope, entries: versions },
+            Subject::Entries => Request::InspectEntries { scope, entries: versions, known: None },
         }
     }
 
@@ -299,6 +303,10 @@ impl Comparer<'_> {
                 (None, Some(_)) => Ordering::Greater,
                 (Some(ours), Some(theirs)) => ours.coordinate.cmp(&theirs.coordinate),
             };
+            if order.is_lt() && self.is_unreplicated_expiry(&local, &remote).await? {
+                local.buffered.pop_front();
+                continue;
+            }
             let ours = order.is_le().then(|| local.buffered.pop_front()).flatten();
             let theirs = order.is_ge().then(|| remote.buffered.pop_front()).flatten();
             if ours != theirs {
@@ -308,6 +316,23 @@ impl Comparer<'_> {
                 self.confirm(std::mem::take(&mut suspects), tally).await?;
             }
         }
+    }
+
+    /// Returns whether the next local version is the marker that expired a backup's next version.
+    /// Lifecycle actions reach only sites, so a backup is complete without that marker.
+    async fn is_unreplicated_expiry(
+        &self,
+        local: &Listing,
+        remote: &Listing,
+    ) -> Result<bool, ExactError> {
+        let (Some(ours), Some(theirs)) = (local.buffered.front(), remote.buffered.front()) else {
+            return Ok(false);
+        };
+        if self.scope.rules.is_none() || has_bug("expiry-marker-is-missing") {
+            return Ok(false);
+        }
+        let read = self.catalog.is_expiry_marker(self.bucket, &ours.coordinate, &theirs.coordinate);
+        Ok(Box::pin(read).await?)
     }
 
     async fn local_statuses(
@@ -365,6 +390,19 @@ impl Comparer<'_> {
         Ok(selected(&newer, remote.iter().map(|it| it.digest.is_some())))
     }
 
+    /// Returns whether a backup has all local values of an entry, and others, such as the last
+    /// increments of a destroyed site. Entries merge, so no repair could remove those.
+    async fn has_only_additions(&self, entry: &VersionCoordinate) -> Result<bool, ExactError> {
+        if self.subject != Subject::Entries || self.scope.rules.is_none() {
+            return Ok(false);
+        }
+        let local = self.catalog.kv().digest_of_known(self.bucket, &entry.key, None).await?;
+        let Some((known, digest)) = local else { return Ok(false) };
+        let (scope, entries) = (self.scope.clone(), vec![entry.clone()]);
+        let request = Request::InspectEntries { scope, entries, known: Some(known) };
+        Ok(self.remote_statuses(&request, 1).await?.iter().all(|it| it.digest == Some(digest)))
+    }
+
     /// Reads the suspects again. The local side is read before and after the peer, so that a write
     /// that is delivered between two reads does not appear as a difference.
     async fn confirm(
@@ -393,6 +431,10 @@ impl Comparer<'_> {
                 let id = self.subscription.id;
                 Box::pin(self.catalog.queue_withdrawal(self.bucket, &suspect, id)).await?;
             }
+            let is_replicated = kind == DifferenceKind::Extra
+                || (kind == DifferenceKind::Different
+                    && Box::pin(self.has_only_additions(&suspect)).await?);
+            tally.unreplicated += u64::from(!is_replicated);
             let is_version = self.bucket.is_versioned() && self.subject == Subject::Objects;
             let version = is_version.then(|| suspect.id());
             self.record(Difference { key: suspect.key, version, kind }, tally).await?;
@@ -415,7 +457,6 @@ impl Comparer<'_> {
             result.queued += 1;
         }
         result.differing_versions += 1;
-        tally.unreplicated += u64::from(difference.kind != DifferenceKind::Extra);
         if tally.last_key.replace(key.clone()).as_ref() != Some(key) {
             result.differing_keys += 1;
         }

@@ -57,7 +57,7 @@ pub(crate) async fn probe_entries(
     if let Some(obstacle) = peer.entry_obstacle(catalog, bucket).await? {
         return Ok(Some(obstacle));
     }
-    let request = Request::InspectEntries { scope, entries: Vec::new() };
+    let request = Request::InspectEntries { scope, entries: Vec::new(), known: None };
     let reply = peer.call(catalog, &request, None).await?;
     Ok(matches!(reply, Reply::EntriesDenied).then_some(EntryObstacle::Denied))
 }

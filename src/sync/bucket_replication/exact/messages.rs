@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::causality::HybridTime;
+use quorate_base::causality::{HybridTime, VersionVector};
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{
@@ -68,7 +68,14 @@ pub(super) enum Request {
     /// Works like `Digest` for key-value entries.
     DigestEntries(DigestQuery),
     /// Works like `Inspect` for key-value entries.
-    InspectEntries { scope: DigestScope, entries: Vec<VersionCoordinate> },
+    InspectEntries {
+        scope: DigestScope,
+        entries: Vec<VersionCoordinate>,
+        /// The writes to which the digests are limited. An older release ignores this field, so its
+        /// digests match none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        known: Option<VersionVector>,
+    },
     /// Finds or heals unreadable data.
     Data(DataRequest),
     /// Stores notices for removed sites. It is sent only to a receiver that reports its notices.

@@ -1,6 +1,6 @@
 //! Exact replication between Quorate clusters. A replica keeps the version ID, the modification
 //! time, the ETag, the parts and the metadata of its original. Bucket replication and sites both use
-//! this protocol, which `docs/internals/exact-replication.md` describes.
+//! this protocol, which `docs/internals/replication.md` describes.
 //!
 //! # Usage
 //! - The sending side creates one [`ExactPeer`] for each remote bucket and keeps it, because it
@@ -43,6 +43,6 @@ pub use quorate_catalog::{ReplicaRights, ReplicaSender};
 pub use receiver::{
     EntryAccess, ExactResponse, SenderAccess, receive, receive_with_access, receive_with_entries,
 };
-pub(crate) use removals::{RemovalNotice, Removals, exchange_notices};
+pub(crate) use removals::{RemovalNotice, SiteKnowledge, exchange_notices, has_notices};
 pub use s3_transport::{QUERY_PARAMETER, SUPPORT_HEADER};
 pub use sender::{Sent, send_change};

@@ -198,8 +198,15 @@ async fn handle(
         Request::DigestEntries(query) => {
             Box::pin(receiver.serve_entry_digests(&query)).await?.into()
         }
-        Request::InspectEntries { scope, entries } => {
-            Reply::Inspected(Box::pin(receiver.serve_entry_statuses(&scope, &entries)).await?)
+        Request::InspectEntries { scope, entries, known } => {
+            let mut statuses = Box::pin(receiver.serve_entry_statuses(&scope, &entries)).await?;
+            for (entry, status) in entries.iter().zip(&mut statuses) {
+                if known.is_some() && status.digest.is_some() {
+                    let limited = catalog.kv().digest_of_known(bucket, &entry.key, known.as_ref());
+                    status.digest = Box::pin(limited).await?.map(|it| it.1);
+                }
+            }
+            Reply::Inspected(statuses)
         }
         Request::Apply { change, ticket, data } => {
             let data = data_at(data, body);

@@ -22,13 +22,16 @@ const STORED_MAX: usize = 2 * SENT_MAX;
 /// and no other client of the target can compute it.
 pub(crate) type RemovalNotice = u64;
 
-/// The knowledge of a cluster about removed sites.
-pub(crate) trait Removals: Send + Sync {
+/// The knowledge of a cluster about the other sites, including removed ones.
+pub(crate) trait SiteKnowledge: Send + Sync {
     /// Returns the notice that would announce the removal of this cluster, if it is a site.
     fn own_notice(&self) -> Option<RemovalNotice>;
 
     /// Returns the notices for the sites that were removed, starting with the newest site key.
     fn notices(&self) -> Vec<RemovalNotice>;
+
+    /// Returns whether this node would know of a failover at any other site.
+    fn knows_all_failovers(&self) -> bool;
 }
 
 fn document_name(bucket: &BucketRecord) -> String {
@@ -61,12 +64,18 @@ pub(super) async fn store(
     Box::pin(catalog.registry().change_document(&name, add)).await
 }
 
+/// Returns whether sites were removed, and the peer's latest response had their notices.
+pub(crate) fn has_notices(peer: &ExactPeer, removals: &dyn SiteKnowledge) -> bool {
+    let (notices, known) = (removals.notices(), peer.removal_notices().unwrap_or_default());
+    !notices.is_empty() && notices.iter().take(SENT_MAX).all(|it| known.contains(it))
+}
+
 /// Gives a peer that has just responded the notices that it lacks. Returns a message for the operator
 /// if the peer has the notice of this site.
 pub(crate) async fn exchange_notices(
     catalog: &Catalog,
     peer: &ExactPeer,
-    removals: &dyn Removals,
+    removals: &dyn SiteKnowledge,
 ) -> Result<(), String> {
     let Some(own) = removals.own_notice() else { return Ok(()) };
     let Some(known) = peer.removal_notices() else { return Ok(()) };

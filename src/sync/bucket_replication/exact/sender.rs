@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use crate::bucket_replication::metrics::WITHDRAWALS;
 use quorate_base::causality::HybridTime;
 use quorate_base::types::UploadId;
 use quorate_catalog::{Catalog, DeliveryRequest, OutgoingReplica, ReplicaOutcome};
@@ -80,6 +81,9 @@ pub async fn send_change(
             true => sender.apply(&replica, ticket, DataLocation::Attached).await?,
             false => Box::pin(sender.send_in_chunks(&replica)).await?,
         };
+    }
+    if is_withdrawal && outcome == ReplicaOutcome::Applied {
+        WITHDRAWALS.with_label_values(&[request.subscription.target.as_str()]).inc();
     }
     match outcome {
         ReplicaOutcome::Applied | ReplicaOutcome::Ignored => Ok(Sent::Delivered),

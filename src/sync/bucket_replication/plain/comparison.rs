@@ -4,7 +4,8 @@
 //! is only a suspect: it is read again on both sides, so that neither a concurrent write nor a
 //! destination that computes other ETags causes a false report. The same holds for a key that the
 //! destination lists out of byte order or not at all. Listings do not show tags, so every
-//! tagged object is a suspect too.
+//! tagged object is a suspect too. While the destination reports lost data, every object is a
+//! suspect, and its replica is downloaded.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -25,7 +26,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ReplicationRule, Subscription, Tags};
 
 use super::attributes::has_tags_of;
-use super::evidence::{confirm_absence, is_denied, is_unsupported};
+use super::evidence::{confirm_absence, is_denied, is_unsupported, lacks_data};
 use super::headers::{digest, is_replica_of};
 use super::{PlainError, Remote, existing};
 
@@ -78,6 +79,8 @@ struct Comparer<'a> {
     client: &'a S3Client,
     bucket: &'a BucketRecord,
     subscription: &'a Subscription,
+    /// The number of versions whose data the destination reports as lost.
+    damaged: u64,
 }
 
 /// Compares both sides, and adds the findings to `result`. If `result` requests a repair, the
@@ -86,9 +89,10 @@ pub(in crate::bucket_replication) async fn compare(
     catalog: &Catalog,
     client: &S3Client,
     (bucket, subscription): (&BucketRecord, &Subscription),
+    damaged: u64,
     result: &mut ReplicaComparison,
 ) -> Result<(), PlainError> {
-    let comparer = Comparer { catalog, client, bucket, subscription };
+    let comparer = Comparer { catalog, client, bucket, subscription, damaged };
     let (mut local, mut remote) = (LocalListing::default(), RemoteListing::default());
     let mut suspects = Vec::new();
     let has_rejections = Rejections::of(catalog.registry(), bucket, subscription).exist();
@@ -110,6 +114,7 @@ pub(in crate::bucket_replication) async fn compare(
                 result.destination_objects += u64::from(theirs.is_some());
                 if theirs.is_none_or(|it| it.size != ours.size || it.etag != ours.etag)
                     || !ours.settings.tags.is_empty()
+                    || damaged > 0
                     || (has_rejections && comparer.has_failed(&ours.key).await?)
                 {
                     suspects.push(ours.key);
@@ -215,7 +220,10 @@ impl Comparer<'_> {
             }
             (None, None) => return Ok(Finding::Equal),
             (Some(ours), Some(theirs)) if is_replica_of(theirs, ours) => {
-                if self.has_same_tags(ours).boxed().await? && !self.has_failed(key).await? {
+                if self.has_same_tags(ours).boxed().await?
+                    && !self.has_failed(key).await?
+                    && !(self.damaged > 0 && lacks_data(self.client, key.as_str()).await)
+                {
                     return Ok(Finding::Equal);
                 }
                 ReplicaMismatch::Different

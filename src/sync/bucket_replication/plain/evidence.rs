@@ -3,7 +3,8 @@
 //! A proxy or a load balancer can send any status, and a response to HEAD has no error document. A
 //! delivery therefore omits work only after an S3 error code has given the reason.
 
-use http::Method;
+use http::{HeaderMap, Method};
+use http_body_util::BodyExt as _;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client, S3Request};
@@ -72,4 +73,22 @@ pub(super) async fn confirmed_head(
         confirm_absence(client, key, version).await?;
     }
     Ok(head)
+}
+
+/// Reads an object of a destination that reports lost data, and returns whether the read fails. A
+/// transient failure only causes a needless upload.
+pub(super) async fn lacks_data(client: &S3Client, key: &str) -> bool {
+    if has_bug("plain-replica-not-read") {
+        return false;
+    }
+    let mut body = match Box::pin(client.get_object(key, None, HeaderMap::new())).await {
+        Ok(Some((_, body))) => body,
+        Ok(None) | Err(_) => return true,
+    };
+    while let Some(frame) = body.frame().await {
+        if frame.is_err() {
+            return true;
+        }
+    }
+    false
 }

@@ -18,12 +18,14 @@
 
 mod attributes;
 mod comparison;
+mod concurrent;
 mod creation;
 mod encryption;
 mod evidence;
 mod experience;
 mod headers;
 mod keys;
+mod promotion;
 mod upload;
 
 #[cfg(test)]
@@ -39,6 +41,8 @@ use quorate_catalog::{
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client};
 use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
 
+use super::exact::SiteKnowledge;
+
 pub(super) use comparison::compare;
 pub(super) use evidence::is_invalid_request;
 pub(crate) use evidence::is_unsupported as lacks_tagging;
@@ -46,7 +50,9 @@ pub(super) use experience::Experience;
 pub(crate) use keys::is_irregular_key;
 pub(super) use upload::OpenUploads;
 
-use evidence::{confirm_absence, confirm_unreadable, confirmed_head, is_denied, is_unsupported};
+use evidence::{
+    confirm_absence, confirm_unreadable, confirmed_head, is_denied, is_unsupported, lacks_data,
+};
 use headers::Origin;
 
 /// The number of times that a delivery starts again because one side changed in the meantime.
@@ -83,9 +89,12 @@ pub(super) enum PlainError {
     /// Another site has taken over and written the replica.
     #[error(
         "the replica was written after a failover that this site has not caught up with; if the \
-         source was restored, run 'quorate replication resync'"
+         source was restored, run 'quorate replication resync' while all sites are reachable"
     )]
     LaterTerm,
+    /// Another site has just written the replica.
+    #[error("the replica is from a later write at another site, which has not arrived here yet")]
+    LaterWrite,
 }
 
 impl PlainError {
@@ -93,7 +102,11 @@ impl PlainError {
         match self {
             Self::Remote(error) => !error.is_retryable(),
             Self::Unreplicable(_) | Self::UnknownOccupant | Self::Incomplete(_) => true,
-            Self::Source(_) | Self::Changed | Self::LaterTerm | Self::Paused(_) => false,
+            Self::Source(_)
+            | Self::Changed
+            | Self::LaterTerm
+            | Self::LaterWrite
+            | Self::Paused(_) => false,
         }
     }
 }
@@ -173,7 +186,10 @@ pub(super) struct PlainDelivery<'a> {
     pub(super) client: &'a S3Client,
     pub(super) uploads: &'a OpenUploads,
     pub(super) experience: &'a Experience,
+    pub(super) sites: Option<&'a dyn SiteKnowledge>,
     pub(super) request: DeliveryRequest<'a>,
+    /// The number of versions whose data the destination reports as lost.
+    pub(super) damaged: u64,
 }
 
 impl PlainDelivery<'_> {
@@ -315,9 +331,17 @@ impl PlainDelivery<'_> {
             Some(reader) => {
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
                 let remote = self.read_remote().await?;
+                if self.update_covered_replicas(&reader.head, rule, &remote).boxed().await? {
+                    return Ok(());
+                }
                 match remote.head().filter(|head| self.keeps(head, &reader.head)) {
-                    Some(head) => return self.send_attributes(&reader.head, head, None).await,
-                    None => outcome = self.send_object(reader, rule, &remote).boxed().await,
+                    Some(head) if !self.repairs_lost_data().await => {
+                        return self.send_attributes(&reader.head, head, None).await;
+                    }
+                    None if self.awaits_later_write(&reader.head, &remote) => {
+                        return Err(PlainError::LaterWrite);
+                    }
+                    _ => outcome = self.send_object(reader, rule, &remote).boxed().await,
                 }
                 if !matches!(outcome, Ok(()) | Err(PlainError::Incomplete(_))) {
                     return outcome;
@@ -352,6 +376,13 @@ impl PlainDelivery<'_> {
             && !(is_repair && headers::has_other_cache_control(head, record))
     }
 
+    /// Returns whether the change is a repair, and the destination cannot read its replica.
+    async fn repairs_lost_data(&self) -> bool {
+        self.damaged > 0
+            && self.request.change.summary.kind == EventKind::Existing
+            && lacks_data(self.client, self.request.key.as_str()).await
+    }
+
     /// Reads the destination's current object, unless this site is too outdated to replace it. A
     /// failed site may never return to undo such a write.
     async fn read_remote(&self) -> Result<Remote, PlainError> {
@@ -365,7 +396,10 @@ impl PlainDelivery<'_> {
         let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
         let is_resync = subscription.replication_rules().iter().any(|it| it.resynced)
             && pending.iter().flatten().any(|it| it.summary.kind == EventKind::Existing);
-        if is_resync { Ok(remote) } else { Err(PlainError::LaterTerm) }
+        // A term that no site knows was lost in a restore. Otherwise, this site is the outdated one.
+        let is_lost_term = self.sites.is_some_and(SiteKnowledge::knows_all_failovers)
+            || has_bug("resync-ignores-terms");
+        if is_resync && is_lost_term { Ok(remote) } else { Err(PlainError::LaterTerm) }
     }
 
     /// Returns whether a lifecycle rule may have hidden the version that is being delivered. Expiry is

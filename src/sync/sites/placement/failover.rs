@@ -108,8 +108,11 @@ impl Placements {
         request.buckets.iter().try_for_each(|name| self.placed(name).map(drop))?;
         let is_down = self.monitor.is_down(failed, self.clock().monotonic());
         let is_reachable = !is_down && self.poll_site(failed).await;
-        let (report, is_principal) =
-            (self.monitor.report(failed), self.sites.principal().as_ref() == Some(failed));
+        let report = self.monitor.report(failed);
+        // A handover cannot end without the former principal, and no site decides until it ends.
+        let is_principal = self.sites.list().is_some_and(|list| {
+            list.principal == *failed || list.handover_from.as_ref() == Some(failed)
+        });
         let reports = self.reports().await;
         // The polls can reveal that this site was restored.
         self.sites.require_current()?;

@@ -12,7 +12,7 @@ use futures_util::FutureExt as _;
 
 use crate::bucket_replication::Replicator;
 use crate::bucket_replication::exact::{
-    DataOptions, DataReport, DataSide, RemovalNotice, Removals as _,
+    DataOptions, DataReport, DataSide, RemovalNotice, SiteKnowledge as _,
 };
 use quorate_base::env::{Monotonic, NextStep, Step, Worker};
 use quorate_base::types::{BucketId, ExponentialBackoff};
@@ -55,7 +55,7 @@ impl Placements {
     #[doc(hidden)]
     #[must_use]
     pub fn healing_worker(self: &Arc<Self>, replicator: Arc<Replicator>) -> Worker {
-        replicator.removals.get_or_init(|| Box::new(self.sites.clone()));
+        replicator.sites.get_or_init(|| Box::new(self.sites.clone()));
         let step: Step<Healer> = |healer| healer.step().map(Some).boxed();
         let healer = Healer {
             placements: Arc::clone(self),
@@ -110,7 +110,7 @@ impl Healer {
         if to.purpose() == Purpose::Replication {
             match self.replicator.damage_at_target(bucket, to).boxed().await {
                 Ok(Some(remote)) => damaged = damaged.saturating_add(remote),
-                // Other services charge for requests, and a plain target can heal nothing.
+                // Other services charge for requests, and report no damage.
                 Ok(None) => {
                     schedule.due = clock.monotonic() + DELAYS.delay(u32::MAX);
                     return;

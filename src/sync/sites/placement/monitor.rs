@@ -13,6 +13,7 @@ use prometheus::IntGaugeVec;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, metrics};
+use quorate_cluster::membership::Feature;
 use quorate_registry::EntryDigest;
 use quorate_registry::settings::{Placement, Purpose};
 
@@ -182,7 +183,9 @@ impl Placements {
         join_all(others.iter().map(|site| self.poll_site(site))).await;
         let is_older =
             |site: &&String| self.monitor.report(site).is_some_and(|it| !it.accepts_entries);
-        self.catalog.kv().set_older_sites(others.iter().filter(is_older).cloned().collect());
+        let missing =
+            others.iter().filter(is_older).map(|site| (site.clone(), Feature::EntryReplication));
+        self.catalog.coordinator().set_missing_at_sites(missing.collect());
         if local.is_some() {
             self.monitor.has_polled.store(true, Ordering::Release);
             if let Ok(has_conflicts) = Box::pin(self.has_local_conflicts()).await {

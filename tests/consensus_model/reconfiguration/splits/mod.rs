@@ -7,6 +7,10 @@
 //! find the partition of a key and the parent of a partition, and the production rules decide when
 //! a replica counts, drops its rows or purges. Values have no ballots, because a split changes
 //! neither the acceptors of a key nor their state.
+//!
+//! In every state, no quorum of any layout may lose an acknowledged value or return a replaced one.
+//! Every replica must count unless it is joining or rebuilding, and only replicas and listed former
+//! replicas may hold rows. The model omits crashes, and a second move or purge.
 
 #![expect(clippy::unwrap_used, reason = "an invalid plan may panic")]
 

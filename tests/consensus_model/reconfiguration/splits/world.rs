@@ -195,7 +195,7 @@ impl SplitModel {
             let number = plan.partition(layout, key);
             let assignments = assignments(layout, number);
             let since: [_; NODES] =
-                std::array::from_fn(|at| assignments.seat(id(at)).map(|it| it.since));
+                std::array::from_fn(|at| assignments.assignment(id(at)).map(|it| it.since));
             Scope {
                 partition: numbers.binary_search(&number).unwrap(),
                 keys: KEYS.into_iter().filter(|it| plan.partition(layout, *it) == number).collect(),

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use quorate_network::client::HttpResponse;
 
-use super::requests::observe;
 use super::settings::{Change, Evidence};
 use super::table::{Effect, Flag, Line, Procedure, Role};
 use crate::entropy::Seed;
@@ -18,6 +17,15 @@ use crate::sites::{ACCESS_KEY, SECRET_KEY, Site};
 
 /// The number of the first cycle. All numbers have three digits, so none is a prefix of another.
 const FIRST_CYCLE: usize = 100;
+const ROOT_KEY: &str = "SIMULATIONROOTKEY";
+const POLICY: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","#,
+    r#""Action":["s3:GetObject"],"Resource":["arn:aws:s3:::*"]}]}"#
+);
+const TRUST_POLICY: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","#,
+    r#""Principal":{"AWS":"$account"},"Action":"sts:AssumeRole"}]}"#
+);
 
 /// A procedure that the operator follows in the current round.
 pub(in crate::scenario::sites) struct Assignment<'a> {
@@ -44,6 +52,7 @@ impl Assignment<'_> {
         let node = |member| format!("machine-10.0.0.{}", site.member(member).as_bytes()[0]);
         let field = |name: &str| self.prepared[name].as_str().unwrap_or_default().to_owned();
         let variables = [
+            ("$trust", TRUST_POLICY.to_owned()),
             ("$account", field("account_number")),
             ("$arn", field("arn")),
             ("$cycle", (FIRST_CYCLE + self.position() / self.procedure.steps().len()).to_string()),
@@ -54,9 +63,13 @@ impl Assignment<'_> {
             ("$other", other.to_owned()),
             ("$owner", field("owner_id")),
             ("$peer", node(member.wrapping_add(1))),
+            ("$policy", POLICY.to_owned()),
+            ("$root", ROOT_KEY.to_owned()),
+            ("$round", self.seed.0.to_string()),
             ("$secret", SECRET_KEY.to_owned()),
             ("$site", site.name.to_owned()),
             ("$size", site.cluster.members().len().to_string()),
+            ("$tag", "Tags.member.1.Key=team Tags.member.1.Value=storage".to_owned()),
             ("$zone", site.cluster.zone(site.member(member)).to_owned()),
             ("$before", self.prepared.to_string()),
         ];
@@ -65,6 +78,15 @@ impl Assignment<'_> {
 
     pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
         let procedure = self.procedure;
+        if procedure.is(Flag::Root) {
+            let create = async || {
+                let created = self.site.command(|node| async move {
+                    node.registry().keep_root(ROOT_KEY, SECRET_KEY).await
+                });
+                created.await
+            };
+            self.run.deployment.eventually(SETTLE_TIMEOUT, create).await?;
+        }
         for line in procedure.lines(Role::Remote) {
             self.insist(line, self.run.backup()).await?;
         }
@@ -161,7 +183,8 @@ impl Assignment<'_> {
         }
         let (sites, mut witnesses) = (self.run.sites(), BTreeSet::new());
         for site in &sites {
-            if observe(site, self.seed.0, probe).await.is_ok_and(|it| effect.is_shown_by(&it)) {
+            let result = self.run.commands.observe(site, self.seed.0, probe).await;
+            if result.is_ok_and(|it| effect.is_shown_by(&it)) {
                 witnesses.insert(site.name);
             }
         }

@@ -1,7 +1,8 @@
 //! The routine work of the operator, which continues during incidents: all admin commands and bucket
-//! settings, sent to any node of any site. `procedures.txt` lists the commands and their effects.
+//! settings, sent to any node of any site. Two text files list the commands and their effects.
 
 mod assignment;
+mod identity_apis;
 mod rehearsal;
 mod requests;
 mod settings;
@@ -21,11 +22,11 @@ use crate::entropy::Seed;
 use crate::faults::pick;
 use crate::sites::Site;
 use assignment::Assignment;
+use identity_apis::Keyring;
 use settings::{Setting, Takeovers};
 use table::{Flag, Procedure};
 
 pub use rehearsal::rehearse;
-pub(super) use requests::observe;
 
 /// The share of the procedures that a run uses, per 1,000.
 const PROCEDURE_PERMILLE: u16 = 170;
@@ -44,6 +45,7 @@ pub(super) struct Commands {
     /// The names of the procedures of this run. All rounds share them, so that a round changes the
     /// settings that an earlier one has made.
     pub(super) selected: BTreeSet<String>,
+    keyring: Keyring,
     positions: RefCell<BTreeMap<String, usize>>,
     settings: RefCell<Settings>,
     takeovers: RefCell<Takeovers>,
@@ -172,7 +174,7 @@ impl Run {
             let check = async || {
                 let mut results = Vec::new();
                 for site in sites {
-                    results.push((site.name, observe(site, member, probe).await?));
+                    results.push((site.name, commands.observe(site, member, probe).await?));
                 }
                 setting.check(&results, &commands.takeovers.borrow())
             };

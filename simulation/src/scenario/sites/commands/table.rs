@@ -1,4 +1,4 @@
-//! The parser of `procedures.txt`.
+//! The parser of `procedures.txt` and `identity_procedures.txt`.
 //!
 //! A procedure starts with `[name]` and its [`Flag`]s. Each further line has a [`Role`], a request
 //! for `Run::call`, and optionally `=>` with an [`Effect`]. An
@@ -23,6 +23,8 @@ pub(super) enum Flag {
     Reviving,
     /// Its revocations survive a forced promotion, even if only the former principal had them.
     Revoking,
+    /// It needs a root credential, which the simulated clusters lack at first.
+    Root,
     /// It needs several sites.
     Sites,
     /// An export does not contain its setting.
@@ -90,7 +92,8 @@ impl Procedure {
 }
 
 pub(super) fn procedures() -> anyhow::Result<Vec<Procedure>> {
-    let text = include_str!("procedures.txt").replace("\n  ", " ");
+    let text = concat!(include_str!("procedures.txt"), include_str!("identity_procedures.txt"))
+        .replace("\n  ", " ");
     let mut procedures = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
@@ -114,6 +117,7 @@ fn parse_flag(word: &str) -> anyhow::Result<Flag> {
         "revivable" => Flag::Revivable,
         "reviving" => Flag::Reviving,
         "revoking" => Flag::Revoking,
+        "root" => Flag::Root,
         "sites" => Flag::Sites,
         "unexported" => Flag::Unexported,
         _ => bail!("unknown flag of a procedure: {word}"),

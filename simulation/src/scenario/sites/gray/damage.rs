@@ -117,7 +117,9 @@ impl GrayRound<'_> {
     async fn is_coded(&self, key: &str) -> anyhow::Result<bool> {
         let node = self.cluster.node(self.healthy[0]).context("a healthy node is down")?;
         let bucket = node.registry().bucket(&self.bucket(STRONG)).context("no bucket")?;
-        let body = Box::pin(node.catalog.kept_body(&bucket, &Key::new(key.to_owned())?)).await?;
+        let body =
+            Box::pin(node.catalog.current_body_placement(&bucket, &Key::new(key.to_owned())?))
+                .await?;
         Ok(body.extents.iter().any(|it| it.extent.code.is_some()))
     }
 

@@ -218,6 +218,9 @@ impl GrayRound<'_> {
     }
 
     async fn slow_links(&self) -> anyhow::Result<()> {
+        if !self.run.ledger.borrow().audits.is_empty() {
+            Box::pin(self.renew_response_times()).await?;
+        }
         let usual = self.put_large_object().await?;
         self.cluster.world().limit_bandwidth(self.victim, Some(SLOW_LINK_RATE));
         self.under_load(async {

@@ -22,6 +22,8 @@ pub(super) const LOCKED: &str = "locked";
 const LARGE_BYTES: usize = 5 << 20;
 /// The time that a request may take to notice that a replica lags.
 const LAG_ALLOWANCE: Duration = Duration::from_secs(1);
+/// The number of writes after which older response times have less than 2% of the weight.
+const RENEWING_WRITES: usize = 30;
 const DEFAULT_RETENTION: &str = "<ObjectLockConfiguration>\
     <ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode>\
     <Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
@@ -84,6 +86,16 @@ impl GrayRound<'_> {
         let rule = S3Request::bucket(Method::PUT).query("object-lock", "").bytes(DEFAULT_RETENTION);
         require("a lock rule", self.send(self.healthy[0], LOCKED, rule).await)?;
         self.sleep(1).await;
+        Ok(())
+    }
+
+    /// Lets the gateway measure the healthy cluster. Its wait for a slow node is a multiple of its
+    /// recent response times, which still include the faults of the previous round.
+    pub(super) async fn renew_response_times(&self) -> anyhow::Result<()> {
+        for number in 0..RENEWING_WRITES {
+            let put = S3Request::new(Method::PUT, &format!("small{number}")).bytes("data");
+            require("a small PUT", self.send(self.healthy[0], STRONG, put).await)?;
+        }
         Ok(())
     }
 

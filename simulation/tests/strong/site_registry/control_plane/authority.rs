@@ -6,12 +6,15 @@ use http::Method;
 use quorate_base::types::Key;
 use quorate_catalog::DeliveryRequest;
 use quorate_network::client::s3::S3Request;
-use quorate_registry::identities::{NewAccessKey, Secret};
+use quorate_registry::identities::IdentityKind::User;
+use quorate_registry::identities::{AccountEdit, IamError, NewAccessKey, Secret};
 use quorate_registry::settings::{PlacementMode, Purpose, Quota, SettingsChange};
-use quorate_registry::{RemoteBucket, Target};
+use quorate_registry::{
+    Entry, EntryDigest, EntryKey, OnConflict, RegistryError, RemoteBucket, Target,
+};
 use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
 use quorate_sync::sites::{
-    PlacementError, Removal, SetPlacementRequest, SwitchKind, SwitchRequest,
+    PlacementError, Removal, SetPlacementRequest, SiteError, SwitchKind, SwitchRequest,
 };
 
 use super::{
@@ -125,6 +128,143 @@ fn returning_site_keeps_its_revocations_and_spares_new_keys() {
             assert_eq!(valid, [false, false, true, true], "the wrong keys work at {}", site.name);
             let current = site.node()?.registry().credential("ROTATED").unwrap();
             assert_eq!(current.secret_access_key, rotated.secret_access_key);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn import_revives_no_secret_that_the_site_never_had() {
+    with_copies(async |all, [east, west]| {
+        east.create_key("ROTATED").await?;
+        sleep(all, 3).await;
+        isolate(all, west);
+        east.create_key(REVOKED_KEY).await?;
+        let registry = east.node()?.registry().clone();
+        Box::pin(registry.rotate_secret(&registry.credential("ROTATED").unwrap())).await?;
+        let (mut export, mut revoked) = (Vec::new(), Vec::new());
+        for id in [REVOKED_KEY, "ROTATED"] {
+            export.extend(registry.entry(&EntryKey::Credential(id.to_owned())).entry);
+            revoked.push((id, registry.credential(id).unwrap()));
+            Box::pin(registry.delete_credential(id)).await?;
+        }
+        sleep(all, 10).await;
+        settle(all).await?;
+        sleep(all, 10).await;
+        east.kill();
+        promote(west).await?;
+
+        let registry = west.node()?.registry().clone();
+        let plan = registry.plan_restore(export, OnConflict::Refuse);
+        Box::pin(registry.restore(&plan)).await?;
+
+        for (id, old) in revoked {
+            let new = registry.credential(id).unwrap();
+            assert_ne!(
+                new.secret_access_key, old.secret_access_key,
+                "a revoked secret returns: {id}"
+            );
+        }
+        Ok(())
+    });
+}
+
+async fn import(site: &Site, entry: &Entry) -> Result<()> {
+    let (node, entries) = (site.node()?, vec![entry.clone()]);
+    let plan = Box::pin(node.sites().plan_import(entries, OnConflict::Refuse)).await?;
+    Box::pin(node.registry().restore(&plan)).await?;
+    Ok(())
+}
+
+#[test]
+fn import_writes_no_credential_while_the_deletions_of_a_site_are_unknown() {
+    with_copies(async |all, [east, west]| {
+        isolate(all, west);
+        east.create_key(REVOKED_KEY).await?;
+        let node = east.node()?;
+        let [revoked, unchanged] = [REVOKED_KEY, ACCESS_KEY]
+            .map(|id| node.registry().entry(&EntryKey::Credential(id.to_owned())).entry.unwrap());
+        revoke(east).await?;
+        node.sites().add_route("deleted-credentials", |_, _, _: EntryDigest| {
+            let older = "a site does not support 'deleted-credentials'; upgrade that site";
+            std::future::ready(Err::<(), _>(SiteError::Refused(older.to_owned())))
+        });
+        promote(west).await?;
+
+        for cause in ["site 'east' is unreachable", "site 'east' runs a release"] {
+            let outcome = format!("{:?}", import(west, &revoked).await);
+            assert!(!accepts(west, REVOKED_KEY), "a revoked secret returns although {cause}");
+            assert!(outcome.contains(cause), "{outcome}");
+            import(west, &unchanged).await?;
+            settle(all).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn import_at_the_principal_revives_no_secret_that_only_another_site_knew() {
+    with_copies(async |all, [east, west]| {
+        isolate(all, west);
+        east.create_key(REVOKED_KEY).await?;
+        let registry = east.node()?.registry().clone();
+        let old = registry.credential(REVOKED_KEY).unwrap();
+        let exported = registry.entry(&EntryKey::Credential(REVOKED_KEY.to_owned())).entry.unwrap();
+        revoke(east).await?;
+        promote(west).await?;
+        settle(all).await?;
+
+        import(west, &exported).await?;
+
+        let new = west.node()?.registry().credential(REVOKED_KEY).unwrap();
+        assert_ne!(new.secret_access_key, old.secret_access_key, "a revoked secret returns");
+        Ok(())
+    });
+}
+
+type AccountChange = fn(&mut AccountEdit<'_>) -> Result<(), IamError>;
+
+async fn change_account(site: &Site, change: AccountChange) -> Result<()> {
+    let registry = site.node()?.registry().clone();
+    let owner = registry.credential(ACCESS_KEY).unwrap().owner.clone();
+    Ok(Box::pin(registry.change_account(&owner, change)).await?)
+}
+
+#[test]
+fn revocation_at_a_new_principal_enables_nothing() {
+    const USERS: [&str; 3] = ["DISMISSED", "LEAKED", "RETURNED"];
+    with_copies(async |all, [east, west]| {
+        change_account(east, |edit| {
+            for name in USERS {
+                edit.create_user(name, "/")?;
+                let id = Some(name.to_owned());
+                edit.create_key(NewAccessKey { user: id.clone(), id, ..<_>::default() })?;
+            }
+            edit.disable(User, "RETURNED")
+        })
+        .await?;
+        sleep(all, 3).await;
+        isolate(all, east);
+        change_account(east, |edit| {
+            edit.update_key("LEAKED", |key| key.is_disabled = true)?;
+            edit.disable(User, "DISMISSED")
+        })
+        .await?;
+        promote(west).await?;
+        change_account(west, |edit| {
+            for name in USERS {
+                edit.revoke_sessions(User, name)?;
+                edit.update_key(name, |key| key.secret = Secret(SECRET_KEY.to_owned()))?;
+            }
+            edit.enable(User, "RETURNED")
+        })
+        .await?;
+
+        settle(all).await?;
+
+        for site in [east, west] {
+            let valid = USERS.map(|key| accepts(site, key));
+            assert_eq!(valid, [false, false, true], "the wrong users work at {}", site.name);
         }
         Ok(())
     });
@@ -390,6 +530,40 @@ fn switches_succeed_with_the_permitted_clock_skew() {
             sleep(all, 2).await;
             assert_eq!([get(east, "changed").await?, get(west, "changed").await?], [to.name; 2]);
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn stale_site_does_not_take_a_removal_for_needless() {
+    with_copies(async |all, [east, west]| {
+        isolate(all, west);
+        configure(east, "lifecycle", EXPIRY).await?;
+        east.create_key(REVOKED_KEY).await?;
+        toggle_key(east, "SERVICE").await?;
+        let registry = west.node()?.registry().clone();
+        let bucket = registry.bucket(BUCKET).unwrap();
+        let delete_rule =
+            || {
+                Box::pin(registry.change_settings(
+                    &bucket,
+                    SettingsChange::Lifecycle(Vec::new(), <_>::default()),
+                ))
+            };
+        let delete_key = || Box::pin(registry.delete_credential(REVOKED_KEY));
+        let delete_service_key =
+            || Box::pin(registry.change_account(&bucket.owner, |edit| edit.delete_key("SERVICE")));
+
+        assert!(delete_rule().await.is_err(), "a removal without effect is acknowledged");
+        assert!(matches!(delete_key().await, Err(RegistryError::Unavailable { .. })));
+        assert!(matches!(delete_service_key().await, Err(IamError::Registry(_))));
+        all.internet.heal();
+        delete_rule().await?;
+        delete_key().await?;
+        delete_service_key().await?;
+
+        let state = (rules(east), accepts(east, REVOKED_KEY), accepts(east, "SERVICE"));
+        assert_eq!(state, (vec![], false, false));
         Ok(())
     });
 }

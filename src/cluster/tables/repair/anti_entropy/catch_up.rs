@@ -36,9 +36,9 @@ impl Repair {
         // The rows of a sole holder are not served until a second join has merged them.
         let is_deferred = |it: &ReplicaAssignments| matches!(it.before[..], [only] if layout.absences().is_sole_holder(partition, only.node));
         let assignments: Vec<ReplicaAssignments> =
-            assignments.filter(|it| it.seat(me).is_some() && !is_deferred(it)).collect();
+            assignments.filter(|it| it.assignment(me).is_some() && !is_deferred(it)).collect();
         let before = layout
-            .shift(partition)
+            .reassignment(partition)
             .map(|reassignment| &reassignment.before[..])
             .unwrap_or_default();
         // A replica that is being rebuilt has lost the data for which it counted. An abandoned
@@ -66,7 +66,7 @@ impl Repair {
         }
         // This rule is weaker than the rule in the model checker. Data that only abandoned nodes
         // held is lost, so merging all other previous replicas is enough.
-        let abandoned = &layout.course().lost;
+        let abandoned = &layout.rebalance().lost;
         let is_merged_or_lost = |assignment: &LayoutAssignment| {
             let is_lost = abandoned.contains(&assignment.node) && !self.is_up(assignment.node);
             assignment.node == me || merged.contains(&assignment.node) || is_lost
@@ -138,7 +138,8 @@ fn has_enough_sources(
 ) -> bool {
     assignments.iter().all(|assignments| {
         let is_unchanged = |assignment: &&ReplicaAssignment| {
-            Some(assignment.node) == local && assignments.seat(assignment.node) == Some(*assignment)
+            Some(assignment.node) == local
+                && assignments.assignment(assignment.node) == Some(*assignment)
         };
         let local = assignments.before.iter().find(is_unchanged).map(|assignment| assignment.node);
         assignments.before.is_empty() || has_merged_enough(assignments, merged, local)

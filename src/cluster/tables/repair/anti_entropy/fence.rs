@@ -1,5 +1,8 @@
 //! The first step of a purge, which raises the fences and decides how far each table may be purged.
 //!
+//! Allowing only a few fallback nodes would let a purge ignore the other members, but it would
+//! reject sloppy writes on the small side of a network partition.
+//!
 //! # Which nodes a purge needs
 //! A purge up to time T is safe if the replicas hold every write from before T that was or will be
 //! acknowledged. A row that arrives later and is older than T is then either superseded or was
@@ -51,12 +54,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::membership::facts::SCALING_REVISION;
+use crate::membership::Feature;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::node_context::CLOCK_DRIFT_MAX;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
@@ -131,7 +134,7 @@ fn watermarks_for(
         SloppyBuckets::Elsewhere => (fence, horizon),
         SloppyBuckets::InPartition => (horizon, horizon),
     };
-    let siblings = if is_planted(Mutation::PurgePastKvHints) { records } else { horizon };
+    let siblings = if has_bug("purge-past-kv-hints") { records } else { horizon };
     PurgeWatermarks { records, extents, siblings }
 }
 
@@ -197,7 +200,7 @@ impl Repair {
         replicas: &[NodeId],
     ) -> Result<Option<FencedPurge>, ReplicationError> {
         let (partition, peers) = (scope.partition, self.coordinator.peers());
-        let reassignment = scope.layout.shift(partition);
+        let reassignment = scope.layout.reassignment(partition);
         let mut leaving = reassignment.iter().flat_map(|reassignment| &reassignment.leaving);
         if let Some(down) = leaving.find(|node| !self.is_up(**node)) {
             let name = peers.name_of(*down);
@@ -224,7 +227,7 @@ impl Repair {
         }
         probe::sometimes("a purge proceeds without a member's confirmation");
         let watermarks =
-            match (self.buckets.get(), self.coordinator.member_below(SCALING_REVISION)?) {
+            match (self.buckets.get(), self.coordinator.member_without(Feature::MajorityFences)?) {
                 (Some(buckets), None) => {
                     let sloppy =
                         buckets.sloppy_buckets(&scope.layout, partition, plus_drift(fence));

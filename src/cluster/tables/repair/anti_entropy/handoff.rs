@@ -28,11 +28,11 @@ use crate::tables::replica::message::{HandoffRow, ReadDetail, WireRowKey};
 use crate::tables::replica::non_owned::NonOwnedRow;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::merkle::LeafSet;
 use quorate_base::reconfiguration::{ReplicaAssignments, may_drop_replica};
-use quorate_base::ring::{Partition, PartitionBounds, ShardSegment};
+use quorate_base::ring::{Partition, PartitionBounds, Reassignment, ScanRange};
 use quorate_base::types::NodeId;
 
 use super::diff::{RowDigest, RowPage};
@@ -56,7 +56,8 @@ impl Repair {
     ///
     /// # Errors
     /// Returns an error if a replica does not respond or local storage fails.
-    pub async fn hand_on(&self, partition: Partition) -> Result<usize, ReplicationError> {
+    #[doc(hidden)]
+    pub async fn hand_off(&self, partition: Partition) -> Result<usize, ReplicationError> {
         let (scope, me) = (self.scope(partition)?, self.me());
         let trees = self.read_trees(&scope).await?;
         let mut remaining = 0;
@@ -68,13 +69,18 @@ impl Repair {
         Ok(remaining)
     }
 
+    #[doc(hidden)]
+    pub async fn hand_on(&self, partition: Partition) -> Result<usize, ReplicationError> {
+        self.hand_off(partition).await
+    }
+
     async fn hand_off_tree(
         &self,
         scope: &PartitionScope,
         tree: TreeId,
     ) -> Result<usize, ReplicationError> {
         let (partition, mut remaining) = (scope.partition, 0);
-        let hint_targets: Vec<NodeId> = self.hints.figures().into_keys().collect();
+        let hint_targets: Vec<NodeId> = self.hints.stats().into_keys().collect();
         let non_owned = NonOwnedRow { hint_targets: &hint_targets, epoch: scope.epoch() };
         let assignments = ReplicaAssignments::of(&scope.layout, partition, usize::from(tree.n));
         let mut from = Some(Bytes::new());
@@ -192,9 +198,12 @@ impl Repair {
         let (replica, partition) = (self.coordinator.replica(), scope.partition);
         let (mut lacking, mut sent_keys) = (Vec::new(), Vec::new());
         let (mut pushed_rows, mut bytes) = (Vec::new(), BytesMut::new());
+        // A replica for a higher replication factor has the current watermark, although no deletion
+        // has reached the rows that it copied for a cancelled plan.
+        let is_outdated = scope.layout.reassignment(partition).is_none_or(Reassignment::is_over)
+            || self.purge_watermarks(partition).of(tree.table) < remote_page.purged;
         // The timestamp of a key with siblings describes only one of them.
-        let has_missed_purge = tree.table != TableId::Kv
-            && self.purge_watermarks(partition).of(tree.table) < remote_page.purged;
+        let has_missed_purge = tree.table != TableId::Kv && is_outdated;
         for digest in rows {
             let Some(row) = RowKey::parse(tree.table, &digest.key) else { continue };
             let contents = replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await?;
@@ -248,10 +257,10 @@ impl Repair {
 
 /// Returns the keys of the partition. The node may still be a replica of the keys beyond them.
 fn keys_to_hand_off(scope: &PartitionScope, table: TableId) -> KeyIntervals {
-    if is_planted(Mutation::HandoffPastRange)
-        && let Some(PartitionBounds::Range(segment)) = scope.layout.bounds(scope.partition)
+    if has_bug("handoff-past-range")
+        && let Some(PartitionBounds::Range(scan_range)) = scope.layout.bounds(scope.partition)
     {
-        return KeyIntervals::of_segment(&ShardSegment { end: None, ..segment }, table);
+        return KeyIntervals::of_scan_range(&ScanRange { end: None, ..scan_range }, table);
     }
     scope.keys(table)
 }

@@ -7,7 +7,7 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::node_context::CLOCK_DRIFT_MAX;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::ring::{Partition, Reassignment};
 use quorate_base::types::NodeId;
@@ -45,14 +45,14 @@ impl Repair {
     ) -> Result<RoundOutcome, ReplicationError> {
         let scope = self.scope(partition)?;
         let mut replicas = self.replicas(&scope);
-        if is_planted(Mutation::FallbackInProof) {
+        if has_bug("fallback-in-proof") {
             let replica_set = scope.replica_set();
             let up = replica_set.all().iter().copied().filter(|node| self.is_up(*node));
             replicas = up.take(replicas.len()).collect();
         }
         let live: Vec<NodeId> =
             replicas.iter().copied().filter(|replica| self.is_up(*replica)).collect();
-        let by_age = is_planted(Mutation::PurgeByAge);
+        let by_age = has_bug("purge-by-age");
         let watermarks = match by_age {
             true => self.purge_fence_if_due(partition).await?.map(PurgeWatermarks::from),
             false => self.sync_and_fence(&scope, &live, &replicas).await?,
@@ -159,7 +159,7 @@ impl Repair {
         partition: Partition,
     ) -> Result<Option<HybridTime>, ReplicationError> {
         let layout = self.coordinator.layout()?;
-        let is_moving = !layout.shift(partition).is_none_or(Reassignment::is_over);
+        let is_moving = !layout.reassignment(partition).is_none_or(Reassignment::is_over);
         if is_moving {
             // An outgoing or incoming replica may not have received the deletes.
             return Ok(None);
@@ -194,7 +194,7 @@ impl Repair {
             if *replica == self.me() {
                 // The other replicas make the same check when they receive the request.
                 let is_reassigned = self.scope(scope.partition)?.epoch() != scope.epoch();
-                if is_reassigned && !is_planted(Mutation::PurgeAfterReassignment) {
+                if is_reassigned && !has_bug("purge-after-reassignment") {
                     return Err(ReplicationError::Moved);
                 }
                 return self.purge(scope.partition, watermarks).await.map(drop);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::replica_set::ReplicaSet;
@@ -311,34 +312,41 @@ impl Repair {
     }
 
     /// Sends `command` to the other live members, and returns their reports and this node's.
-    pub(super) async fn gather_reports(
-        &self,
-        layout: &Arc<Layout>,
+    pub(super) fn gather_reports<'a>(
+        &'a self,
+        layout: &'a Arc<Layout>,
         command: OperatorCommand,
-    ) -> Result<BTreeMap<NodeId, NodeReport>, ReplicationError> {
-        let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0) };
-        let others = layout.members().iter().map(|member| member.node);
-        let others = others.filter(|node| *node != self.me() && self.is_up(*node));
-        let requests = others.map(|peer| {
-            let operation = match command {
-                OperatorCommand::Tell => RepairOperation::Inventory,
-                command => RepairOperation::Control { command },
-            };
-            let scope = &scope;
-            async move {
-                let request =
-                    self.call_with_timeout(scope, peer, operation, Bytes::new(), INVENTORY_TIMEOUT);
-                let report: Result<NodeReport, ReplicationError> = match request.await? {
-                    (RepairReply::Inventory { report }, _) => Ok(report),
-                    (other, _) => Err(unexpected(&other)),
+    ) -> BoxFuture<'a, Result<BTreeMap<NodeId, NodeReport>, ReplicationError>> {
+        Box::pin(async move {
+            let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0) };
+            let others = layout.members().iter().map(|member| member.node);
+            let others = others.filter(|node| *node != self.me() && self.is_up(*node));
+            let requests = others.map(|peer| {
+                let operation = match command {
+                    OperatorCommand::Tell => RepairOperation::Inventory,
+                    command => RepairOperation::Control { command },
                 };
-                report.map(|report| (peer, report))
-            }
-        });
-        let reports = futures_util::future::join_all(requests).await;
-        let mut reports: BTreeMap<NodeId, NodeReport> = reports.into_iter().flatten().collect();
-        reports.insert(self.me(), self.build_report().await?);
-        Ok(reports)
+                let scope = &scope;
+                async move {
+                    let request = self.call_with_timeout(
+                        scope,
+                        peer,
+                        operation,
+                        Bytes::new(),
+                        INVENTORY_TIMEOUT,
+                    );
+                    let report: Result<NodeReport, ReplicationError> = match request.await? {
+                        (RepairReply::Inventory { report }, _) => Ok(report),
+                        (other, _) => Err(unexpected(&other)),
+                    };
+                    report.map(|report| (peer, report))
+                }
+            });
+            let reports = futures_util::future::join_all(requests).await;
+            let mut reports: BTreeMap<NodeId, NodeReport> = reports.into_iter().flatten().collect();
+            reports.insert(self.me(), self.build_report().await?);
+            Ok(reports)
+        })
     }
 
     pub(super) fn assemble_inventory(
@@ -423,7 +431,7 @@ impl Repair {
         }
         observed.next_survey = None;
         let reassignments =
-            layout.course().shifts.iter().filter(|(_, it)| layout.course().waits_for(it));
+            layout.rebalance().shifts.iter().filter(|(_, it)| layout.rebalance().waits_for(it));
         let moving = reassignments.map(|(partition, _)| *partition).collect();
         let moved = std::mem::replace(&mut observed.moving, moving);
         for partition in ReplicaSet::partitions_of(layout, self.me(), replication_factor) {

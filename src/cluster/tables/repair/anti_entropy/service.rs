@@ -141,7 +141,7 @@ pub(super) struct PartitionScope {
 impl PartitionScope {
     /// Returns the replica set, including incoming and outgoing replicas.
     pub(super) fn replica_set(&self) -> ReplicaSet {
-        ReplicaSet::with_guests(&self.layout, self.partition)
+        ReplicaSet::with_moving_replicas(&self.layout, self.partition)
     }
 
     /// Returns the partition's keys in `table`.
@@ -152,7 +152,7 @@ impl PartitionScope {
     /// Returns the epoch of the replica set.
     pub(super) fn epoch(&self) -> Epoch {
         match self.partition {
-            METADATA_PARTITION => self.layout.deciders().shift.epoch,
+            METADATA_PARTITION => self.layout.voters().shift.epoch,
             partition => self.layout.epoch(partition),
         }
     }
@@ -217,7 +217,7 @@ impl Repair {
 
     /// Returns the status of the local partitions.
     pub(super) fn local_status(&self) -> &LocalStatus {
-        self.coordinator.replica().standings()
+        self.coordinator.replica().local_status()
     }
 
     /// Returns the local purge watermarks of all tables of a partition.

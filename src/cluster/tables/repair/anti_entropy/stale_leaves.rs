@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, probe};
 use quorate_base::ring::{LayoutVersion, Partition};
 
@@ -87,7 +87,7 @@ impl Repair {
         read: impl Future<Output = Result<T, ReplicationError>>,
     ) -> Result<T, ReplicationError> {
         if self.local_status().stale_leaves.contains(scope.partition)
-            && !is_planted(Mutation::StaleLeavesUsed)
+            && !has_bug("stale-leaves-used")
         {
             let reason = "the replica is recomputing its Merkle trees after a split".to_owned();
             return Err(unavailable(reason));

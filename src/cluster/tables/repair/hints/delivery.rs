@@ -25,7 +25,7 @@ use crate::tables::replica::read::RowContents;
 use crate::tables::replica::replica_set::ReplicaSet;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
@@ -100,7 +100,7 @@ impl Hints {
     /// transfers the data of extents.
     #[must_use]
     pub fn new(coordinator: Coordinator, pusher: Arc<dyn ExtentPusher>) -> Arc<Self> {
-        let ledger = Arc::clone(coordinator.kept());
+        let ledger = Arc::clone(coordinator.hint_ledger());
         let rows = coordinator.replica().rows();
         let found = first_of_each(&**rows.meta()).unwrap_or_else(|error| {
             log::error!(%error, "failed to scan the stored hints");
@@ -145,13 +145,19 @@ impl Hints {
     /// Returns approximate statistics per target replica. The result is never empty while a hint
     /// exists.
     #[must_use]
+    #[doc(hidden)]
+    pub fn stats(&self) -> BTreeMap<NodeId, HintStats> {
+        self.ledger.stats()
+    }
+
+    #[doc(hidden)]
     pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
-        self.ledger.figures()
+        self.stats()
     }
 
     /// Counts all hints after a start, and then at a bounded rate for as long as they change.
     async fn count_if_due(&self, schedule: &mut CountSchedule) -> Result<(), ReplicationError> {
-        let rows: u64 = self.figures().values().map(|stats| stats.rows).sum();
+        let rows: u64 = self.stats().values().map(|stats| stats.rows).sum();
         schedule.polls += 1;
         if schedule.counted.is_some() && schedule.polls < POLLS_PER_COUNT + rows / ROWS_PER_POLL {
             return Ok(());
@@ -184,7 +190,7 @@ impl Hints {
     /// Starts a delivery for every target that has hints due.
     fn start_deliveries(self: &Arc<Self>) {
         let clock = &self.coordinator.context().clock;
-        for (target, stats) in self.ledger.figures() {
+        for (target, stats) in self.ledger.stats() {
             let liveness = self.coordinator.peers().liveness(target);
             if self.backoff.lock().observe_liveness(target, liveness) {
                 self.corrupt.lock().wake(target);
@@ -258,7 +264,7 @@ impl Hints {
     /// Returns whether `node` is a member that is not marked out, so that its hints wait for it.
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         let layout = self.coordinator.layout();
-        layout.is_ok_and(|layout| layout.member(node).is_some() && !layout.course().is_out(node))
+        layout.is_ok_and(|layout| layout.member(node).is_some() && !layout.rebalance().is_out(node))
     }
 
     /// Returns whether the target of a hint is still a replica of its row.
@@ -387,7 +393,7 @@ impl Hints {
             }
         }
         let (durable, pause) = match self.send(target, &ready).await {
-            Err(_) if is_planted(Mutation::HintStruckEarly) => (vec![true; ready.len()], PAUSE_MIN),
+            Err(_) if has_bug("hint-struck-early") => (vec![true; ready.len()], PAUSE_MIN),
             sent => sent?,
         };
         probe::crash_point("hints delivered, not deleted yet");
@@ -537,7 +543,7 @@ impl Hints {
         let replica_set = ReplicaSet::of(&layout, hint_key.partition);
         let replicas = replica_set.owners(usize::from(delivery.hint.n));
         // Include former replicas, whose hints still need the row for their successors.
-        let targets = self.figures().into_keys().chain(replicas.iter().copied());
+        let targets = self.stats().into_keys().chain(replicas.iter().copied());
         let others: Vec<NodeId> =
             targets.filter(|target| *target != delivery.hint_key.target).collect();
         let non_owned = NonOwnedRow { hint_targets: &others, epoch: replica_set.epoch() };

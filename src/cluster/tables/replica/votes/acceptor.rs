@@ -23,7 +23,7 @@ use quorate_base::consensus::{
     Ballot, Effect, PartitionVoteState, PriorAcceptance, RejectedRequest, RejectionReason, Request,
     VoterConfigNumber,
 };
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_store::{Batch, Family, RowUpdate, StoreError};
@@ -158,7 +158,7 @@ impl Replica {
                 Some(info)
             }
         };
-        let voter_state = self.electorates();
+        let voter_state = self.voter_state();
         if let Some(requested) = vote_request.electorate {
             voter_state.trusted(&*self.context.clock).await?;
             voter_state.follow(requested).await?;
@@ -174,8 +174,8 @@ impl Replica {
         let row = (vote_request.row.table.family(), key.clone());
         let cast = self.rows.update_pair(row, Some((Family::Votes, &votes)), |value, stored| {
             let partition =
-                self.standings().partition_now(vote_request.row, vote_request.partition);
-            let vote_state = self.standings().vote_state(vote_request.row.table, partition);
+                self.local_status().partition_now(vote_request.row, vote_request.partition);
+            let vote_state = self.local_status().vote_state(vote_request.row.table, partition);
             let locked = LockedVote {
                 vote_request: &vote_request,
                 schema,
@@ -208,7 +208,7 @@ impl Replica {
                     self.observers.record_replacement(vote_request.row, ballot);
                 }
                 probe::crash_point("vote durable, response not sent");
-                if is_planted(Mutation::ActOnVotes) {
+                if has_bug("act-on-votes") {
                     self.notify(vote_request.row, vote.stored_record.clone()).await?;
                 }
                 Ok(vote)
@@ -226,7 +226,7 @@ impl Replica {
     ) -> Result<RowUpdate<VoteOutcome>, ReplicationError> {
         let LockedVote { vote_request, proposed, .. } = *locked;
         let VoteRequest { row, partition, epoch, ask, .. } = *vote_request;
-        self.standings().check_epoch(row.table, partition, epoch)?;
+        self.local_status().check_epoch(row.table, partition, epoch)?;
         let acceptor = self.acceptor(locked, stored.as_ref());
         if self.declines_offer(locked, acceptor.as_ref().ok()) {
             return Ok(unchanged(PaxosResponse::Declined, None));
@@ -381,7 +381,7 @@ impl Replica {
             (votes.promised, votes.history)
         });
         let is_replay = locked.vote_request.purpose.begun().is_none();
-        let promised = match is_replay && is_planted(Mutation::ReplayIgnoresPromise) {
+        let promised = match is_replay && has_bug("replay-ignores-promise") {
             true => Ballot::NONE,
             false => promised,
         };
@@ -413,8 +413,8 @@ impl Replica {
         Ok(accepted_from_info(info, Bytes::copy_from_slice(record), inline))
     }
 
-    /// Reconstructs the accepted state of a corrupt record. A `Prepare` fails, because no round may
-    /// build on the record. An `Accept` of the same or a later value needs only the stored version,
+    /// Reconstructs the accepted state of a corrupt record. A `Prepare` fails while a repair is
+    /// possible. An `Accept` of the same or a later value needs only the stored version,
     /// so it proceeds and repairs the record.
     fn recover_corrupt(
         &self,
@@ -426,6 +426,9 @@ impl Replica {
             return Err(error.into());
         }
         self.damage.rows.enqueue(locked.vote_request.row, locked.vote_request.partition);
+        if let Some(record) = self.without_lost_data(locked.vote_request.row, record) {
+            return Ok(decode_accepted(locked.schema, record, Bytes::new())?);
+        }
         let version = locked.schema.version_of(record);
         let (PaxosRequest::Accept { record: proposed_record, .. }, Some(version)) =
             (locked.vote_request.ask, version)
@@ -588,8 +591,8 @@ pub(super) fn store_votes(
 /// Returns whether a planted bug discards the state behind this answer.
 fn is_dropped_by_planted_bug(answer: &AcceptorResponse<Value>) -> bool {
     match answer {
-        AcceptorResponse::Promised { .. } => is_planted(Mutation::PromiseNotStored),
-        AcceptorResponse::Accepted { .. } => is_planted(Mutation::AcceptNotStored),
+        AcceptorResponse::Promised { .. } => has_bug("promise-not-stored"),
+        AcceptorResponse::Accepted { .. } => has_bug("accept-not-stored"),
         AcceptorResponse::Refused(_) => false,
     }
 }

@@ -97,7 +97,7 @@ impl Replica {
         let mut from = Some(Vec::new());
         while let Some(start) = from {
             // The current bounds exclude keys that were split off before the watermark was raised.
-            let ranges = self.standings().vote_ranges(partition, &start);
+            let ranges = self.local_status().vote_ranges(partition, &start);
             let page = self.rows.scan_with(move |meta| page(meta, &ranges, watermark)).await?;
             for row in page.idle {
                 if self.rows.fetch(row.table.family(), &row.record).await?.is_none() {

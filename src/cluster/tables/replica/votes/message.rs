@@ -20,7 +20,7 @@ pub(crate) enum PaxosRequest {
     /// `None` and remains only for wire compatibility.
     Accept { record: Bytes, next: Option<Ballot> },
     /// Asks the replica to accept this record only if its current value has the ballot `base` (rule
-    /// 15). Replicas below `SMALL_REQUEST_REVISION` cannot decode this request.
+    /// 15). Replicas without Paxos offers cannot decode this request.
     Offer { record: Bytes, base: Option<Ballot> },
 }
 

@@ -87,7 +87,7 @@ impl Replica {
                 let start = prefix.to_vec().max(from.to_vec());
                 vec![KeyRange { start, ..KeyRange::prefix(prefix) }]
             }
-            _ => self.standings().vote_ranges(scope, &from),
+            _ => self.local_status().vote_ranges(scope, &from),
         };
         let page = self.rows.scan_with(move |meta| {
             let (mut found, mut next, mut visited) = (Vec::new(), None, 0);

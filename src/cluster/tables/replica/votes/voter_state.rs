@@ -29,7 +29,7 @@ use crate::membership::Witness;
 use crate::tables::replica::error::ReplicationError;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::consensus::{VoteMemory, VoterConfigNumber};
-use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, deadline_in, probe, timeout_at};
 use quorate_store::{Batch, Family, Rows};
 
@@ -202,7 +202,7 @@ impl VoterState {
     /// votes.
     pub(in crate::tables) fn vote(&self) -> (VoterConfigNumber, VoteMemory) {
         let VoterRow { voting, memory, .. } = *self.voter.read();
-        (voting, if is_planted(Mutation::WipedVotes) { VoteMemory::Whole } else { memory })
+        (voting, if has_bug("wiped-votes") { VoteMemory::Whole } else { memory })
     }
 
     /// Returns the configuration number in which this node votes.

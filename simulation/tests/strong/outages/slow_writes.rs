@@ -1,0 +1,72 @@
+//! Tests for versioned writes that are too slow to follow the changes of their bucket.
+//!
+//! Node 4 coordinates the writes. It is not a replica, so a suspended write locks no stored row.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use quorate_catalog::{CatalogError, LegalHold, ObjectLock, ObjectSettings, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_registry::Versioning;
+
+use super::with_members;
+use crate::strong::harness::{TestCluster, key};
+
+async fn with_versioning(harness: &TestCluster) -> TestCluster {
+    let bucket = Box::pin(harness.enable_versioning()).await.unwrap();
+    TestCluster { cluster: Arc::clone(&harness.cluster), bucket }
+}
+
+/// Changes the bucket after every step of `write`, so that every attempt has a stale bucket epoch.
+/// Checks that the write ends with `SlowDown`, because most clients do not retry a conflict.
+async fn assert_slows_down<T>(
+    harness: &TestCluster,
+    mut write: LocalBoxFuture<'_, Result<T, CatalogError>>,
+) {
+    let node = harness.node(1);
+    for versioning in [Versioning::Suspended, Versioning::Enabled].into_iter().cycle().take(600) {
+        if let Some(result) = write.as_mut().now_or_never() {
+            let (error, cause) = (result.err(), CatalogError::BucketChanging.to_string());
+            assert!(
+                matches!(&error, Some(CatalogError::SlowDown { reason }) if *reason == cause),
+                "{error:?}"
+            );
+            return;
+        }
+        Box::pin(node.registry().set_versioning(&harness.bucket, versioning)).await.unwrap();
+        harness.cluster.world().time().sleep(Duration::from_millis(40)).await;
+    }
+    panic!("the write ignores its deadline");
+}
+
+#[test]
+fn put_slows_down_if_the_bucket_changes_after_the_deadline() {
+    with_members(4, Level::Strong, |harness| async move {
+        let harness = with_versioning(&harness).await;
+
+        let put = harness.put(4, "key", "text", WriteCondition::Always).boxed_local();
+
+        assert_slows_down(&harness, put).await;
+    });
+}
+
+fn set_legal_hold(_: &ObjectSettings, lock: ObjectLock) -> Result<ObjectLock, CatalogError> {
+    Ok(ObjectLock { hold: Some(LegalHold::On), ..lock })
+}
+
+#[test]
+fn lock_change_slows_down_if_the_bucket_changes_after_the_deadline() {
+    with_members(4, Level::Strong, |harness| async move {
+        let harness = with_versioning(&harness).await;
+        Box::pin(harness.put(4, "key", "text", WriteCondition::Always)).await.unwrap();
+        harness.sleep(1).await;
+        let (node, key) = (harness.node(4), key("key"));
+
+        let change =
+            node.catalog.change_lock(&harness.bucket, &key, None, Arc::new(set_legal_hold));
+
+        assert_slows_down(&harness, change.boxed_local()).await;
+    });
+}

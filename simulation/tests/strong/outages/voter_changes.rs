@@ -1,0 +1,134 @@
+//! Tests for members that have missed a voter change or have lost their vote.
+
+use bytes::Bytes;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::encode_message;
+use quorate_base::ring::{Epoch, LayoutVersion};
+use quorate_catalog::WriteCondition;
+use quorate_cluster::tables::{
+    Level, ReadDetail, RowContents, RowKey, RowWrite, TableId, WritePurpose,
+};
+use quorate_network::net::Message;
+use quorate_registry::routing_of;
+use serde::Serialize;
+
+use super::{DETECTION, PARTITION, create_bucket, install, replace_third_replica, with_members};
+use crate::strong::harness::{TestCluster, id, key};
+
+/// The wire form of a row key: its table, routing key and sort key.
+#[derive(Serialize)]
+struct WireRowKey {
+    t: TableId,
+    r: Bytes,
+    s: Bytes,
+}
+
+/// The wire form of a write to a replica.
+#[derive(Serialize)]
+enum ReplicaRequest {
+    Write { layout: u64, row: WireRowKey, n: u8, purpose: WritePurpose, record: Bytes },
+}
+
+async fn local_row(harness: &TestCluster, number: u8, row: &RowKey) -> RowContents {
+    let node = harness.node(number);
+    let replica = node.coordinator.replica();
+    Box::pin(replica.fetch(row, PARTITION, ReadDetail::RecordAndBytes)).await.unwrap()
+}
+
+/// Passes node 1's copy of a registry row to node 3, with a voter epoch that node 3 does not know.
+async fn deliver_from_next_epoch(harness: &TestCluster, row: &RowKey, purpose: WritePurpose) {
+    let record = local_row(harness, 1, row).await.record.unwrap();
+    let node = harness.node(3);
+    let version = LayoutVersion(node.coordinator.layout().unwrap().version().0 + 1);
+    let layout = Epoch::of(version, 1).0;
+    let row = WireRowKey { t: row.table, r: row.routing.clone(), s: row.sort.clone() };
+    let request = ReplicaRequest::Write { layout, row, n: 0, purpose, record };
+    let message = Message::from(encode_message(&request).unwrap());
+    Box::pin(node.coordinator.serve_replica(message)).await.unwrap();
+}
+
+#[test]
+fn member_at_an_older_voter_epoch_accepts_only_decided_rows() {
+    with_members(3, Level::Strong, |harness| async move {
+        harness.cut_off(&[3]).await;
+        Box::pin(create_bucket(&harness.cluster, 1, "later", Level::Strong)).await;
+        let sort = Bytes::from_static(b"later");
+        let row = RowKey { table: TableId::Buckets, routing: Bytes::new(), sort };
+
+        let undecided = WritePurpose::Exchange { floor: HybridTime::default() };
+        deliver_from_next_epoch(&harness, &row, undecided).await;
+        assert_eq!(local_row(&harness, 3, &row).await.record, None);
+        deliver_from_next_epoch(&harness, &row, WritePurpose::Repair).await;
+
+        let bucket = harness.node(3).registry().bucket("later");
+        assert!(bucket.is_some(), "the member lacks the acknowledged bucket");
+    });
+}
+
+async fn wait_until(harness: &TestCluster, what: &str, condition: impl Fn() -> bool) {
+    for _ in 0..120 {
+        if condition() {
+            return;
+        }
+        harness.sleep(1).await;
+    }
+    panic!("timed out until {what}");
+}
+
+/// Makes node 3 alone accept the value of the object `model` for a new key, as a delayed `Accept`
+/// would. Returns the row of that key.
+async fn accept_on_third_node(harness: &TestCluster, model: &str) -> RowKey {
+    let [model, row] = [model, "delayed"].map(key).map(|name| RowKey {
+        table: TableId::Objects,
+        routing: routing_of(&harness.bucket, &name),
+        sort: name.to_bytes(),
+    });
+    let RowContents { record, inline } = local_row(harness, 3, &model).await;
+    let (node, record) = (harness.node(3), record.unwrap());
+    let write = RowWrite {
+        row: &row,
+        partition: PARTITION,
+        n: 3,
+        purpose: WritePurpose::Repair,
+        record: &record,
+        inline: &inline,
+        epoch: None,
+    };
+    Box::pin(node.coordinator.replica().write(write)).await.unwrap();
+    row
+}
+
+/// A value on the leaving replica alone may have had a majority with the lost vote.
+#[test]
+fn wiped_replica_reads_the_leaving_replica_before_it_votes() {
+    with_members(5, Level::Strong, |harness| async move {
+        let network = harness.cluster.world().network();
+        // Vote recovery needs a response from every member, but the rebuild does not.
+        network.set_deaf(id(5), 1_000);
+        harness.cluster.wipe(id(1)).unwrap();
+        harness.start(1).await;
+        let (wiped, joining) = (harness.node(1), harness.node(4));
+        let status = wiped.coordinator.replica().local_status();
+        wait_until(&harness, "the rebuild has ended", || !status.rebuilt.is_under_way()).await;
+        Box::pin(harness.put(2, "model", "text", WriteCondition::Always)).await.unwrap();
+        // The joining replica reaches only one of the two sources that it needs.
+        for source in [2, 3] {
+            network.cut(id(4), id(source));
+            network.cut(id(source), id(4));
+        }
+        install(&harness.cluster, &[1, 2, 3, 4, 5], replace_third_replica);
+        harness.sleep(5).await;
+        let row = accept_on_third_node(&harness, "model").await;
+        harness.sleep(DETECTION).await;
+        assert!(!status.electorates.has_vote(), "vote recovery was not delayed");
+        assert_eq!(local_row(&harness, 1, &row).await.record, None, "repair has spread the value");
+
+        network.set_deaf(id(5), 0);
+        wait_until(&harness, "the replica votes", || status.electorates.has_vote()).await;
+
+        let join = joining.coordinator.replica().local_status().tenures.joining(PARTITION);
+        assert!(join.is_some(), "the joining replica counts");
+        let record = local_row(&harness, 1, &row).await.record;
+        assert!(record.is_some(), "the replica votes without the value of the leaving replica");
+    });
+}

@@ -1,0 +1,94 @@
+// The servers that run one node for each disk, with the usable space and the failures that the cluster survives.
+
+import { admin } from './api.js';
+import { sh } from './commands.js';
+import { ask, tell } from './dialog.js';
+import { h } from './dom.js';
+import { NONE, bytes, counted } from './format.js';
+import { actions, advice, badge, bar, button, card, facts, note, problem, sentence, table } from './widgets.js';
+
+/**
+ * @typedef {{ path: ?string, node: string, is_up: boolean, state: string, reason: ?string, next: ?string, total: ?number,
+ *   used: ?number, free: ?number }} Disk
+ * @typedef {{ disks: number, servers: number, zones: number }} Failures
+ * @typedef {{ code: ?string, replicas: number, usable: number, requests: Failures, large_objects: Failures, small_objects: Failures }} Summary
+ * @typedef {{ server: ?string, servers: { name: string, disks: Disk[] }[], summary: ?Summary,
+ *   notices: { code: string, summary: string, next: string }[] }} Storage
+ */
+
+/** @type {Storage} */
+export const NO_STORAGE = { server: null, servers: [], summary: null, notices: [] };
+
+/** @type {Record<string, string>} */
+const TONES = { ok: 'good', nearfull: 'warn', rebuilding: 'warn', starting: 'warn', leaving: 'info', waiting: 'info', removed: 'info', unused: 'info' };
+
+/** @type {(storage: Storage, node: { name: string }) => Disk | undefined} */
+export const diskOf = ({ servers }, { name }) => servers.flatMap((it) => it.disks).find((it) => it.node === name);
+
+/** @param {Failures} failures */
+export const survived = ({ disks, servers, zones }) => [disks && counted(disks, 'disk'), servers && counted(servers, 'server'), zones && counted(zones, 'zone')]
+  .filter(Boolean).join(' or ') || 'no failure';
+
+/** @param {Storage} storage */
+export const notices = (storage) => storage.notices.map((it) => h('div.notice.info', null, h('p', null, badge(it.code, 'info'), ' ', sentence(it.summary)), advice(it.next)));
+
+/** @param {Summary} summary */
+const summaryCard = (summary) => card('Redundancy', {}, facts({
+  'Usable space': bytes(summary.usable),
+  Protection: summary.code ? `erasure code ${summary.code}` : counted(summary.replicas, 'replica'),
+  'Requests survive': survived(summary.requests),
+  'New objects survive': survived(summary.large_objects),
+  'Small objects before packing': survived(summary.small_objects),
+}), note('The figures apply to the class STANDARD in a default bucket, while the cluster is healthy.',
+  summary.requests.disks === 1 && summary.large_objects.disks > 3
+    && ' The 3 replicas of small objects and of the metadata of a new bucket limit requests. A bucket with replication factor 5 survives 2 disks.'));
+
+/** @type {{ title?: string, kind?: string, cell: (disk: Disk) => unknown }[]} */
+const COLUMNS = [
+  { title: 'Disk', kind: 'name', cell: (it) => it.path ?? it.node },
+  { title: 'State', cell: (it) => badge(it.state, TONES[it.state] ?? 'bad') },
+  { title: 'Usage', cell: (it) => (it.total && it.used != null ? h('span.meter', null, bar(it.used, it.total, `Usage of ${it.node}`), `${bytes(it.used)} of ${bytes(it.total)}`) : NONE) },
+  { title: 'Free space', kind: 'number', cell: (it) => bytes(it.free) },
+  { title: 'Node', kind: 'wide-only', cell: (it) => it.node || NONE },
+];
+
+/** @param {Disk[]} disks */
+const remedies = (disks) => disks.filter((disk, place) => disk.next && disks.findIndex((it) => it.next === disk.next) === place)
+  .map((it) => h('div.notice', { class: TONES[it.state] ?? 'bad' }, h('p', null, `${it.path ?? it.node}: ${it.reason ?? it.state}`), advice(it.next)));
+
+/** @param {Disk} disk */
+async function replace({ node, path }) {
+  /** @type {() => Promise<string[]>} */
+  const dangers = async () => (await admin('GET', `nodes/${node}/rebuild`)).dangers;
+  const shown = await dangers().catch((error) => tell(`Replace ${path}`, problem(error)));
+  if (!shown) return;
+  const isDangerous = shown.length > 0;
+  await ask({
+    title: `Replace ${path}`, action: 'Replace', isDangerous,
+    text: [h('p', null, 'Mount an empty disk at this directory first. Its data is restored from the other disks, and the old disk cannot be used again.'),
+      shown.map((it) => h('p.notice.bad', null, sentence(it)))],
+    fields: [isDangerous && { label: 'I understand the risks and want to continue', name: 'force', type: 'checkbox', required: true }],
+    line: () => sh`quorate disk replace ${path} ${[isDangerous && '--force']}`,
+    run: async () => {
+      if ((await dangers()).some((it) => !shown.includes(it))) throw new Error('the replacement has new risks: close this dialog and review them');
+      await admin('POST', 'server/disks', { replace: path });
+    },
+  });
+}
+
+const add = () => ask({
+  title: 'Add a disk', action: 'Prepare', text: 'The empty disk then waits on the Layout page, where you add it and review the plan.',
+  fields: [{ label: 'Directory', name: 'path', required: true }],
+  line: (/** @type {{ path: string }} */ { path }) => sh`quorate disk add ${path}`,
+  run: (/** @type {{ path: string }} */ { path }) => admin('POST', 'server/disks', { add: path }),
+});
+
+/** Only the server that has a disk can replace it. @type {typeof COLUMNS} */
+const OWN_COLUMNS = [...COLUMNS, { kind: 'offers', cell: (it) => actions(!it.is_up && it.node && button('Replace', () => replace(it), { class: 'quiet' })) }];
+
+/** @param {Storage} storage */
+export const serverCards = ({ server, servers, summary }) => servers.length > 0 && [
+  summary && summaryCard(summary),
+  ...servers.map(({ name, disks }) => card(`Server ${name}`, { line: 'quorate disk list', controls: name === server && button('Add disk', add) },
+    table(`Disks of ${name}`, name === server ? OWN_COLUMNS : COLUMNS, disks), remedies(disks))),
+];

@@ -1,0 +1,183 @@
+//! The servers, disks, usable space and redundancy in `quorate status` and `quorate disk`.
+
+use serde::Serialize;
+
+use quorate_admin::admin_api::{
+    NodeStatus, StorageDisk, StorageReport, StorageServer, ToleratedFailures, endpoints,
+};
+use quorate_base::types::{ByteCount, counted};
+use quorate_topology::HealingMember;
+
+use super::client::AdminClient;
+use super::maintenance::state_suffix;
+use super::table::{Table, format_duration, or_dash};
+
+/// The number of disks above which `quorate status` lists only those that need attention.
+const DISKS_LISTED_MAX: usize = 16;
+
+/// A response together with the storage report.
+#[derive(Serialize)]
+pub(super) struct WithStorage<T> {
+    #[serde(flatten)]
+    pub(super) response: T,
+    pub(super) storage: StorageReport,
+}
+
+impl<T> WithStorage<T> {
+    /// Adds the storage report, which is empty if the node runs an earlier release.
+    pub(super) async fn fetch(admin: &AdminClient, response: T) -> Self {
+        Self { response, storage: admin.get(endpoints::STORAGE).await.unwrap_or_default() }
+    }
+}
+
+pub(super) fn failures(ToleratedFailures { disks, servers, zones }: ToleratedFailures) -> String {
+    let kinds = [(disks, "disk"), (servers, "server"), (zones, "zone")].into_iter();
+    let parts: Vec<String> = kinds
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, noun)| counted(count.into(), noun))
+        .collect();
+    if parts.is_empty() { "no disk".to_owned() } else { parts.join(" or ") }
+}
+
+/// Explains why requests survive far fewer failures than large objects do, if that is the case.
+pub(super) const fn replica_limit_note(requests: u64, large_objects: u64) -> &'static str {
+    match (requests, large_objects) {
+        (1, 3) => {
+            "The 3 replicas of small objects and of a new bucket's metadata limit requests.\n"
+        }
+        // Five replicas keep the automatic code only if it has four parity fragments.
+        (1, 4..) => {
+            "The 3 replicas of small objects and of a new bucket's metadata limit requests. To \
+             survive 2 failures: quorate bucket create NAME --n 5\n"
+        }
+        _ => "",
+    }
+}
+
+/// Formats the usable space and the failures survived, if the cluster has servers.
+pub(super) fn render_summary(report: &StorageReport) -> String {
+    let Some(summary) = &report.summary else {
+        return String::new();
+    };
+    let scheme = match &summary.code {
+        Some(code) => format!("erasure code {code}"),
+        None => counted(summary.replicas.into(), "replica"),
+    };
+    let small = match summary.small_objects == summary.large_objects {
+        true => String::new(),
+        false => format!(" (small objects before packing: {})", failures(summary.small_objects)),
+    };
+    format!(
+        "Usable space: {} with {scheme}\nWhen healthy: requests survive the failure of {}, and \
+         new objects survive the loss of {}{small}\n{}",
+        summary.usable,
+        failures(summary.requests),
+        failures(summary.large_objects),
+        replica_limit_note(summary.requests.disks.into(), summary.large_objects.disks.into())
+    )
+}
+
+pub(super) fn render_notices(report: &StorageReport) -> String {
+    let mut text = String::new();
+    for notice in &report.notices {
+        text +=
+            &format!("\nNotice {}: {}\n  Remedy: {}\n", notice.code, notice.summary, notice.next);
+    }
+    text
+}
+
+fn server_row(server: &StorageServer, nodes: &[NodeStatus]) -> Option<[String; 9]> {
+    let disks = || server.disks.iter().filter(|disk| !disk.node.is_empty());
+    let first = disks().find(|disk| disk.is_up).or(disks().next())?;
+    let node = nodes.iter().find(|node| node.name == first.node)?;
+    let sum = |amount: fn(&StorageDisk) -> Option<ByteCount>| {
+        or_dash(
+            disks().filter_map(amount).map(|it| it.0).reduce(u64::saturating_add).map(ByteCount),
+        )
+    };
+    let is_all = |state: &str| disks().all(|disk| disk.state == state);
+    let state = match server.is_up() {
+        false => "DOWN",
+        true if is_all("waiting") => "waiting to join",
+        true if is_all("removed") => "removed",
+        true if is_all("leaving") => "up, leaving",
+        true => "up",
+    };
+    Some([
+        state.to_owned(),
+        server.name.clone(),
+        node.zone.to_string(),
+        node.address.rsplit_once(':').map_or("?", |(host, _)| host).to_owned(),
+        format!("{}/{}", disks().filter(|disk| disk.is_up).count(), disks().count()),
+        sum(|disk| disk.used),
+        node.software_version.clone(),
+        or_dash(node.uptime_seconds.map(format_duration)),
+        or_dash(node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
+    ])
+}
+
+fn disk_table(disks: &[(&StorageServer, &StorageDisk)], healing: &[HealingMember]) -> String {
+    let mut table = Table::new(&["Server", "Disk", "State", ">Used", ">Free", ">Size", "Node"]);
+    for (server, disk) in disks {
+        let member = healing.iter().find(|member| member.name == disk.node);
+        table.row([
+            server.name.clone(),
+            or_dash(disk.path.as_ref()),
+            format!("{}{}", disk.state, member.map(state_suffix).unwrap_or_default()),
+            or_dash(disk.used),
+            or_dash(disk.free),
+            or_dash(disk.total),
+            disk.node.clone(),
+        ]);
+    }
+    table.render()
+}
+
+pub(super) fn all_disks(report: &StorageReport) -> Vec<(&StorageServer, &StorageDisk)> {
+    report.servers.iter().flat_map(|it| it.disks.iter().map(move |disk| (it, disk))).collect()
+}
+
+/// Formats the tables of servers and disks for `quorate status`.
+pub(super) fn render_servers(
+    report: &StorageReport,
+    nodes: &[NodeStatus],
+    healing: &[HealingMember],
+) -> String {
+    if report.servers.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(&[
+        "State",
+        "Server",
+        "Zone",
+        "Address",
+        ">Disks up",
+        ">Used",
+        "Version",
+        ">Uptime",
+        ">Clock offset",
+    ]);
+    report.servers.iter().filter_map(|it| server_row(it, nodes)).for_each(|row| table.row(row));
+    let (mut text, mut disks) = (format!("\n{}", table.render()), all_disks(report));
+    if disks.len() > DISKS_LISTED_MAX {
+        disks.retain(|(server, disk)| server.is_up() && disk.state != "ok");
+        text += "All disks: quorate disk list\n";
+    }
+    if !disks.is_empty() {
+        text += &format!("\n{}", disk_table(&disks, healing));
+    }
+    text
+}
+
+/// Formats `quorate disk list` for a server.
+pub(super) fn render_disks(report: &StorageReport) -> String {
+    let disks = all_disks(report);
+    let mut text = format!("{}\n{}", disk_table(&disks, &[]), render_summary(report));
+    for (_, disk) in disks {
+        if let Some(next) = disk.next.as_ref().filter(|next| !text.contains(&format!("{next}\n"))) {
+            let problem = disk.reason.as_ref().unwrap_or(&disk.state);
+            text += &format!("\n{}: {problem}\nNext: {next}\n", disk.label());
+        }
+    }
+    text + &render_notices(report)
+}

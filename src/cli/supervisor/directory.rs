@@ -1,0 +1,256 @@
+//! The supervisor's access to the directory of a disk. Any call here may block indefinitely, except
+//! for [`in_parallel`].
+//!
+//! Writes use the descriptor through which the label was read, so they cannot reach the file
+//! system below a disk that was unmounted in between.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use rustix::fs::{Mode, OFlags, mkdirat, open, openat, renameat};
+
+use quorate_base::env::{Clock, OsClock};
+use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_node::minio_drive_fault;
+
+use super::label::{FORMAT, Label, ServerRecord, Stage};
+use super::mounts::reject_unmounted;
+
+const LABEL_FILE: &str = "server.json";
+const TEMPORARY_FILE: &str = ".server.new";
+/// A file that exists once a node has opened its metadata store.
+const METADATA_FILE: &str = "meta/CURRENT";
+const CERTIFICATE_FILES: [&str; 2] = ["tls/cert.pem", "tls/key.pem"];
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// A self-signed certificate and its key, which all nodes of a server must share.
+pub(super) type Certificate = [String; 2];
+
+/// The contents of a directory, apart from its label.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Contents {
+    /// The directory has not responded.
+    #[default]
+    Unknown,
+    Missing,
+    Unreadable(String),
+    Empty,
+    /// The data directory of a node.
+    Node,
+    /// Other files, with the name of one of them.
+    Other(String),
+}
+
+/// The result of one look at a directory.
+#[derive(Clone, Default)]
+pub(super) struct Inspection {
+    pub(super) contents: Contents,
+    pub(super) label: Option<Label>,
+    pub(super) certificate: Option<Certificate>,
+    /// The device number and the inode number of the directory.
+    pub(super) inode: Option<(u64, u64)>,
+}
+
+impl Contents {
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Unknown => "the disk does not respond".to_owned(),
+            Self::Missing => "the directory does not exist".to_owned(),
+            Self::Unreadable(cause) => format!("the directory cannot be read: {cause}"),
+            Self::Empty => "the directory is empty".to_owned(),
+            Self::Node => "the directory is not empty: it holds the data of a node".to_owned(),
+            Self::Other(name) => format!("the directory is not empty: it contains '{name}'"),
+        }
+    }
+}
+
+struct Directory(File);
+
+impl Directory {
+    fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self(open(path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into()))
+    }
+
+    fn read(&self, name: &str) -> io::Result<Option<String>> {
+        let file = match openat(&self.0, name, OFlags::CLOEXEC, Mode::empty()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            opened => File::from(opened?),
+        };
+        io::read_to_string(file.take(FILE_BYTES_MAX)).map(Some)
+    }
+
+    fn write(&self, name: &str, text: &str) -> io::Result<()> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
+        let mode = Mode::from_raw_mode(if name == CERTIFICATE_FILES[0] { 0o644 } else { 0o600 });
+        let mut file = File::from(openat(&self.0, TEMPORARY_FILE, flags, mode)?);
+        // The file may be left over from a write with other permissions.
+        rustix::fs::fchmod(&file, mode)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        renameat(&self.0, TEMPORARY_FILE, &self.0, name)?;
+        self.0.sync_all()
+    }
+
+    fn label(&self) -> io::Result<Option<Label>> {
+        let Some(text) = self.read(LABEL_FILE)? else { return Ok(None) };
+        // The parser's message could quote a secret.
+        let label = serde_json::from_str::<Label>(&text).ok().filter(|it| it.format == FORMAT);
+        let invalid =
+            || io::Error::other(format!("{LABEL_FILE} is corrupt or from a newer release"));
+        label.map(Some).ok_or_else(invalid)
+    }
+
+    fn write_label(&self, label: &Label) -> io::Result<()> {
+        self.write(LABEL_FILE, &(serde_json::to_string_pretty(label)? + "\n"))
+    }
+
+    fn certificate(&self) -> Option<Certificate> {
+        let [certificate, key] = CERTIFICATE_FILES.map(|name| self.read(name).ok().flatten());
+        Some([certificate?, key?])
+    }
+}
+
+fn contents_of(path: &Path) -> io::Result<Contents> {
+    if path.join(IDENTITY_FILE).try_exists()? && path.join(METADATA_FILE).try_exists()? {
+        return Ok(Contents::Node);
+    }
+    for entry in fs::read_dir(path)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        // A node whose disk is erased may save its identity once more before it is stopped.
+        let ignored = [".", "lost+found", LABEL_FILE, IDENTITY_FILE];
+        if !ignored.iter().any(|prefix| name.starts_with(prefix)) {
+            return Ok(Contents::Other(name));
+        }
+    }
+    Ok(Contents::Empty)
+}
+
+/// Looks at `path` without changing it.
+pub(super) fn inspect(path: &Path) -> Inspection {
+    let inspected = Directory::open(path).and_then(|directory| {
+        let metadata = directory.0.metadata()?;
+        Ok(Inspection {
+            label: directory.label()?,
+            contents: contents_of(path)?,
+            certificate: directory.certificate(),
+            inode: Some((metadata.dev(), metadata.ino())),
+        })
+    });
+    inspected.unwrap_or_else(|error| {
+        let contents = match error.kind() {
+            ErrorKind::NotFound => Contents::Missing,
+            _ => Contents::Unreadable(error.to_string()),
+        };
+        Inspection { contents, ..Inspection::default() }
+    })
+}
+
+/// Brings the files in `path` up to date, if it is a disk of `server`.
+pub(super) fn update(
+    path: &Path,
+    server: &ServerRecord,
+    certificate: Option<&Certificate>,
+) -> io::Result<()> {
+    let directory = Directory::open(path)?;
+    let is_due = |it: &Label| server.owns(it) && it.server.generation <= server.generation;
+    let Some(label) = directory.label()?.filter(is_due) else { return Ok(()) };
+    let (name, text) = server.settings.to_file()?;
+    if directory.read(name).ok().flatten().as_ref() != Some(&text) {
+        directory.write(name, &text)?;
+    }
+    if let Some(texts) = certificate.filter(|it| directory.certificate().as_ref() != Some(*it)) {
+        // If the directory does not exist afterwards, the write reports it.
+        let _created = mkdirat(&directory.0, "tls", Mode::from_raw_mode(0o755));
+        for (name, text) in CERTIFICATE_FILES.into_iter().zip(texts) {
+            directory.write(name, text)?;
+        }
+    }
+    if label.server == *server { Ok(()) } else { directory.write_label(&server.label(label.disk)) }
+}
+
+/// Fails if `path` belongs to MinIO, or if its disk is not mounted.
+pub(super) fn check_location(path: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
+    match minio_drive_fault(path) {
+        Some(reason) => bail!("{reason}"),
+        None => reject_unmounted(path, disks),
+    }
+}
+
+/// Labels a disk at the first start of its server.
+pub(super) fn initialize(path: &Path, label: &Label) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    Directory::open(path)?.write_label(label)
+}
+
+/// Labels the empty directory `path` for a running server.
+pub(super) fn claim(path: &Path, label: &Label) -> anyhow::Result<()> {
+    let disks: Vec<PathBuf> = label.server.active().map(|(_, it)| it.path.clone()).collect();
+    check_location(path, &disks)?;
+    let contents = inspect(path).contents;
+    ensure!(contents == Contents::Empty, "{}", contents.describe());
+    let directory = Directory::open(path)?;
+    // An update of the label can coincide with the erasure of the disk.
+    let is_same = |it: Label| it.server.id == label.server.id && it.disk == label.disk;
+    ensure!(directory.label()?.is_none_or(is_same), "the directory has another disk's label");
+    directory.write_label(label).context("cannot write to the directory")
+}
+
+/// Checks the disk on which this process is about to run a node.
+pub(super) fn prepare_for_node(path: &Path, stage: Stage) -> anyhow::Result<()> {
+    let found = inspect(path);
+    ensure!(found.label.is_some(), "{}", found.contents.describe());
+    if found.contents == Contents::Node {
+        return Ok(());
+    }
+    ensure!(
+        stage == Stage::New,
+        "the disk has lost {IDENTITY_FILE} or {METADATA_FILE}; if 'quorate status' shows that all \
+         data is readable, empty the disk and run: quorate disk replace {}",
+        path.display()
+    );
+    // With its identity but without its data, a member would count toward quorums.
+    match fs::remove_file(path.join(IDENTITY_FILE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if `path` is a disk of a server, which must not run as a separate node.
+pub(crate) fn reject_server_disk(path: &Path) -> anyhow::Result<()> {
+    let Some(label) = inspect(path).label.filter(|it| it.server.generation > 0) else {
+        return Ok(());
+    };
+    let disks: Vec<_> = label.server.active().map(|(_, it)| it.path.to_string_lossy()).collect();
+    bail!(
+        "'{}' is one disk of the server {}; list all of its disks, as arguments or in \
+         node.volumes: {}",
+        path.display(),
+        label.server.name,
+        disks.join(" ")
+    )
+}
+
+/// Runs `work` for each path on its own thread, and returns the results that arrive in time.
+pub(super) fn in_parallel<T: Send + 'static>(
+    paths: &[PathBuf],
+    timeout: Duration,
+    work: impl Fn(&Path) -> T + Send + Sync + 'static,
+) -> io::Result<BTreeMap<PathBuf, T>> {
+    let ((sender, results), work) = (mpsc::sync_channel(paths.len()), Arc::new(work));
+    for path in paths {
+        let (path, sender, work) = (path.clone(), sender.clone(), Arc::clone(&work));
+        std::thread::Builder::new()
+            .spawn(move || drop(sender.send((path.clone(), work(&path)))))?;
+    }
+    drop(sender);
+    let clock = OsClock::new();
+    let deadline = clock.monotonic() + timeout;
+    Ok(std::iter::from_fn(|| results.recv_timeout(deadline.since(clock.monotonic())).ok())
+        .collect())
+}

@@ -1,0 +1,36 @@
+//! The supervisor of a server with several disks. It runs one ordinary node for each disk as a child
+//! process, and holds no cluster logic.
+//!
+//! # Invariants
+//! 1. No disk is special. The label of every disk describes the whole server.
+//! 2. After the first start, only an operator's command writes to a directory without a label. An
+//!    unmounted disk therefore never fills the file system below its mount point.
+//! 3. The event loop never waits for a disk or a node.
+//! 4. The supervisor holds all listening sockets, and assigns each to one node. A connection that a
+//!    failed node has not accepted is accepted by the next node.
+//! 5. No node outlives the supervisor, and no secret appears in a node's arguments.
+
+mod calls;
+mod directory;
+mod event_loop;
+mod inventory;
+mod label;
+mod link;
+mod mounts;
+mod peering;
+mod ports;
+mod process;
+mod protocol;
+mod startup;
+mod volumes;
+
+#[cfg(test)]
+mod tests;
+
+pub(super) use directory::reject_server_disk;
+pub(super) use event_loop::EventLoop;
+pub(super) use link::Link;
+pub(super) use ports::Ports;
+pub(super) use protocol::{DiskAssignment, NodeOptions};
+pub(super) use startup::{ExistingNode, ServerPlan};
+pub(super) use volumes::{expand, names_server};

@@ -1,0 +1,169 @@
+//! A snapshot of gossip state that the request path can read without locking.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
+
+use quorate_admin::admin_api::DiskState;
+use quorate_base::env::{Clock, Tasks};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{AddressBook, Feature, Gossip, Liveness, facts};
+use quorate_cluster::tables::PeerView;
+use quorate_network::net::Transport;
+
+use crate::admin::traffic::is_idle;
+use crate::storage::disk_watcher::published_disk_state;
+
+/// Maximum age of a snapshot when gossip reports no change. Round-trip times change independently
+/// of gossip.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+struct PeerSnapshot {
+    liveness: Liveness,
+    is_connected: bool,
+    round_trip_micros: u64,
+    takes_writes: bool,
+    is_idle: bool,
+    is_draining: bool,
+    has_corrupt_rows: bool,
+    /// Whether the peer supports encryption, erasure coding, storage classes and quotas. `None`
+    /// while the peer is starting and has not published its state.
+    supports_storage_features: Option<bool>,
+    /// The peer's feature revision. `None` while the peer is starting.
+    revision: Option<u32>,
+    /// The feature revisions that the peer knows for the members that are out.
+    out_revisions: BTreeMap<NodeId, u32>,
+}
+
+type Snapshot = BTreeMap<NodeId, PeerSnapshot>;
+
+/// The latest state of all peers, according to gossip and the transport.
+pub(crate) struct GossipPeerView {
+    snapshot: ArcSwap<Snapshot>,
+    gossip: Arc<dyn Gossip>,
+    address_book: Arc<AddressBook>,
+}
+
+impl GossipPeerView {
+    /// Creates the view, and spawns the task that keeps it up to date.
+    pub(crate) fn follow(
+        (gossip, address_book): (Arc<dyn Gossip>, Arc<AddressBook>),
+        transport: Arc<dyn Transport>,
+        clock: Arc<dyn Clock>,
+        tasks: &Arc<dyn Tasks>,
+    ) -> Arc<Self> {
+        let snapshot = ArcSwap::from_pointee(Snapshot::new());
+        let view = Arc::new(Self { snapshot, gossip: Arc::clone(&gossip), address_book });
+        let follower = Arc::clone(&view);
+        let mut changes = gossip.changes();
+        let follow = async move {
+            loop {
+                follower.snapshot.store(Arc::new(take_snapshot(&*gossip, &*transport)));
+                let changed = std::pin::pin!(changes.changed());
+                if let Either::Left((Err(_), _)) =
+                    select(changed, clock.sleep(REFRESH_INTERVAL)).await
+                {
+                    return;
+                }
+            }
+        };
+        tasks.spawn("known peers", follow.boxed()).detach();
+        view
+    }
+}
+
+fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
+    gossip
+        .peers()
+        .into_iter()
+        .map(|peer| {
+            let micros = transport
+                .round_trip(peer.node)
+                .and_then(|round_trip| u64::try_from(round_trip.as_micros()).ok());
+            // Round-trip times are truncated to milliseconds, so that measurement noise does not
+            // permanently favor one nearby peer.
+            let snapshot = PeerSnapshot {
+                liveness: peer.liveness,
+                is_connected: micros.is_some(),
+                round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
+                takes_writes: published_disk_state(&peer) != DiskState::Stopped,
+                is_idle: is_idle(&peer),
+                is_draining: crate::process::drain::is_draining(&peer),
+                has_corrupt_rows: crate::admin::health::damage::has_corrupt_rows(&peer),
+                supports_storage_features: peer
+                    .facts
+                    .contains_key(facts::ZONE)
+                    .then(|| Feature::StorageClasses.is_announced_by(&peer)),
+                revision: peer
+                    .facts
+                    .contains_key(facts::ZONE)
+                    .then(|| facts::revision(&peer.facts)),
+                out_revisions: facts::out_revisions(&peer.facts),
+            };
+            (peer.node, snapshot)
+        })
+        .collect()
+}
+
+impl PeerView for GossipPeerView {
+    fn liveness(&self, node: NodeId) -> Liveness {
+        // A member that gossip has not seen since this node started is unreachable.
+        self.snapshot.load().get(&node).map_or(Liveness::Down, |known| known.liveness)
+    }
+
+    fn takes_writes(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_none_or(|known| known.takes_writes)
+    }
+
+    fn is_connected(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_some_and(|known| known.is_connected)
+    }
+
+    fn has_corrupt_rows(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_some_and(|known| known.has_corrupt_rows)
+    }
+
+    fn is_restarting(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_some_and(|it| it.is_draining || it.revision.is_none())
+    }
+
+    fn are_idle(&self) -> bool {
+        self.snapshot.load().values().all(|known| known.is_idle || known.liveness == Liveness::Down)
+    }
+
+    fn knows_kept(&self, node: NodeId) -> bool {
+        let reported =
+            self.snapshot.load().get(&node).and_then(|known| known.supports_storage_features);
+        reported
+            .unwrap_or_else(|| self.address_book.get(node).is_some_and(|known| known.knows_kept))
+    }
+
+    fn revision(&self, node: NodeId) -> u32 {
+        let snapshot = self.snapshot.load();
+        let reported = snapshot.get(&node).and_then(|known| known.revision);
+        // If the peers disagree, the lowest revision is the safe one.
+        let relayed =
+            || snapshot.values().filter_map(|it| it.out_revisions.get(&node).copied()).min();
+        reported
+            .or_else(|| Some(self.address_book.get(node)?.revision))
+            .or_else(relayed)
+            .unwrap_or(0)
+    }
+
+    fn names(&self) -> BTreeMap<NodeId, String> {
+        let mut names: BTreeMap<NodeId, String> =
+            self.address_book.all().into_iter().map(|known| (known.node, known.name)).collect();
+        for peer in self.gossip.peers() {
+            names.extend(peer.facts.get(facts::NAME).map(|name| (peer.node, name.clone())));
+        }
+        names
+    }
+
+    fn round_trip_micros(&self, node: NodeId) -> u64 {
+        self.snapshot.load().get(&node).map_or(u64::MAX, |known| known.round_trip_micros)
+    }
+}

@@ -1,0 +1,9 @@
+//! The HTTP listeners of a node, their certificates, and the frontends behind each port.
+
+pub(crate) mod admin_port;
+pub(crate) mod certificates;
+pub(crate) mod console;
+pub(crate) mod listeners;
+pub(crate) mod minio_admin;
+pub(crate) mod s3_port;
+pub(crate) mod websites;

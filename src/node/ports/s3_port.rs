@@ -1,0 +1,131 @@
+//! The router of the S3 port, which passes each request to the frontend of its protocol.
+//!
+//! The router looks only at the request line and the headers. Each frontend authenticates its own
+//! requests, and a request that no other frontend recognizes is an S3 request.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::{Request, Response};
+
+use quorate_access::iam_api::{IamConfig, IamFrontend, reject_s3_control};
+use quorate_access::identity_providers::Federation;
+use quorate_admin::minio_admin::MinioAdminFrontend;
+use quorate_api::kv::{KvConfig, KvFrontend};
+use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
+use quorate_base::env::Clock;
+use quorate_network::client::outbound::boxed_body;
+use quorate_network::http::Limits;
+use quorate_sync::sites::Sites;
+
+use crate::config::Config;
+use crate::start::Node;
+use crate::storage::sizes::max_concurrent_bodies;
+use crate::sync::placements::SiteFrontends;
+use quorate_base::types::{ByteCount, boxed_future};
+
+/// The size of the read cache of a simulated node, which has no memory budget.
+const READ_CACHE: ByteCount = ByteCount::mib(64);
+
+/// The frontends that share the S3 port.
+pub(crate) struct S3Port {
+    /// The S3 API.
+    pub(crate) s3: S3Frontend,
+    /// The IAM and STS query APIs.
+    pub(crate) iam: IamFrontend,
+    /// The MinIO admin API.
+    pub(crate) minio_admin: Arc<MinioAdminFrontend>,
+    /// The calls of other sites.
+    pub(crate) sites: Sites,
+    /// The requests that other sites forward or replicate.
+    pub(crate) frontends: Arc<SiteFrontends>,
+}
+
+impl S3Port {
+    /// Creates the frontends of `node`, including the key-value frontend.
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        config: &Config,
+        limits: &Limits,
+        health: Arc<dyn Health>,
+        federation: Arc<Federation>,
+    ) -> Self {
+        node.blobs.reader().set_cache_size(config.limits.read_cache.unwrap_or(READ_CACHE));
+        node.catalog.abort_uploads_after(config.s3.abort_uploads_after);
+        if config.s3.private_buckets {
+            node.registry().create_private_buckets();
+        }
+        let entropy = &node.environment().entropy;
+        let clock: Arc<dyn Clock> = node.coordinator.context().time().for_clients();
+        let frontend = S3Frontend::new(
+            node.catalog.clone(),
+            S3Config {
+                region: config.s3.region.clone(),
+                root_domains: config.s3.root_domains.clone(),
+                health,
+                console: ConsolePorts {
+                    admin: config.admin.listen,
+                    tls: config.console.tls_listen,
+                },
+                default_level: config.s3.default_level,
+                clock: Arc::clone(&clock),
+                entropy: Arc::clone(entropy),
+                requests_max: limits.requests_max,
+                bodies_max: max_concurrent_bodies(config),
+            },
+        )
+        .with_ignored_headers(config.s3.ignored_headers.clone())
+        .with_notifier(node.notifier.get().cloned())
+        .with_watch_hub(node.watch_hub.clone());
+        frontend.allow_origins(&config.s3.cors_origins);
+        if config.s3.signature_v2 {
+            frontend.accept_version_2_headers();
+        }
+        let rate_limiter = frontend.rate_limiter();
+        let iam = IamFrontend::new(
+            node.registry().clone(),
+            IamConfig {
+                federation,
+                root_domains: config.s3.root_domains.clone(),
+                clock: Arc::clone(&clock),
+                entropy: Arc::clone(entropy),
+            },
+        );
+        let minio_admin = super::minio_admin::frontend(config, node, &clock);
+        let kv = KvFrontend::new(
+            node.catalog.clone(),
+            KvConfig {
+                region: config.s3.region.clone(),
+                root_domains: config.s3.root_domains.clone(),
+                clock: Arc::clone(&clock),
+                entropy: Arc::clone(entropy),
+            },
+        )
+        .with_rate_limiter(rate_limiter)
+        .with_settings(limits, config.s3.default_level)
+        .with_watch_hub(node.watch_hub.clone());
+        let frontends = SiteFrontends::new(node, frontend.clone(), kv);
+        let sites = node.sites().clone();
+        Self { s3: frontend, iam, minio_admin, sites, frontends }
+    }
+
+    /// Handles one request with the frontend that recognizes it.
+    pub(crate) async fn handle(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
+        if Sites::is_call(&request) {
+            return boxed_future(|| self.sites.serve(request.map(boxed_body))).await.map(Body::new);
+        }
+        if self.frontends.placements.recognizes(&request) {
+            return boxed_future(|| self.frontends.handle_site(request)).await;
+        }
+        if self.iam.recognizes(&request) {
+            return boxed_future(|| self.iam.handle(request)).await;
+        }
+        if let Some(response) = reject_s3_control(&request) {
+            return response;
+        }
+        if self.minio_admin.recognizes(&request) {
+            return boxed_future(|| self.minio_admin.handle(request)).await;
+        }
+        self.s3.handle(request).await
+    }
+}

@@ -1,0 +1,62 @@
+//! The first phase of a graceful shutdown, in which the node still serves but attracts no new work.
+//!
+//! The node fails its readiness check, asks HTTP/1 clients to reconnect, and tells its peers.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use axum::body::Body;
+use http::{HeaderValue, Response, Version, header};
+use prometheus::IntGauge;
+
+use quorate_base::env::metrics;
+use quorate_cluster::membership::PeerState;
+
+use crate::start::Node;
+
+/// The gossip key that a node publishes once it has been told to stop.
+const STOPPING: &str = "stopping";
+
+static DRAINING: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge("quorate_draining", "1 if the node has been told to stop, and otherwise 0.")
+});
+
+/// Returns whether `peer` has announced that it is about to stop.
+pub(crate) fn is_draining(peer: &PeerState) -> bool {
+    peer.facts.contains_key(STOPPING)
+}
+
+/// A shared flag that is set when the drain begins.
+#[derive(Clone)]
+pub(crate) struct Drain(Arc<AtomicBool>);
+
+impl Drain {
+    pub(crate) fn new() -> Self {
+        DRAINING.set(0);
+        Self(Arc::default())
+    }
+
+    pub(crate) fn begin(&self, node: &Node) {
+        self.0.store(true, Ordering::Relaxed);
+        DRAINING.set(1);
+        node.membership.gossip().publish(STOPPING, "yes".to_owned());
+    }
+
+    pub(crate) fn unready_reason(&self) -> Option<String> {
+        self.0.load(Ordering::Relaxed).then(|| "the node is stopping".to_owned())
+    }
+
+    /// Makes `response` the last one on its connection during the drain.
+    pub(crate) fn mark(&self, version: Version, response: Response<Body>) -> Response<Body> {
+        if self.0.load(Ordering::Relaxed) { mark_last(version, response) } else { response }
+    }
+}
+
+/// Makes `response` the last one on its connection. Closing an idle connection later would race
+/// with the client's next request. HTTP/2 has no such race.
+pub(crate) fn mark_last(version: Version, mut response: Response<Body>) -> Response<Body> {
+    if version <= Version::HTTP_11 {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}

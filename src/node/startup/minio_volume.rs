@@ -1,0 +1,48 @@
+//! Detection of MinIO's drives. Quorate cannot read MinIO's format. A node that started on such a
+//! drive would appear empty to its clients, and would write its own files among MinIO's buckets.
+
+use std::path::{Path, PathBuf};
+
+use quorate_cluster::membership::IDENTITY_FILE;
+
+use crate::config::{Fault, MIGRATION_GUIDE, Node};
+
+/// The directory in which MinIO stores its metadata, at the top of every drive.
+const MINIO_METADATA: &str = ".minio.sys";
+/// The file that marks a directory in `node.disks` as already in use by a node.
+const DISK_LABEL: &str = "disk.json";
+
+/// Returns a fault for each directory of this node that overlaps a MinIO drive. A directory that
+/// already holds this node's data is accepted, so that data written by earlier releases still
+/// opens.
+pub(crate) fn faults(node: &Node) -> Vec<Fault> {
+    let data_dir = [("node.data_dir", &node.data_dir, IDENTITY_FILE)];
+    let disks = node.disks.iter().map(|disk| ("node.disks", disk, DISK_LABEL));
+    let unused = data_dir.into_iter().chain(disks).filter(|(_, it, mark)| !it.join(mark).exists());
+    let fault = |(key, directory, _): (&'static str, &PathBuf, &str)| {
+        Some(Fault { key, reason: minio_drive_fault(directory)? })
+    };
+    unused.filter_map(fault).collect()
+}
+
+/// Returns the reason why `directory` cannot be used, if it overlaps a MinIO drive.
+#[must_use]
+pub fn minio_drive_fault(directory: &Path) -> Option<String> {
+    Some(format!(
+        "cannot use '{}', because '{}' holds MinIO's data ({MINIO_METADATA}), which Quorate \
+         cannot read. Nothing was written. Give Quorate an empty volume, and copy the objects as \
+         {MIGRATION_GUIDE} describes",
+        directory.display(),
+        overlapping_drive(directory)?.display()
+    ))
+}
+
+/// Finds a MinIO drive that overlaps `directory`. The drive may be the directory itself, an
+/// ancestor (MinIO would treat the directory as a bucket), or a direct child (the volume is mounted
+/// at `/data`, and MinIO used `/data/minio`).
+fn overlapping_drive(directory: &Path) -> Option<PathBuf> {
+    let directory = std::path::absolute(directory).ok()?;
+    let children = std::fs::read_dir(&directory).into_iter().flatten().flatten();
+    let ancestors = directory.ancestors().map(Path::to_owned);
+    ancestors.chain(children.map(|child| child.path())).find(|it| it.join(MINIO_METADATA).is_dir())
+}

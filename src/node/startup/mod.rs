@@ -1,0 +1,8 @@
+//! The checks and the provisioning that run before a node reports ready.
+
+pub(crate) mod directory_check;
+pub(crate) mod layout_overrides;
+pub(crate) mod minio_volume;
+pub(crate) mod preflight;
+pub(crate) mod provisioning;
+pub(crate) mod rejoin;

@@ -1,0 +1,79 @@
+//! The compression setting of a bucket.
+//!
+//! The setting is a [document](super::documents), because a site with an earlier release replicates a
+//! document unchanged, but would drop a new field of the bucket's row. A change needs no fence: each
+//! record describes its own body.
+
+use serde::{Deserialize, Serialize};
+
+use quorate_cluster::membership::Feature;
+
+use super::error::RegistryError;
+use super::records::BucketName;
+use super::service::Registry;
+
+/// The new objects of a bucket that are compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CompressionMode {
+    /// No object is compressed.
+    #[default]
+    Off,
+    /// Objects without server-side encryption are compressed.
+    On,
+    /// SSE-S3 and SSE-KMS objects are also compressed, so their stored length depends on their content.
+    All,
+}
+
+fn document_name(bucket: &BucketName) -> String {
+    format!("compression/{bucket}")
+}
+
+impl Registry {
+    /// Returns the compression mode of a bucket. An unreadable setting turns compression off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn compression_of(&self, bucket: &BucketName) -> CompressionMode {
+        let stored = self.document::<CompressionMode>(&document_name(bucket));
+        stored.ok().flatten().map(|mode| *mode).unwrap_or_default()
+    }
+
+    /// Sets the compression mode of a bucket at all sites.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, if an upgrade is
+    /// held, or if a member's release does not support compression.
+    #[doc(hidden)]
+    pub async fn set_compression(
+        &self,
+        bucket: &BucketName,
+        mode: CompressionMode,
+    ) -> Result<(), RegistryError> {
+        let (name, wanted) =
+            (document_name(bucket), (mode != CompressionMode::Off).then_some(mode));
+        if wanted.is_some() {
+            self.require(Feature::Compression, "compression")?;
+        } else {
+            // The deletion of a document that this replica has missed would do nothing.
+            Box::pin(self.refresh_document(&name)).await?;
+        }
+        let change = |stored: &mut Option<CompressionMode>| {
+            *stored = wanted;
+            Ok(())
+        };
+        Box::pin(self.change_document(&name, change)).await
+    }
+
+    /// Removes the setting of a deleted bucket, so that no new bucket with that name inherits it.
+    pub(super) async fn forget_compression(
+        &self,
+        bucket: &BucketName,
+    ) -> Result<(), RegistryError> {
+        if self.compression_of(bucket) == CompressionMode::Off
+            || self.bucket(bucket.as_str()).is_some()
+        {
+            return Ok(());
+        }
+        Box::pin(self.set_compression(bucket, CompressionMode::Off)).await
+    }
+}
