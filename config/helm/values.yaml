@@ -23,8 +23,11 @@ secrets:
   # The old cluster secret during a rotation. In an existing Secret, use the key previous-cluster-secret.
   previousClusterSecret: ""
 
-# The volume of each node. Its size is also the node's capacity, unless `environment` sets QUORATE_NODE__CAPACITY.
+# The volumes of each pod. A volume's size is also its capacity, unless `environment` sets QUORATE_NODE__CAPACITY.
 disk:
+  # With several volumes, each pod is a server that stores data redundantly across them. Kubernetes does not allow this
+  # number to change after the installation.
+  count: 1
   size: 100Gi
   storageClass: ""
 
@@ -68,6 +71,20 @@ ingress:
 
 # Pod anti-affinity. `soft` lets two pods share a machine if there are too few machines, and `hard` never does.
 antiAffinity: soft
+
+zones:
+  # Whether the pods are spread evenly over the values of the machines' label topology.kubernetes.io/zone.
+  enabled: false
+  # Whether a node then joins with the zone of its pod (node.zone), which needs Kubernetes 1.35.
+  fromPodLabel: true
+
+# The service account of the pods, for example for Vault's Kubernetes login. The nodes need no Kubernetes permissions.
+serviceAccount:
+  create: false
+  # If the name is empty, a created account is named like the StatefulSet, and otherwise the pods use `default`.
+  name: ""
+  annotations: {}
+  automountToken: false
 
 resources:
   requests:

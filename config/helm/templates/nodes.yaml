@@ -1,10 +1,27 @@
 {{- $name := include "quorate.name" . }}
 {{- $secret := include "quorate.secret" . }}
+{{- /* `helm upgrade --reuse-values` ignores this chart's values.yaml, so each newer value needs a default here. */}}
+{{- $stop := .Values.stop | default dict }}
+{{- $wait := int (dig "waitSeconds" 1800 $stop) }}
+{{- /* Values without a drain time may pin an image that does not start with one. */}}
+{{- $drain := int (dig "drainSeconds" (ternary 10 0 (empty .Values.image.tag)) $stop) }}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $zones := .Values.zones | default dict }}
 {{- $usual := dict "QUORATE_NODE__CAPACITY" (printf "%sB" .Values.disk.size) }}
 {{- $_ := set $usual "QUORATE_ADMIN__LISTEN" ":9001" }}
 {{- $_ := set $usual "QUORATE_PEER__ADVERTISE" "[$(POD_IP)]:9002" }}
-{{- if int .Values.stop.drainSeconds }}
-{{- $_ := set $usual "QUORATE_NODE__DRAIN_TIME" (printf "%ds" (int .Values.stop.drainSeconds)) }}
+{{- if $drain }}
+{{- $_ := set $usual "QUORATE_NODE__DRAIN_TIME" (printf "%ds" $drain) }}
+{{- end }}
+{{- $claims := list "data" }}
+{{- $count := int (ternary .Values.disk.count 1 (hasKey .Values.disk "count")) }}
+{{- if or (lt $count 1) (and (gt $count 1) (gt (mul $count .Values.nodes) 440)) }}
+{{- fail "disk.count must be at least 1, and all pods together can have at most 440 volumes" }}
+{{- end }}
+{{- if gt $count 1 }}
+{{- $claims = list }}
+{{- range until $count }}{{ $claims = append $claims (printf "data%d" (add1 .)) }}{{ end }}
+{{- $_ := set $usual "QUORATE_NODE__VOLUMES" (printf "/data{1...%d}" $count) }}
 {{- end }}
 {{- $volumes := .Values.extraVolumes | default list }}
 {{- $mounts := .Values.extraVolumeMounts | default list }}
@@ -17,6 +34,13 @@
 {{- $volumes = append $volumes (dict "name" "admin-tls" "secret" (dict "secretName" .)) }}
 {{- $mounts = append $mounts (dict "name" "admin-tls" "mountPath" "/admin-tls" "readOnly" true) }}
 {{- $scheme = ", scheme: HTTPS" }}
+{{- end }}
+{{- $readsZone := and $zones.enabled (dig "fromPodLabel" true $zones) }}
+{{- if $readsZone }}
+{{- if semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version }}
+{{- fail "Kubernetes before 1.35 does not label a pod with its zone; set zones.fromPodLabel=false, and assign the zones with 'quorate layout stage set POD --zone ZONE'" }}
+{{- end }}
+{{- $_ := set $usual "QUORATE_NODE__ZONE" "$(POD_ZONE)" }}
 {{- end }}
 {{- /* The pod template must not depend on .Values.nodes, because a changed template restarts every pod. */}}
 apiVersion: apps/v1
@@ -38,10 +62,13 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      automountServiceAccountToken: false
+      {{- if or $account.create $account.name }}
+      serviceAccountName: {{ $account.name | default $name | quote }}
+      {{- end }}
+      automountServiceAccountToken: {{ $account.automountToken | default false }}
       enableServiceLinks: false
       # After the check and the drain, shutdown waits for in-flight requests, and then performs a final fsync.
-      terminationGracePeriodSeconds: {{ add .Values.stop.waitSeconds .Values.stop.drainSeconds 90 }}
+      terminationGracePeriodSeconds: {{ add $wait $drain 90 }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -55,6 +82,14 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- list (dict "weight" 100 "podAffinityTerm" $apart) | toYaml | nindent 12 }}
           {{- end }}
+      {{- if $zones.enabled }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "quorate.selector" . | nindent 14 }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -76,6 +111,11 @@ spec:
             - name: POD_IP
               valueFrom:
                 fieldRef: { fieldPath: status.podIP }
+            {{- if $readsZone }}
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+            {{- end }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_CLUSTER__SECRET" "secret" $secret "key" "cluster-secret") | nindent 12 }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_ROOT_ACCESS_KEY_ID" "secret" $secret "key" "root-access-key-id") | nindent 12 }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_ROOT_SECRET_ACCESS_KEY" "secret" $secret "key" "root-secret-access-key") | nindent 12 }}
@@ -93,7 +133,7 @@ spec:
             - { name: admin, containerPort: 9001 }
             - { name: peer, containerPort: 9002, protocol: UDP }
             - { name: kv, containerPort: 9004 }
-          {{- if int .Values.stop.waitSeconds }}
+          {{- if $wait }}
           # A pod is ready before it has caught up, so readiness alone would let the next pod stop too early.
           lifecycle:
             preStop:
@@ -104,7 +144,7 @@ spec:
                   - ok-to-stop
                   - --self
                   - --wait
-                  - --timeout={{ int .Values.stop.waitSeconds }}s
+                  - --timeout={{ $wait }}s
           {{- end }}
           readinessProbe:
             httpGet: { path: /health/ready, port: admin{{ $scheme }} }
@@ -114,29 +154,36 @@ spec:
             httpGet: { path: /health/live, port: admin{{ $scheme }} }
             periodSeconds: 5
             failureThreshold: 120
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             httpGet: { path: /health/live, port: admin{{ $scheme }} }
             timeoutSeconds: 10
             failureThreshold: 6
+            # The kubelet also runs the preStop hook after a failed probe, and a hung node never approves its stop.
+            terminationGracePeriodSeconds: 30
           {{- with .Values.resources }}
           resources: {{- toYaml . | nindent 12 }}
           {{- end }}
           volumeMounts:
-            - { name: data, mountPath: /data }
+            {{- range $claims }}
+            - { name: {{ . }}, mountPath: /{{ . }} }
+            {{- end }}
             {{- with $mounts }}{{ toYaml . | nindent 12 }}{{ end }}
       {{- with $volumes }}
       volumes: {{- toYaml . | nindent 8 }}
       {{- end }}
   volumeClaimTemplates:
+    {{- range $claims }}
     - metadata:
-        name: data
+        name: {{ . }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.disk.storageClass }}
+        {{- with $.Values.disk.storageClass }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
-          requests: { storage: {{ .Values.disk.size }} }
+          requests: { storage: {{ $.Values.disk.size }} }
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
