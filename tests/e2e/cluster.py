@@ -1,6 +1,7 @@
 """Real nodes on loopback: started from a configuration file, ended by their recorded pids."""
 
 import collections
+import fcntl
 import json
 import os
 import pathlib
@@ -30,6 +31,10 @@ WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 
 # Nodes that start from a data fixture contact its former addresses, from port 20000 up, and would disturb other tests
 # there. Chromium blocks port 10080.
 PORTS = range(10200 + 2450 * WORKER, 12650 + 2450 * WORKER)
+# Concurrent runs share these ranges, and a port is unbound until its node starts. Each process therefore locks one byte
+# of this file for each of its latest ports.
+PORT_LOCKS = os.open(f"{tempfile.gettempdir()}/quorate-ports-{os.getuid()}.lock", os.O_CREAT | os.O_WRONLY, 0o600)
+LOCKED_PORTS = 120
 # A new session parses the service models again, which takes 30 times as long as creating a client.
 # Sessions are not thread-safe, but their clients are.
 _SESSION, _SESSION_LOCK = boto3.session.Session(), threading.Lock()
@@ -52,8 +57,11 @@ def free_port(kind=socket.SOCK_STREAM):
                 probe.bind(("127.0.0.1", port))
                 if kind == socket.SOCK_DGRAM:
                     stream.bind(("127.0.0.1", port))
+                fcntl.lockf(PORT_LOCKS, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
             except OSError:
                 continue
+            if len(GIVEN_PORTS) >= LOCKED_PORTS:
+                fcntl.lockf(PORT_LOCKS, fcntl.LOCK_UN, 1, GIVEN_PORTS[-LOCKED_PORTS])
             GIVEN_PORTS.append(port)
             return port
 
@@ -164,7 +172,9 @@ token = "{self.cluster.token}"
         """Starts the node, which must exit because a newer release has written its data directory."""
         self.start(wait=None)
         until(lambda: not self.alive(), 10, self.tail)
-        assert "unsupported format version" in self.tail(), self.tail()
+        # The second wording is that of e5f7cb7.
+        refusals = ("unsupported format version", "is not one that this release reads (1): upgrade this node")
+        assert any(it in self.tail() for it in refusals), self.tail()
 
     def await_new_formats(self) -> None:
         identity = self.data_dir / "identity.json"

@@ -50,6 +50,7 @@ def _opened(cluster):
         return cluster.start()
     except BaseException:
         print(cluster.tails())
+        cluster.failed = True
         _closed(cluster)
         raise
 

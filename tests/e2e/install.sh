@@ -100,7 +100,9 @@ install_tables() {
 install_awscli2() { from_conda awscli2 bin/aws awscli=2.36; }
 install_axe() { from_npm "$SDKS/axe" axe-core@4; }
 install_bubblewrap() { from_debian bwrap bubblewrap; }
+install_rpm() { from_debian rpm; }
 install_bindfs() { from_debian bindfs; }
+install_btrfs() { from_debian mkfs.btrfs btrfs-progs; }
 install_chromium() { [[ -n ${E2E_CHROMIUM:-} ]] || from_debian chromium; }
 install_faketime() { compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || apt_install libfaketime; }
 install_garage() { from_conda garage bin/garage garage=2.2; }

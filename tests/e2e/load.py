@@ -79,6 +79,14 @@ class Load:
         )
 
 
+class PacedLoad(Load):
+    """A load that leaves most of the CPU to a cluster of many nodes."""
+
+    def count(self) -> None:
+        super().count()
+        time.sleep(0.2)
+
+
 class Worker:
     """One client. `allowed` holds for each key the (seed, size) that a read may find."""
 

@@ -23,9 +23,9 @@ NETWORKS = {4: ("198.18.0.", "/24"), 6: ("2001:db8::", "/64 nodad")}
 PATIENCE_SECONDS = 180
 
 
-def helm(*arguments, **values):
+def helm(*arguments, chart=CHART, **values):
     text = yaml.safe_dump({"secrets": SECRETS, **values})
-    return subprocess.run([HELM, *arguments, CHART, "-f", "-"], input=text, capture_output=True, text=True, timeout=60)
+    return subprocess.run([HELM, *arguments, chart, "-f", "-"], input=text, capture_output=True, text=True, timeout=60)
 
 
 def render(**values):
@@ -98,7 +98,6 @@ class Pod:
     def resolve_environment(self):
         objects = self.release.objects
         # The image's defaults. The directory stands in for the volume that the chart mounts there.
-        assert {"name": "data", "mountPath": "/data"} in self.container["volumeMounts"]
         found = {"PATH": os.environ["PATH"], "QUORATE_NODE__DATA_DIR": str(self.volume)}
         for source in self.container.get("envFrom", []):
             assert source["configMapRef"]["name"] == objects["ConfigMap"]["metadata"]["name"]
@@ -112,9 +111,15 @@ class Pod:
                     value = objects["Secret"]["stringData"][key]
                 case {"valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}:
                     value = self.address
+                case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}}:
+                    value = f"zone-of-{self.name}"
                 case _:
                     value = re.sub(r"\$\((\w+)\)", lambda match: found[match[1]], variable["value"])
             found[variable["name"]] = value
+        if volumes := found.get("QUORATE_NODE__VOLUMES"):
+            found["QUORATE_NODE__VOLUMES"] = f"{self.volume}{volumes}"
+        else:
+            assert {"name": "data", "mountPath": "/data"} in self.container["volumeMounts"]
         return found
 
     def create_sandbox(self):

@@ -188,7 +188,7 @@ def admin_statement(rng: random.Random) -> Statement:
 
 
 def known_difference(request: Request, bucket: str, active: list[Statement]) -> str | None:
-    """Returns the row of docs/reference/minio-policies.md by which only MinIO may allow the request."""
+    """Returns the row of docs/reference/iam-and-sts.md by which only MinIO may allow the request."""
     is_copy, path = "x-amz-copy-source" in request.headers, request.line.split()[1].partition("?")[0]
     differing_keys = {
         "aws:groups": True,

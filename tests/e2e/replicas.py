@@ -88,6 +88,12 @@ def verify(node: Node, bucket: str, *flags: str) -> tuple[int, dict[str, str]]:
     return run.returncode, {found["key"]: found["kind"] for found in target["differences"]}
 
 
+def health_codes(node: Node, bucket: str) -> set[str]:
+    """Returns the codes of the health findings that name a bucket."""
+    findings = json.loads(node.cli("status", "-o", "json", check=False).stdout)["health"]["findings"]
+    return {it["code"] for it in findings if bucket in it["summary"]}
+
+
 def status_of(s3: Any, bucket: str, key: str, **options: Any) -> Any:
     """Returns the value of `x-amz-replication-status`, or None."""
     return s3.head_object(Bucket=bucket, Key=key, **options).get("ReplicationStatus")

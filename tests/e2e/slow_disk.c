@@ -1,4 +1,5 @@
-/* A preloaded library that delays fdatasync for the files below a directory that contains a file named "slow". */
+/* A preloaded library that delays fdatasync for the files below a directory that contains a file named "slow", and
+   blocks it while that directory contains a file named "hung". */
 #include <stdio.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -11,6 +12,8 @@ int fdatasync(int descriptor) {
         for (char *slash; (slash = strrchr(path, '/')); *slash = 0) {
             strcpy(slash, "/slow");
             if (access(path, F_OK) == 0) usleep(400000);
+            strcpy(slash, "/hung");
+            while (access(path, F_OK) == 0) usleep(50000);
         }
     }
     return syscall(SYS_fdatasync, descriptor);

@@ -57,13 +57,13 @@ def running(command: list[Any], directory: pathlib.Path, probe: Callable[[], obj
 
 
 @contextlib.contextmanager
-def minio_server(directory: pathlib.Path) -> Iterator[Server]:
+def minio_server(directory: pathlib.Path, **settings: str) -> Iterator[Server]:
     """Runs MinIO, with TLS if `directory` has the files public.crt and private.key."""
     certificate = directory / "public.crt"
     server = Server(free_port(), ("minio-root", secrets.token_hex(8)), certificate if certificate.exists() else None)
     command = [SDKS / "minio-server/bin/minio", "server", "--address", f"127.0.0.1:{server.port}"]
     variables = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
-    variables |= {"MINIO_ROOT_USER": server.key[0], "MINIO_ROOT_PASSWORD": server.key[1]}
+    variables |= {"MINIO_ROOT_USER": server.key[0], "MINIO_ROOT_PASSWORD": server.key[1], **settings}
     with running([*command, "--certs-dir", directory, "drive"], directory, server.client().list_buckets, **variables):
         yield server
 

@@ -139,7 +139,7 @@ WRITES = {
     **key_writes("own", USER),
     **key_writes("other", "other"),
 }
-# The changes that only MinIO permits. docs/reference/minio-policies.md gives the reasons.
+# The changes that only MinIO permits. docs/reference/iam-and-sts.md gives the reasons.
 REISSUES = {"rekey other key", "widen other key", "rekey own key", "widen own key"}
 STRICTER = {
     "Allow UpdateServiceAccount": {"rekey other key", "widen other key"},

@@ -428,4 +428,4 @@ def test_minio_variables_select_an_https_webhook(spare_node, tmp_path):
     assert [json.loads(body)["key"] for _, _, body in receiver.requests] == keys
     _, headers, _ = receiver.requests[0]
     assert (headers["authorization"], headers["content-type"]) == ("Splunk hook-secret", "application/json")
-    assert "environment variables: MINIO_AUDIT_WEBHOOK_QUEUE_DIR_siem\n" in spare_node.log_text()
+    assert "environment variables: MINIO_AUDIT_WEBHOOK_QUEUE_DIR_siem remedy=" in spare_node.log_text()

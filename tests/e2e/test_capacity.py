@@ -4,6 +4,7 @@ import dataclasses
 import math
 import pathlib
 import random
+import re
 import runpy
 import subprocess
 import sys
@@ -61,6 +62,12 @@ def test_concurrency_limits_the_rebuild_of_small_extents() -> None:
     assert Plan(inputs, Scheme.parse("3")).disk_rebuild == pytest.approx(25e12 / (4 * 1e5 / 0.4), rel=0.01)
 
 
+def test_the_only_disk_of_a_node_is_rebuilt_by_the_other_nodes() -> None:
+    plan = Plan(dataclasses.replace(ROUND, disks=1, disk_terabytes=100), Scheme.parse("3"))
+
+    assert plan.disk_rebuild == pytest.approx(1800 + 50e12 / (19 * 4e6 / 0.42), rel=0.01)
+
+
 def test_constants_match_the_code() -> None:
     code = "".join(path.read_text() for path in (ROOT / "src" / "blob").rglob("*.rs"))
 
@@ -101,11 +108,45 @@ def test_loss_formula_matches_a_simulation_of_failures():
     assert math.isclose(fatal / years, MODULE["fatal_failures"](scheme, 1, repair), rel_tol=0.2)
 
 
+def test_requests_need_a_majority_of_the_record_and_enough_of_the_body() -> None:
+    inputs = dataclasses.replace(ROUND, disk_failures=0, node_downtime=0.1)
+    replicated, coded = (Plan(inputs, Scheme.parse(it)) for it in ("3", "4+2"))
+    two_of_three, three_of_five, three_of_six = 0.028, 0.00856, 0.01585
+
+    assert replicated.failed_reads == pytest.approx(two_of_three + 0.1**3)
+    assert coded.failed_reads == pytest.approx(three_of_five + three_of_six)
+    assert coded.failed_writes == pytest.approx(three_of_five + two_of_three)
+
+
+@pytest.mark.parametrize(("scheme", "zones"), [("3", 3), ("4+2", 3), ("10+4", 4), ("2+2", 3)])
+def test_fewest_zones_with_which_one_may_be_down(scheme: str, zones: int) -> None:
+    assert [Plan(Inputs(zones=it), Scheme.parse(scheme)).survives_zone for it in (zones - 1, zones)] == [False, True]
+
+
+def test_the_busiest_resource_decides_how_many_nodes_the_load_needs() -> None:
+    inputs = dataclasses.replace(ROUND, reads=6000, writes=2000, seek_ms=10, transfer_mib=100e6 / 2**20)
+    plan = Plan(inputs, Scheme.parse("3"))
+
+    # Each of the 600 disks has 20 transfers per second, with 10 ms for the seek and 10 ms for the data.
+    assert plan.disk_busy == pytest.approx(0.4 + plan.scrub_rate / 100e6)
+    assert (plan.network_gbit, plan.nodes_for_load) == (pytest.approx(18 * 8 / 60), 39)
+    assert Plan(dataclasses.replace(inputs, network_gbit=1), plan.scheme).nodes_for_load == 206
+
+
+def test_a_packed_object_is_replicated_read_and_encoded() -> None:
+    plan = Plan(dataclasses.replace(ROUND, reads=0, writes=1), Scheme.parse("4+2"))
+
+    assert plan.load.moved == pytest.approx(3e6 + 1e6 + 1.5e6)
+
+
 def test_manual_shows_the_results_of_the_script():
     page = (ROOT / "docs" / "operations" / "capacity-planning.md").read_text()
 
     assert run().stdout in page
-    assert "\n".join(run("--fetch-mib", "1024").stdout.splitlines()[-4:]) in page
+    variants = re.findall(r"^\|[^|]+\| `(--.+)` (\|.+)$", page, re.MULTILINE)
+    assert len(variants) == 5
+    for arguments, nines in variants:
+        assert f"| Nines of durability {nines.replace('*', '')}" in run(*arguments.split()).stdout, arguments
 
 
 @pytest.mark.parametrize("arguments", ["--fill 1.5", "--objects 0", "--disks nan", "--objects 1e15", "1+2", "0"])

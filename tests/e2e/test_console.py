@@ -27,6 +27,7 @@ from content import MIB, Stream, data
 from membership import admin, replica_names, wait_until_down
 from refusals import refused
 from replicas import add_target, new_bucket, replicate, rule
+from servers import Server
 from site_pair import SitePair
 from test_availability import owners_agree
 from test_quotas import wait_until_counted
@@ -513,6 +514,20 @@ def test_an_owner_enables_and_removes_server_access_logging(owner, s3, bucket):
     assert "LoggingEnabled" not in s3.get_bucket_logging(Bucket=bucket)
 
 
+def test_an_operator_enables_compression_and_sees_the_saving(operator, cluster, s3, bucket):
+    tab, node = operator, cluster.nodes[0]
+    tab.go(at("settings", bucket=bucket))
+    tab.follow("Compression")
+    tab.choose("Compression mode", "on")
+    tab.press("Save")
+    tab.sees("Compression saved")
+
+    s3.put_object(Bucket=bucket, Key="zeros", Body=bytes(MIB))
+    until(lambda: "Saved" in node.cli("bucket", "info", bucket).stdout, 20, lambda: "the object was not counted")
+    tab.follow("General")
+    tab.sees("of 1 MiB (99%) by compressing 1 object")
+
+
 def test_an_operator_sets_the_rate_limits_of_buckets_and_accounts(operator, cluster, bucket):
     tab, name = operator, f"limited-{secrets.token_hex(4)}"
     key = cluster.create_key(name)
@@ -594,6 +609,8 @@ FEATURE_ROUTES = {
     "/v1/buckets/{name}/placement",
     "/v1/conflicts",
 }
+# These routes report an error on an ordinary node.
+SERVER_ROUTES = {"/v1/server"}
 
 
 @pytest.mark.lengthy
@@ -612,12 +629,17 @@ def test_the_load_page_follows_the_requests_of_other_nodes(operator, clients, bu
     operator.sees("quorate top --by key --sort bytes")
 
 
-def rejected_admin_reads(cluster, bucket):
-    """Checks every GET route against the OpenAPI document, and returns the routes that report an error."""
+def strict_admin_document():
     document = json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text())
     for schema in document["components"]["schemas"].values():
         if "properties" in schema:
             schema["additionalProperties"] = False
+    return document
+
+
+def rejected_admin_reads(cluster, bucket):
+    """Checks every GET route against the OpenAPI document, and returns the routes that report an error."""
+    document = strict_admin_document()
     reads = {path: item["get"] for path, item in document["paths"].items() if "get" in item and path.startswith("/v1")}
 
     # test_identity_commands.py checks the routes of an account, because they need identities.
@@ -642,7 +664,7 @@ def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
     validate(json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text()))
     s3.put_object(Bucket=bucket, Key="k", Body=data("k", 2 * MIB))
 
-    assert rejected_admin_reads(cluster, bucket) == FEATURE_ROUTES
+    assert rejected_admin_reads(cluster, bucket) == FEATURE_ROUTES | SERVER_ROUTES
 
 
 def test_the_admin_api_describes_imports_replication_and_sites_as_its_document_says(new_cluster):
@@ -655,7 +677,15 @@ def test_the_admin_api_describes_imports_replication_and_sites_as_its_document_s
     assert admin(node, f"buckets/{source}/replication/verify", b"{}")[0] == 200
     node.cli("bucket", "import", imported, "--from", source)
     with contextlib.closing(SitePair(cluster, new_cluster(1))):
-        assert rejected_admin_reads(cluster, source) & rejected_admin_reads(cluster, imported) == set()
+        assert rejected_admin_reads(cluster, source) & rejected_admin_reads(cluster, imported) == SERVER_ROUTES
+
+
+def test_the_admin_api_describes_a_server_as_its_document_says(tmp_path):
+    document = strict_admin_document()
+    with Server(tmp_path, disks=2) as server:
+        for path in SERVER_ROUTES:
+            schema = document["paths"][path]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
+            OAS31Validator({**schema, "components": document["components"]}).validate(json.loads(server.admin(path)))
 
 
 def test_the_integrity_page_names_lost_objects_and_acknowledges_the_loss(new_tab, new_cluster, tmp_path):

@@ -52,11 +52,12 @@ def test_bucket_metrics_need_a_token_and_name_only_existing_buckets(new_cluster:
 
 
 @contextlib.contextmanager
-def prometheus(node: Node, directory: pathlib.Path) -> Iterator[Callable[..., Any]]:
+def prometheus(admin_url: str, directory: pathlib.Path) -> Iterator[Callable[..., Any]]:
     """Runs Prometheus, and yields a function that calls its API."""
     page = (REPOSITORY / "docs/operations/monitoring.md").read_text()
     (settings,) = re.findall(r"```yaml\n(rule_files.*?)```", page, re.DOTALL)
-    settings = re.sub(r"targets: \[.*?\]", f'targets: ["127.0.0.1:{node.admin_port}"]', settings)
+    target = admin_url.removeprefix("http://")
+    settings = re.sub(r"targets: \[.*?\]", f'targets: ["{target}"]', settings)
     (directory / "settings.yml").write_text(settings + "global: {scrape_interval: 1s, evaluation_interval: 1s}\n")
     (directory / "quorate-token").write_text(READ_ONLY_TOKEN)
     shutil.copy(REPOSITORY / "config/alerts.yml", directory)
@@ -103,7 +104,7 @@ def test_every_query_of_the_dashboard_has_data_and_a_full_quota_raises_the_alert
     dashboard = json.loads((REPOSITORY / "config/dashboard.json").read_text())
     queries = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
 
-    with prometheus(node, tmp_path) as ask:
+    with prometheus(node.admin_url, tmp_path) as ask:
 
         def values(query: str) -> list[str]:
             return [it["value"][1] for it in ask("query", query=query)["result"] if it["value"][1] != "NaN"]

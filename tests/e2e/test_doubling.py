@@ -24,10 +24,13 @@ def test_ring_doubles_while_a_node_is_added_under_load(small_cluster):
     fill(first, "busy", count=0)
     assert "double-partitions" in first.cli("layout", "plan").stdout
     first.cli(*DOUBLE)
+    refused = first.cli("node", "remove", "n3", "--yes", check=False)
+    assert "already staged: double the partitions" in refused.stderr and "layout clear" in refused.stderr, refused
     assert "No changes are staged" in first.cli("layout", "clear").stdout
     (new,) = cluster.more()
     first.cli(*DOUBLE)
     first.cli("layout", "stage", "add", "n4")
+    assert "already staged: double the partitions" in first.cli("node", "add", "n4", "--yes", check=False).stderr
     plan = first.cli("layout", "plan").stdout
     assert f"from {PARTITIONS} to {2 * PARTITIONS}" in plan and "cannot be undone" in plan
     assert status(first)["partitions"] == PARTITIONS

@@ -121,10 +121,41 @@ def test_a_node_with_one_hung_data_disk_of_three_serves_from_the_others() -> Non
         assert node.metric("quorate_async_disk_calls_total") == 0
 
 
+@pytest.fixture
+def library(tmp_path: pathlib.Path) -> pathlib.Path:
+    """Returns the compiled slow_disk.c."""
+    path, source = tmp_path / "slow_disk.so", pathlib.Path(__file__).with_name("slow_disk.c")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", path, source], check=True)
+    return path
+
+
 @pytest.mark.lengthy
-def test_slow_fsyncs_name_their_node(tmp_path: pathlib.Path) -> None:
-    library, source = tmp_path / "slow_disk.so", pathlib.Path(__file__).with_name("slow_disk.c")
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+def test_a_small_body_waits_for_its_replicas_as_long_as_configured(library: pathlib.Path) -> None:
+    config = '[limits]\nrequest_deadline = "120s"\n'
+    with contextlib.closing(Cluster(3, partitions=FEW_PARTITIONS, more_config=config)) as cluster:
+        gateway, *replicas = cluster.nodes
+        for node in replicas:
+            node.variables = {"LD_PRELOAD": str(library)}
+        cluster.start()
+        s3, body = gateway.s3(read_timeout=60), data(1, 70 * KIB)
+        s3.create_bucket(Bucket="kept")
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            for node in replicas:
+                (node.data_dir / "hung").touch()
+            put = pool.submit(s3.put_object, Bucket="kept", Key="late", Body=body)
+            # The default deadline gives a replica 10 seconds.
+            ended_early, _ = concurrent.futures.wait([put], timeout=13)
+            for node in replicas:
+                (node.data_dir / "hung").unlink()
+
+        assert put.result()["ResponseMetadata"]["RetryAttempts"] == 0
+        assert not ended_early, "the write was acknowledged before a majority had synced it"
+        assert s3.get_object(Bucket="kept", Key="late")["Body"].read() == body
+
+
+@pytest.mark.lengthy
+def test_slow_fsyncs_name_their_node(library: pathlib.Path) -> None:
     with contextlib.closing(Cluster(2, partitions=FEW_PARTITIONS)) as cluster:
         first, second = cluster.nodes
         second.variables = {"LD_PRELOAD": str(library)}

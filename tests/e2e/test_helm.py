@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import shutil
 import socket
 from collections.abc import Callable
@@ -12,7 +13,7 @@ import pytest
 from cluster import until
 from containers import own_network
 from content import KIB, MIB, data
-from pods import PATIENCE_SECONDS, SECRETS, Release, helm, render
+from pods import CHART, PATIENCE_SECONDS, SECRETS, Release, helm, render
 from test_start import Bare
 
 pytestmark = pytest.mark.needs("helm", "iproute2")
@@ -26,9 +27,9 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="creates network names
 def install(tmp_path):
     releases = []
 
-    def create(nodes, ip_version):
+    def create(nodes, ip_version, **values):
         releases.append(Release(tmp_path, ip_version))
-        releases[-1].upgrade(nodes=nodes, **SMALL)
+        releases[-1].upgrade(nodes=nodes, **{**SMALL, **values})
         for pod in releases[-1].pods:
             pod.wait()
         s3 = releases[-1].pods[0].s3()
@@ -76,6 +77,54 @@ def test_the_number_of_nodes_does_not_change_the_pod_template():
     assert pod_template(nodes=1) == pod_template(nodes=3) == pod_template(nodes=440)
 
 
+@pytest.mark.parametrize("release", ["0.2.1", "0.2.2", "0.2.3"])
+def test_the_reused_values_of_an_earlier_chart_render_like_the_defaults(tmp_path: pathlib.Path, release: str) -> None:
+    """`helm upgrade --reuse-values` replaces the defaults of the new chart with those of the installed chart."""
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    shutil.copy(pathlib.Path(__file__).parent / "helm_values" / f"{release}.yaml", chart / "values.yaml")
+    partial = {"stop": {"waitSeconds": 0}, "zones": {"enabled": True}, "serviceAccount": {"create": True}}
+
+    assert render(chart=chart) == render()
+    assert render(chart=chart, **partial) == render(**partial)
+    assert ("DRAIN_TIME" in str(render(chart=chart, image={"tag": release}))) == (release == "0.2.3")
+
+
+def test_the_stop_hook_does_not_delay_the_restart_after_a_failed_probe() -> None:
+    (container,) = pod_template()["spec"]["containers"]
+
+    assert [container[it]["terminationGracePeriodSeconds"] for it in ("startupProbe", "livenessProbe")] == [30, 30]
+
+
+def test_the_pods_use_a_created_or_an_existing_service_account() -> None:
+    created = render(serviceAccount={"create": True, "annotations": {"a": "b"}})
+    existing = render(serviceAccount={"name": "mine", "automountToken": True})
+    pods = [it["StatefulSet"]["spec"]["template"]["spec"] for it in (render(), created, existing)]
+
+    assert [pod.get("serviceAccountName") for pod in pods] == [None, "quorate", "mine"]
+    assert [pod["automountServiceAccountToken"] for pod in pods] == [False, False, True]
+    account = created["ServiceAccount"]["metadata"]
+    assert (account["name"], account["annotations"]) == ("quorate", {"a": "b"}) and "ServiceAccount" not in existing
+
+
+def test_zones_spread_the_pods_and_need_a_kubernetes_that_labels_pods() -> None:
+    template, older = pod_template(zones={"enabled": True}), ("template", "--kube-version=1.34.2")
+    (spread,) = template["spec"]["topologySpreadConstraints"]
+
+    assert spread["labelSelector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
+    assert "set zones.fromPodLabel=false" in helm(*older, zones={"enabled": True}).stderr
+    manual = helm(*older, zones={"enabled": True, "fromPodLabel": False}).stdout
+    assert "topologySpreadConstraints" in manual and "QUORATE_NODE__ZONE" not in manual
+
+
+@needs_root
+def test_a_node_joins_with_the_zone_of_its_pod(install: Callable[..., Release]) -> None:
+    (pod,) = install(nodes=1, ip_version=4, zones={"enabled": True}).pods
+
+    layout = json.loads(pod.execute_until_success("layout", "show", "-o", "json"))
+
+    assert [member["zone"] for member in layout["members"]] == ["zone-of-quorate-0"]
+
+
 def test_a_tls_secret_moves_the_admin_port_and_its_probes_to_https() -> None:
     pod = pod_template(admin={"tlsSecret": "certificate"})["spec"]
     container = pod["containers"][0]
@@ -108,6 +157,30 @@ def test_extra_volumes_and_variables_reach_the_pod():
     assert source in container["envFrom"] and template["metadata"]["annotations"] == {"a": "b"}
     assert {"name": "QUORATE_LIMITS__CONNECTIONS", "value": "1000000"} in container["env"]
     assert {"name": "QUORATE_PEER__TCP", "value": "false"} in container["env"]
+
+
+def test_each_of_several_volumes_is_claimed_mounted_and_listed() -> None:
+    spec = render(disk={"count": 2})["StatefulSet"]["spec"]
+    (container,) = spec["template"]["spec"]["containers"]
+
+    assert [claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]] == ["data1", "data2"]
+    assert container["volumeMounts"] == [{"name": it, "mountPath": f"/{it}"} for it in ("data1", "data2")]
+    assert {"name": "QUORATE_NODE__VOLUMES", "value": "/data{1...2}"} in container["env"]
+    assert render(disk={"count": None}) == render()
+    assert "disk.count must be" in helm("template", disk={"count": 0}).stderr
+
+
+@needs_root
+@pytest.mark.lengthy
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_a_pod_with_several_volumes_returns_at_a_new_address(install: Callable[..., Release], nodes: int) -> None:
+    pod = install(nodes=nodes, ip_version=4, disk={"size": "1Gi", "count": 4 // nodes}).pods[0]
+
+    pod.recreate()
+    pod.wait()
+
+    assert len(members(pod)) == 4
+    check_objects(pod)
 
 
 @needs_root

@@ -21,6 +21,12 @@ pytestmark = pytest.mark.lengthy
 
 
 @pytest.fixture(scope="module")
+def cluster(new_module_cluster):
+    """Three nodes with a request limit that the tests can exceed. The default limit grows with the memory."""
+    return new_module_cluster(3, more_config="[limits]\nrequests = 512\n")
+
+
+@pytest.fixture(scope="module")
 def target(cluster):
     """A node, a bucket and an object in it."""
     client = cluster.nodes[1].s3()
@@ -256,7 +262,7 @@ def test_fifty_slow_connections_keep_nobody_else_from_being_served(target):
 def test_forms_that_are_half_sent_keep_nobody_else_from_being_served(target):
     head = b"POST /hostile HTTP/1.1\r\nhost: h\r\ncontent-length: 100\r\n"
     head += b"content-type: multipart/form-data; boundary=b\r\n\r\n"
-    # Forms may take an eighth of the request slots, which is at most 512 by default.
+    # There are more forms than request slots, and forms may take an eighth of the slots.
     forms = [connect(target.s3_port) for _ in range(600)]
     try:
         for form in forms:

@@ -2,7 +2,6 @@
 
 import os
 import pathlib
-import shutil
 import subprocess
 import sys
 import time
@@ -28,9 +27,9 @@ SECRETS = {
 pytestmark = [
     pytest.mark.manual("needs the container image of a release build"),
     pytest.mark.may_skip("set QUORATE_IMAGE to an archive of `make package`"),
-    pytest.mark.needs("mc"),
+    pytest.mark.needs("mc", "bubblewrap", "iproute2"),
     pytest.mark.skipif(not IMAGE, reason="set QUORATE_IMAGE to an archive of `make package`"),
-    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("bwrap"), reason="needs root and bubblewrap"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
 ]
 
 

@@ -14,7 +14,7 @@ from programs import run
 from refusals import refused
 
 pytestmark = [pytest.mark.lengthy, pytest.mark.needs("kubernetes")]
-MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "kubernetes-service-accounts.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "single-sign-on.md"
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +33,8 @@ def test_pod_writes_with_its_service_account_token(kubernetes, new_cluster, tmp_
     account, token_file = Account(node), tmp_path / "token"
     bucket = account.bucket()
     account.iam.create_open_id_connect_provider(Url=kubernetes.ISSUER, ClientIDList=["quorate"])
-    trust = re.search(r"```json\n(.*?)```", MANUAL.read_text(encoding="utf-8"), re.DOTALL)[1]
+    section = MANUAL.read_text(encoding="utf-8").split("\n## Kubernetes service accounts\n")[1]
+    trust = re.search(r"```json\n(.*?)```", section, re.DOTALL)[1]
     role = account.role("reports", trust.replace("123456789012", account.number), allow("s3:PutObject"))
     (tmp_path / "bearer").write_text(kubernetes.token("analytics", "quorate"))
     (tmp_path / "jwks.json").write_text(json.dumps(kubernetes.call("/openid/v1/jwks")))

@@ -13,7 +13,7 @@ from cluster import clean_environment, until
 from kv import Kv
 from test_kv_features import create_bucket
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "key-value-conditions-and-expiry.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "key-value-coordination.md"
 
 
 def test_lease_recipe_never_takes_the_lease_of_another_client(new_cluster: Any) -> None:

@@ -139,3 +139,21 @@ def test_a_site_without_a_copy_does_not_judge_the_backup(sites: SitePair) -> Non
     refused = sites.west.cli("replication", "verify", bucket, check=False)
 
     assert refused.returncode != 0 and "ask site 'east'" in refused.stderr, refused
+
+
+def test_a_deep_verification_finds_a_lost_encryption_key(new_cluster: NewCluster) -> None:
+    source, backup = (new_cluster(1).nodes[0] for _ in range(2))
+    bucket, replica = (new_bucket(it.s3(), versioned=True) for it in (source, backup))
+    replicate(source.s3(), bucket, rule(add_target(source, backup.endpoint, replica, backup.cluster.key)))
+    for size in (10, 20_000):
+        source.s3().put_object(Bucket=bucket, Key="k", Body=bytes(size), ServerSideEncryption="AES256")
+    catch_up(source, bucket)
+    assert verify(source, bucket, "--deep") == (0, {})
+    backup.cli("encryption", "rotate")
+    backup.cli("encryption", "retire", "default", "1", "--lose-what-it-opens")
+
+    run = source.cli("replication", "verify", bucket, "--deep", "--repair", "-o", "json", check=False)
+
+    data = json.loads(run.stdout)["targets"][0]["data"]
+    assert (run.returncode, data["damaged"], data["healed"]) == (1, 2, 0), run
+    assert "retired" in data["error"], run

@@ -85,6 +85,8 @@ def test_the_budget_sizes_the_keys_that_are_not_set(new_cluster):
     assert "limits.memory: 512 B is below" in node.cli("config", "check", str(node.config), check=False).stderr
 
 
+@pytest.mark.alone
+@pytest.mark.essential
 def test_two_thousand_slow_uploads_succeed_in_bounded_memory(new_cluster):
     count, body = 2_000, os.urandom(70_000)
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -110,7 +112,7 @@ def test_two_thousand_slow_uploads_succeed_in_bounded_memory(new_cluster):
 
     each = (watch.most[0] - before) // count
     print(f"most resident: {watch}, {each} bytes for each upload")
-    assert not failures, (len(failures), failures[0])
+    assert not failures, f"{len(failures)} uploads failed, the first with {failures[0].decode()}"
     assert each < 3.5 * len(body)
     for number in range(0, count, 100):
         assert s3.get_object(Bucket="slow", Key=str(number))["Body"].read() == body

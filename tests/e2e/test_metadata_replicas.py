@@ -86,6 +86,9 @@ def test_bucket_with_4_plus_2_is_served_without_two_of_six_nodes(small_cluster):
     dangers = admin(first, "layout/plan", removals.encode())[1]["dangers"]
     assert any("metadata" in danger and BUCKET in danger and " range" in danger for danger in dangers), dangers
     assert available(first)["metadata"] is None and "PARTITION_UNAVAILABLE" in findings(first)
+    # The ring holds only bodies now, but no new body finds a write quorum there.
+    summary = admin(first, "status")[1]["health"]["summary"]
+    assert "nodes up · 0/" in summary and "(16 without a quorum)" in summary, summary
 
 
 @pytest.mark.lengthy

@@ -99,8 +99,6 @@ def test_a_node_that_already_has_data_beside_minio_still_starts(service):
 @pytest.mark.parametrize(
     ("name", "value"),
     [
-        ("MINIO_VOLUMES", "/mnt/disk{1...4}"),
-        ("MINIO_VOLUMES", "disk1 disk2"),
         ("MINIO_KMS_AUTO_ENCRYPTION", "maybe"),
         ("MINIO_KMS_SECRET_KEY", "name:c2VjcmV0"),
         ("MINIO_KMS_KES_ENDPOINT", "https://127.0.0.1:7373"),

@@ -223,6 +223,7 @@ def test_attached_bodies_of_an_older_release_are_packed_and_that_release_rejects
     assert_readable(first.s3(), sizes)
 
     # The older release would free the packs as orphans if it could read their rows.
+    last.await_new_formats()
     last.stop()
     last.binary = OLD_BINARY
     last.config.write_text(last.config.read_text().replace(PACKING, ""))

@@ -17,6 +17,7 @@ from replicas import (
     add_target,
     await_state,
     catch_up,
+    health_codes,
     new_bucket,
     put_parts,
     replicate,
@@ -161,8 +162,10 @@ def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair, source)
     assert verify(it.node, it.bucket) == (1, {"large": "missing"})
     assert not await_state(it.node, it.bucket, lambda found: found["condition"] == "differs")["caught_up"]
     until(lambda: sum(node.metric("quorate_replication_problems") for node in source.nodes), 30, lambda: "no metric")
+    assert "TARGET_DIFFERS" in health_codes(it.node, it.bucket)
     assert verify(it.node, it.bucket, "--repair") == (1, {"large": "missing"})
     catch_up(it.node, it.bucket)
+    assert "TARGET_DIFFERS" not in health_codes(it.node, it.bucket)
     assert verify(it.node, it.bucket) == (0, {})
 
 
@@ -217,6 +220,7 @@ def test_plain_requests_keep_the_current_object_equal(pair):
     it.remote.put_object(Bucket=it.copy, Key="stray", Body=b"")
     assert verify(it.node, it.bucket, "--repair") == (1, {"hot": "different", "sse-c": "missing", "stray": "extra"})
     assert settle(it.node, it.bucket)["condition"] == "incomplete"
+    assert "TARGET_INCOMPLETE" in health_codes(it.node, it.bucket)
     assert verify(it.node, it.bucket) == (1, {"sse-c": "missing", "stray": "extra"})
 
 

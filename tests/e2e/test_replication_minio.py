@@ -116,8 +116,8 @@ def test_lost_responses_add_no_versions(pair):
     assert len(it.remote.list_object_versions(Bucket=it.copy)["DeleteMarkers"]) == 1
 
 
-def test_deleting_the_current_version_restores_the_previous_one(pair):
-    it = pair(versioned=True)
+def replicate_three_versions(it):
+    """Replicates three versions of the key `k` under a rule that includes deletions, and returns their IDs."""
     document = f"""<ReplicationConfiguration><Rule><Status>Enabled</Status><Filter><And></And><Tag></Tag></Filter>
         <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>
         <DeleteReplication><Status>Enabled</Status></DeleteReplication>
@@ -125,6 +125,36 @@ def test_deleting_the_current_version_restores_the_previous_one(pair):
     assert send(it.node, "PUT", f"/{it.bucket}?replication", body=document.encode())[0] == 200
     versions = [it.s3.put_object(Bucket=it.bucket, Key="k", Body=body)["VersionId"] for body in (b"1", b"2", b"3")]
     catch_up(it.node, it.bucket)
+    return versions
+
+
+@pytest.mark.parametrize("change", ["tags", "deletion"])
+def test_a_change_that_overtakes_the_deletion_of_the_current_version_adds_no_version(pair, change):
+    it = pair(versioned=True)
+    versions = replicate_three_versions(it)
+    newest = it.remote.head_object(Bucket=it.copy, Key="k")["VersionId"]
+    it.relay.fault = lambda method, path: "reject" if method == "DELETE" and newest in path else None
+    it.relay.forwarded.clear()
+
+    it.s3.delete_object(Bucket=it.bucket, Key="k", VersionId=versions[2])
+    assert status_of(it.s3, it.bucket, "k") == "COMPLETED"
+    tags = [{"Key": "a", "Value": "b"}] if change == "tags" else []
+    if tags:
+        it.s3.put_object_tagging(Bucket=it.bucket, Key="k", VersionId=versions[1], Tagging={"TagSet": tags})
+    else:
+        it.s3.delete_object(Bucket=it.bucket, Key="k", VersionId=versions[0])
+    # A key has one delivery at a time, so the change that has written also finishes first.
+    await_state(it.node, it.bucket, lambda _: any(method in ("PUT", "DELETE") for method, _ in it.relay.forwarded))
+    it.relay.fault = lambda _method, _path: None
+
+    catch_up(it.node, it.bucket)
+    assert bodies(it.remote, it.copy, "k") == ([b"1", b"2"] if tags else [b"2"])
+    assert it.remote.get_object_tagging(Bucket=it.copy, Key="k")["TagSet"] == tags
+
+
+def test_deleting_the_current_version_restores_the_previous_one(pair):
+    it = pair(versioned=True)
+    versions = replicate_three_versions(it)
 
     it.s3.put_object_tagging(
         Bucket=it.bucket, Key="k", VersionId=versions[1], Tagging={"TagSet": [{"Key": "a", "Value": "b"}]}

@@ -36,7 +36,7 @@ NewCluster = Callable[..., Cluster]
 
 BACKUP = "operations/backup-and-restore.md"
 DISASTER = "operations/disaster-recovery.md"
-DISKS = "operations/disks.md"
+DISKS = "operations/node-disks.md"
 FAILURES = "operations/node-failures.md"
 LOSS = "operations/data-loss.md"
 MEMBERS = "operations/adding-and-removing-nodes.md"
@@ -363,6 +363,9 @@ def test_recovering_lost_data_from_a_backup(small_cluster: NewCluster) -> None:
     for key, body in objects.items():
         s3.put_object(Bucket="photos", Key=key, Body=body)
     follow("Setting up a backup", directory)
+    # Automatic healing would change the set of lost objects while the test compares it with the listing.
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject*", "Resource": "arn:aws:s3:::photos/*"}
+    backup.s3().put_bucket_policy(Bucket="photos", Policy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
 
     rebuild(second, first)
     wait_for(first, lambda: "DATA_LOST" in findings(first))
@@ -376,6 +379,7 @@ def test_recovering_lost_data_from_a_backup(small_cluster: NewCluster) -> None:
     with Procedure(LOSS, "Recovering from a loss", first) as steps:
         assert "photos" in steps.run("loss list")
         steps.run("put-bucket-replication")
+        backup.s3().delete_bucket_policy(Bucket="photos")
         follow("Restoring into a new cluster", directory, omit="quorate cluster import")
         steps.run("object list")
         for it in lost:
@@ -425,7 +429,7 @@ def test_rotating_an_encryption_key(small_cluster: NewCluster) -> None:
     photos = Photos(first, ServerSideEncryption="aws:kms", SSEKMSKeyId="team")
     first.cli("repair", "start", "--wait")
 
-    with Procedure("guides/key-rotation.md", "Rotating a key", first) as steps:
+    with Procedure("guides/encryption.md", "Rotating a key", first) as steps:
         for words in ("encryption rotate", "encryption rewrap", "encryption retire"):
             steps.run(words)
         assert re.findall(r"(?m)^team +(\d+)", steps.run("encryption list")) == ["2"]

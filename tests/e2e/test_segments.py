@@ -1,12 +1,16 @@
 """A node is live while it recovers, and deleted data leaves its segment files."""
 
 import os
+import time
 from collections.abc import Callable
 from contextlib import suppress
 
 import pytest
 
-from cluster import Cluster, Node, until
+import test_packing as packing
+from cluster import FEW_PARTITIONS, Cluster, Node, until
+from content import KIB, data
+from test_reencoding import total
 
 pytestmark = pytest.mark.lengthy
 
@@ -58,3 +62,25 @@ def test_a_deleted_object_leaves_the_active_segment_without_a_rewrite(new_cluste
     assert node.metric("quorate_store_extents_recounted_total") == 0
     for key, body in bodies.items():
         assert node.s3().get_object(Bucket="erased", Key=key)["Body"].read() == body
+
+
+def test_deleted_packed_objects_leave_every_disk(new_cluster: Callable[..., Cluster]) -> None:
+    config = packing.HASTY + packing.PACKING + 'repack_after = "1s"\n' + packing.TWO_PLUS_ONE
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=config)
+    first, sizes = cluster.nodes[0], {f"key-{number}": 200 * KIB for number in range(100)}
+    packing.fill_while_paused(cluster, sizes)
+    until(lambda: total(cluster, "quorate_packed_objects_total") >= 20, 120, first.tail)
+    packed = (key for key in list(sizes) if packing.is_packed(first, key))
+    deleted = {key: data(key, sizes.pop(key)) for key in [next(packed) for _ in range(3)]}
+
+    def copies() -> list[tuple[str, int]]:
+        # Each check reads all segments.
+        time.sleep(1)
+        return [(key, at) for key in deleted for at, node in enumerate(cluster.nodes) if is_on_disk(node, deleted[key])]
+
+    assert {key for key, _ in copies()} == set(deleted)
+    for key in deleted:
+        first.s3().delete_object(Bucket=packing.BUCKET, Key=key)
+
+    until(lambda: not copies(), 180, lambda: str(copies()))
+    packing.assert_readable(first.s3(), sizes)

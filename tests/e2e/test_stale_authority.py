@@ -5,8 +5,9 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster import Cluster
+from cluster import Cluster, free_port
 from refusals import refused
+from replicas import add_target, replicate, rule
 from site_pair import SitePair, contents, eventually, report
 from test_site_control import await_delivery
 from test_site_registry import add, new_bucket, new_key, works
@@ -32,8 +33,8 @@ def test_a_failover_at_a_stale_site_keeps_the_newer_registry(new_cluster: NewClu
     add(east, "west", west, "--local-name", "east")
     add(east, "north", north)
     s3, revoked = west.s3(), new_key(east)
-    bucket, rule = new_bucket(s3), {"ID": "old", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
-    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    bucket, old = new_bucket(s3), {"ID": "old", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [old]})
     north.stop()
     s3.delete_bucket_lifecycle(Bucket=bucket)
     east.cli("key", "delete", revoked[0])
@@ -57,8 +58,8 @@ def test_a_removed_site_stops_replicating_to_the_backup(new_cluster: NewCluster)
         bucket, backup, east = sites.new_bucket("--copies", "west"), sites.new_bucket(), sites.east
         key = ("--access-key-id", east.cluster.key[0], "--secret-access-key", east.cluster.key[1])
         east.cli("target", "add", "backup", east.endpoint, "--bucket", backup, "--allow", bucket, *key)
-        rule = {"Status": "Enabled", "Prefix": "", "Destination": {"Bucket": "arn:aws:s3:::backup"}}
-        east.s3().put_bucket_replication(Bucket=bucket, ReplicationConfiguration={"Role": "", "Rules": [rule]})
+        every = {"Status": "Enabled", "Prefix": "", "Destination": {"Bucket": "arn:aws:s3:::backup"}}
+        east.s3().put_bucket_replication(Bucket=bucket, ReplicationConfiguration={"Role": "", "Rules": [every]})
         east.s3().put_object(Bucket=bucket, Key="k", Body=b"kept")
         await_delivery(east, bucket)
 
@@ -69,3 +70,18 @@ def test_a_removed_site_stops_replicating_to_the_backup(new_cluster: NewCluster)
             sites.west.s3().get_bucket_replication(Bucket=bucket)
         assert set(contents(sites.west.s3(), bucket)) == {"k"}
         east.s3().get_bucket_replication(Bucket=bucket)
+
+
+def test_a_removal_names_the_targets_that_cannot_stop_the_site(new_cluster: NewCluster) -> None:
+    east, west, backup = (new_cluster(1).nodes[0] for _ in range(3))
+    add(east, "west", west)
+    s3, replica = east.s3(), new_bucket(backup.s3())
+    for url, name in ((backup.endpoint, replica), (f"http://127.0.0.1:{free_port()}", "silent")):
+        replicate(s3, new_bucket(s3), rule(add_target(east, url, name, backup.cluster.key)))
+    add_target(east, backup.endpoint, "unused", backup.cluster.key)
+    west.kill()
+
+    advice = east.cli("site", "remove", "west", "--force").stderr
+
+    assert f"Target {replica} now tells site west" in advice, advice
+    assert [it for it in (replica, "silent", "unused") if f"target set {it} " in advice] == ["silent", "unused"], advice

@@ -31,4 +31,6 @@ def test_a_key_adds_no_lines_and_no_escape_sequences(new_cluster: Any) -> None:
     for command in ("status", "workers", "target list -o json"):
         assert_harmless(node.cli(*command.split(), check=False).stdout)
     assert_harmless(node.cli("replication", "status", KEY, check=False).stderr)
+    error = node.cli("replication", "status", "a\n  b", check=False).stderr
+    assert r"a\n  b" in error and "\n  " not in error, ascii(error)
     assert_harmless(node.tail())

@@ -1,4 +1,4 @@
-"""`quorate trace`, `quorate top` and `mc admin trace`, used as docs/operations/tracing.md describes."""
+"""`quorate trace`, `quorate top` and `mc admin trace`, used as docs/operations/troubleshooting.md describes."""
 
 import contextlib
 import json

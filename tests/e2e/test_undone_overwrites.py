@@ -27,6 +27,7 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
     for version in (bad, worse):
         s3.delete_object(Bucket=source, Key="k", VersionId=version)
     catch_up(node, source)
+    assert node.metric("quorate_replication_withdrawals_total") == 2
     copy(backup, restored)
 
     for bucket in (backup, restored):

@@ -13,7 +13,7 @@ from cluster import PATIENCE_SECONDS, clean_environment, free_port, until
 
 INSTALLED = pathlib.Path(os.environ.get("E2E_SDKS", "/nonexistent")) / "vault" / "bin" / "vault"
 BINARY = str(INSTALLED) if INSTALLED.exists() else shutil.which("vault") or str(INSTALLED)
-MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "vault.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "encryption.md"
 POLICY = re.search(r"```hcl\n(.*?)```", MANUAL.read_text(encoding="utf-8"), re.DOTALL).group(1)
 
 
