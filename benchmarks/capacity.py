@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Computes the nodes, metadata, memory, rebuild times and chance of data loss of a planned cluster.
+"""Computes the nodes, memory, durability, availability and throughput of a planned cluster.
 
 docs/operations/capacity-planning.md explains the model and its assumptions. Sizes are decimal: 1 TB is 10^12 bytes.
 """
@@ -38,6 +38,14 @@ RATE_PER_FETCH = 2 * MIB
 IN_FLIGHT_KIB_MAX = 512 << 10
 # The number of stripes that are decoded in one step.
 REBUILD_STRIPES = 4
+# The most bytes that a disk reads or writes for one transfer without a seek.
+RUN_BYTES = 2 * MIB
+# An object up to this size is replicated first, even if its class has an erasure code.
+REPLICATED_MAX = MIB
+
+# Planning values for the CPU seconds of all nodes, rounded from the benchmark with TLS and three replicas.
+GET_CPU, GET_CPU_PER_MIB = 0.001, 0.003
+PUT_CPU, PUT_CPU_PER_MIB = 0.003, 0.007
 
 # The compressed size of an object record, and its share of indexes and filters, from `make benchmark-metadata`.
 RECORD_DISK_BYTES = 121
@@ -73,6 +81,14 @@ class Inputs:
     out_minutes: float = option(30, "repair.out_after in minutes")
     disk_failures: float = option(0.02, "failures per disk and year")
     node_failures: float = option(0.02, "losses of a whole node, or of its metadata disk, per node and year")
+    node_downtime: float = option(0.001, "fraction of the time for which a node is down without losing data")
+    reads: float = option(100_000, "GETs of whole objects per second")
+    writes: float = option(10_000, "PUTs per second")
+    seek_ms: float = option(8, "time of a random access or a sync on a data disk, in milliseconds")
+    transfer_mib: float = option(200, "full sequential rate of a data disk in MiB/s")
+    network_gbit: float = option(25, "network rate of a node in each direction, in Gbit/s")
+    cores: float = option(16, "CPU cores per node")
+    utilization: float = option(0.7, "fraction of the disk time, the network and the cores that the load may use")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -102,6 +118,47 @@ class Scheme:
         return f"{self.width} replicas" if self.data == 1 else f"{self.data}+{self.parity}"
 
 
+THREE_REPLICAS = Scheme(1, 2)
+
+
+def more_down_than(tolerated: int, places: int, down: float) -> float:
+    """Returns the chance that over `tolerated` of `places` are down, if each is down with the chance `down`."""
+    return sum(math.comb(places, n) * down**n * (1 - down) ** (places - n) for n in range(tolerated + 1, places + 1))
+
+
+def no_majority(replicas: int, down: float) -> float:
+    """Returns the chance that no majority of `replicas` is up."""
+    return more_down_than((replicas - 1) // 2, replicas, down)
+
+
+@dataclasses.dataclass(frozen=True)
+class Cost:
+    """The work that requests cause on all nodes together, without any cache."""
+
+    seeks: float
+    # The bytes that disks read or write. Each of them also travels between two nodes.
+    moved: float
+    cpu_seconds: float
+
+    def __add__(self, other: "Cost") -> "Cost":
+        return Cost(self.seeks + other.seeks, self.moved + other.moved, self.cpu_seconds + other.cpu_seconds)
+
+    def __mul__(self, factor: float) -> "Cost":
+        return Cost(self.seeks * factor, self.moved * factor, self.cpu_seconds * factor)
+
+
+def read_cost(scheme: Scheme, size: float) -> Cost:
+    """Returns the cost of reading `size` bytes of consecutive chunks."""
+    disks = min(scheme.data, max(1, size / CHUNK_BYTES))
+    return Cost(disks * math.ceil(size / disks / RUN_BYTES), size, GET_CPU + GET_CPU_PER_MIB * size / MIB)
+
+
+def write_cost(scheme: Scheme, size: float) -> Cost:
+    """Returns the cost of storing a body of `size` bytes, without its record."""
+    share = size / scheme.data
+    return Cost(scheme.width * math.ceil(share / RUN_BYTES), scheme.width * share, PUT_CPU_PER_MIB * size / MIB)
+
+
 def fatal_failures(scheme: Scheme, failures: float, downtime: float) -> float:
     """Returns how often per year one group of `scheme.width` places has more than `scheme.parity` of them lost.
 
@@ -129,6 +186,7 @@ class Plan:
         self.inputs, self.scheme = inputs, scheme
         size = inputs.petabytes * 1e15 / inputs.objects
         is_packed = scheme.data > 1 and size < PACKED_STRIPES * scheme.data * CHUNK_BYTES
+        self.size, self.is_packed = size, is_packed
         extent_bytes = inputs.petabytes * 1e15 / (inputs.pack_live if is_packed else 1)
         if is_packed:
             self.extents = extent_bytes / (inputs.pack_mib * MIB)
@@ -161,12 +219,19 @@ class Plan:
         cluster_rate = (self.cluster_nodes - 1) * inputs.fetch_mib * MIB / (1 if scheme.data == 1 else scheme.data + 1)
         node_rate = min(receivers * restore_rate(inputs, scheme, fragment, inputs.disks), cluster_rate)
         self.node_rebuild = inputs.out_minutes * 60 + node_bytes / node_rate
+        if inputs.disks == 1:
+            # The node fails with its only disk, so the other nodes share the rebuild.
+            self.disk_rebuild = self.node_rebuild
+
+    def awaiting_repair(self, disks: float) -> float:
+        """Returns the fraction of the time for which data on one of `disks` disks of a node awaits repair."""
+        by_disk, by_node = disks * self.inputs.disk_failures, self.inputs.node_failures
+        return (by_disk * self.disk_rebuild + by_node * self.node_rebuild) / SECONDS_PER_YEAR
 
     def fatal_failures_across(self, disks: float) -> float:
         """Returns the fatal failures per year of a group whose data is on `disks` disks of each of its nodes."""
-        by_disk, by_node = disks * self.inputs.disk_failures, self.inputs.node_failures
-        downtime = (by_disk * self.disk_rebuild + by_node * self.node_rebuild) / SECONDS_PER_YEAR
-        return fatal_failures(self.scheme, by_disk + by_node, downtime)
+        failures = disks * self.inputs.disk_failures + self.inputs.node_failures
+        return fatal_failures(self.scheme, failures, self.awaiting_repair(disks))
 
     @property
     def object_loss(self) -> float:
@@ -187,6 +252,73 @@ class Plan:
         by_nodes = self.clusters * min(self.partitions, distinct_groups) * per_partition
         return -math.expm1(-min(self.extents * self.fatal_failures_across(1), by_nodes))
 
+    @property
+    def down(self) -> float:
+        """The chance that a given replica or fragment is unavailable."""
+        return min(1, self.inputs.node_downtime + self.awaiting_repair(1))
+
+    def failed_requests(self, per_extent: float) -> float:
+        """Returns an upper bound on the fraction of requests that fail at the record or at one of the extents."""
+        extents = math.ceil(self.size / EXTENT_BYTES_MAX)
+        return min(1, no_majority(self.scheme.metadata_replicas, self.down) + extents * per_extent)
+
+    @property
+    def failed_reads(self) -> float:
+        return self.failed_requests(more_down_than(self.scheme.parity, self.scheme.width, self.down))
+
+    @property
+    def failed_writes(self) -> float:
+        # A body that cannot be erasure-coded is replicated instead.
+        replicas = self.scheme if self.scheme.data == 1 else THREE_REPLICAS
+        return self.failed_requests(no_majority(replicas.width, self.down))
+
+    @property
+    def survives_zone(self) -> bool:
+        """Whether every object is readable while one zone is down."""
+        zones, replicas = self.inputs.zones, self.scheme.metadata_replicas
+        return math.ceil(self.scheme.width / zones) <= self.scheme.parity and 2 * math.ceil(replicas / zones) < replicas
+
+    @property
+    def load(self) -> Cost:
+        """The cost of one second of requests, including the packing of the new objects."""
+        inputs, scheme, size = self.inputs, self.scheme, self.size
+        first = THREE_REPLICAS if self.is_packed and size <= REPLICATED_MAX else scheme
+        record = Cost(0, 0, PUT_CPU * scheme.metadata_replicas / THREE_REPLICAS.width)
+        put = write_cost(first, size) + record
+        if self.is_packed:
+            pack = inputs.pack_mib * MIB
+            put += read_cost(first, size) + write_cost(scheme, pack) * (size / pack) + record
+        # A packed body starts and ends inside chunks, which are read whole.
+        get = read_cost(scheme, size + CHUNK_BYTES if self.is_packed else size)
+        return get * inputs.reads + put * inputs.writes
+
+    @property
+    def disk_busy(self) -> float:
+        """The fraction of a data disk's time that the requests and scrubbing take."""
+        disks, rate = self.nodes * self.inputs.disks, self.inputs.transfer_mib * MIB
+        return (self.load.seeks * self.inputs.seek_ms / 1000 + self.load.moved / rate) / disks + self.scrub_rate / rate
+
+    @property
+    def network_gbit(self) -> float:
+        """A node's traffic in its busier direction."""
+        with_clients = max(self.inputs.reads, self.inputs.writes) * self.size
+        return (self.load.moved + with_clients) * 8 / 1e9 / self.nodes
+
+    @property
+    def cores(self) -> float:
+        return self.load.cpu_seconds / self.nodes
+
+    @property
+    def nodes_for_load(self) -> int:
+        """The number of nodes with which the busiest resource stays within `utilization`."""
+        busiest = max(self.disk_busy, self.network_gbit / self.inputs.network_gbit, self.cores / self.inputs.cores)
+        return math.ceil(self.nodes * busiest / self.inputs.utilization)
+
+
+def nines(chance: float) -> str:
+    """Returns the number of leading nines of 1 - `chance`."""
+    return str(math.floor(-math.log10(chance))) if chance > 0 else "unlimited"
+
 
 FIGURES: dict[str, Callable[[Plan], str]] = {
     "Disk space used (PB)": lambda plan: f"{plan.raw_bytes / 1e15:,.2f}",
@@ -203,6 +335,14 @@ FIGURES: dict[str, Callable[[Plan], str]] = {
     "Rebuild of a node (hours)": lambda plan: f"{plan.node_rebuild / 3600:,.1f}",
     "Loss of a given object per year": lambda plan: f"{plan.object_loss:.0e}",
     "Loss of any object per year, at most": lambda plan: f"{plan.any_loss:.2g}",
+    "Nines of durability": lambda plan: nines(plan.object_loss),
+    "Nines of read availability": lambda plan: nines(plan.failed_reads),
+    "Nines of write availability": lambda plan: nines(plan.failed_writes),
+    "Readable with a zone down": lambda plan: "yes" if plan.survives_zone else "no",
+    "Disk time used": lambda plan: f"{plan.disk_busy:.0%}",
+    "Network per node (Gbit/s)": lambda plan: f"{plan.network_gbit:,.1f}",
+    "Busy cores per node": lambda plan: f"{plan.cores:,.1f}",
+    "Nodes that the load needs": lambda plan: f"{plan.nodes_for_load:,}",
 }
 
 
@@ -223,12 +363,12 @@ def main() -> None:
     options = vars(parser.parse_args())
     schemes = options.pop("schemes") or defaults
     for name, value in options.items():
-        may_be_zero = name.endswith("_failures")
+        may_be_zero = name.endswith("_failures") or name in ("node_downtime", "reads", "writes")
         if not math.isfinite(value) or value < 0 or (value == 0 and not may_be_zero):
             parser.error(f"--{name.replace('_', '-')} must be a positive number")
     inputs = Inputs(**options)
-    if max(inputs.fill, inputs.pack_live, inputs.segment_live) > 1:
-        parser.error("--fill, --pack-live and --segment-live must be at most 1")
+    if max(inputs.fill, inputs.pack_live, inputs.segment_live, inputs.node_downtime, inputs.utilization) > 1:
+        parser.error("--fill, --pack-live, --segment-live, --node-downtime and --utilization must be at most 1")
     if inputs.petabytes * 1e15 / inputs.objects <= INLINE_MAX:
         parser.error("objects of up to 16 KiB are stored in the metadata tables, which this model does not cover")
     print(table([Plan(inputs, scheme) for scheme in schemes]))

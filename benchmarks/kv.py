@@ -3,7 +3,7 @@
 
 One Go program (benchmarks/kvload) generates the load for both stores. The stores take turns, and each round starts
 new clusters. The script needs Go, and takes the Quorate binary from QUORATE_BIN. It installs etcd from conda-forge
-unless --etcd names a binary. docs/benchmarks.md describes the method.
+unless --etcd names a binary. benchmarks/README.md has the method.
 """
 
 import argparse

@@ -3,7 +3,7 @@
 
 The script samples the call stacks of three local nodes with perf. It takes the binary from QUORATE_BIN, which must
 come from `make build`, because the optimized binary inlines most of these functions. Run it as root under
-`unshare --net`, so that the samples include the kernel. docs/internals/request-path.md describes the method.
+`unshare --net`, so that the samples include the kernel. benchmarks/README.md describes the method.
 """
 
 import argparse

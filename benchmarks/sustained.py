@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the sustained workload on Quorate, MinIO, SeaweedFS and Garage, and counts their background work.
 
-The stores run one after another in a network namespace. docs/benchmarks.md describes the method. The exit status is 1
+The stores run one after another in a network namespace. benchmarks/README.md has the method. The exit status is 1
 if a run failed, or if Quorate returned wrong data.
 """
 
