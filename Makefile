@@ -32,6 +32,9 @@ export ROCKSDB ?=
 QUICK := $(CARGO) --config config/quick.toml
 BUILD := eval "$$(scripts/prebuilt-rocksdb.sh)" && $(QUICK)
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
+# Only src/main.rs reads this variable, so a new commit recompiles no library (see build.rs).
+BUILT_FROM_COMMIT ?= $(shell git --git-dir=.git rev-parse --short=12 HEAD 2>/dev/null)
+export BUILT_FROM_COMMIT := $(BUILT_FROM_COMMIT)
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 # quorate-features gives a single package the same dependency features as the workspace, so that nothing is rebuilt.
@@ -43,8 +46,8 @@ CLUSTER := scripts/local-cluster.sh
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
-	e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
-	fault-deps jepsen jepsen-slice package image-test
+	benchmark-compression benchmark-server e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
+	fault-deps jepsen jepsen-slice package package-test image-test release-test advisories
 
 help: ## List all targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z0-9-]+:.*## / { printf "  make %-26s %s\n", $$1, $$2 }' \
@@ -84,6 +87,9 @@ lint: ## Lint the Python, shell and JavaScript files, and type-check those that 
 
 deny: ## Check the licences and duplicate versions of dependencies
 	@scripts/deny.sh
+
+advisories: ## Check the dependencies against the RustSec advisory database (needs the internet)
+	@scripts/deny.sh advisories
 
 clippy: deps ## Lint the Rust code
 	@# Clippy forwards only the cargo options that follow the subcommand.
@@ -127,7 +133,7 @@ node-kill: ## Kill one local node with SIGKILL to simulate a crash (I=2)
 node-start: ## Restart one stopped local node (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
-benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain benchmark-tenants: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmarks benchmark-ageing benchmark-compression benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain benchmark-tenants: export QUORATE_BIN := $(RELEASE)/release/quorate
 
 sites: build ## Start two local clusters (NODES=3 each), joined as the sites east and west
 	@scripts/local-sites.sh start $(NODES)
@@ -161,6 +167,9 @@ benchmark-report: $(if $(PROGRAM),,release) fault-deps ## Measure all figures of
 
 benchmark-sustained: $(if $(PROGRAM),,release) fault-deps ## Run only the sustained workload (SUSTAINED_ARGS="--contenders Quorate --seconds 1800")
 	benchmarks/sustained.py --program "$(MEASURED)" $(SUSTAINED_ARGS)
+
+benchmark-server: $(if $(PROGRAM),,release) fault-deps ## Compare one server with 4 and 12 disks with MinIO
+	benchmarks/one_server.py --program "$(MEASURED)"
 
 benchmark-ageing: release fault-deps ## Compare a new store with one that holds ten million objects after an hour of overwrites
 	benchmarks/ageing-benchmark.py
@@ -201,6 +210,9 @@ benchmark-scale: release ## Measure the cost per request as a bucket grows (KEYS
 benchmark-strain: release ## Measure tombstones, slow clients, many buckets, hot objects, mixed sizes, high latency and rebalancing
 	benchmarks/strain-benchmark.py
 
+benchmark-compression: release ## Compare compressed logs with zstd -1, and measure the CPU time for random data
+	benchmarks/compressed.py $(COMPRESSION_ARGS)
+
 benchmark-tenants: release ## Measure a tenant's latency beside a flood, with and without rate limits, and the cost of session tokens
 	benchmarks/tenants.py $(TENANTS_ARGS)
 
@@ -210,7 +222,7 @@ e2e: build ## Run the end-to-end tests with real S3 clients (E2E_ARGS="test_list
 soak: programs ## Run fresh simulation seeds and the slow tests that have waited longest (FOR=20m)
 	@scripts/soak.sh "$(if $(filter file,$(origin FOR)),20m,$(FOR))"
 
-upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4, e5f7cb7, 0e08512 and e010cb8
+upgrade-test: build ## Test rolling upgrades under load from every supported version
 	tests/e2e/run.sh -m upgrade $(E2E_ARGS)
 
 install-test: deps ## Install HEAD with cargo and store an object with it (PROGRAM=FILE tests that binary instead)
@@ -248,8 +260,15 @@ jepsen: programs fault-deps ## Run every Jepsen-style workload under every fault
 jepsen-slice: programs fault-deps ## Run a few minutes of the Jepsen-style tests (SEED=1)
 	@jepsen/slice.sh "$(CARGO_TARGET_DIR)/release/quorate-jepsen" "$(QUORATE_BIN)" $(SEED)
 
-package: deps ## Build the binaries, packages and container image into dist/ (ARCHITECTURES="x86_64 aarch64")
+package: $(if $(PROGRAM),,deps) ## Build the binaries, packages and container image into dist/ (ARCHITECTURES="x86_64 aarch64"; PROGRAM=FILE packages that binary)
 	scripts/package/build.sh $(ARCHITECTURES)
+
+package-test: ## Install the packages of dist/ into a temporary root, and store an object with each (needs root)
+	tests/packaged.sh
+
+release-test: deps package-test image-test ## Test dist/: the packages, the images, real clients, and an upgrade with a rollback (needs root)
+	export QUORATE_BIN="$(CURDIR)/dist/quorate-linux-$$(uname -m)" && tests/e2e/run.sh --suite essential && \
+		tests/e2e/run.sh --suite all test_release.py test_cpu.py test_upgrade_e010cb8.py
 
 image-test: ## Test the container image with bubblewrap instead of a container engine (needs root)
 	QUORATE_IMAGE="$(CURDIR)/dist/quorate-image-$$(uname -m).tar" \

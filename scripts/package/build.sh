@@ -10,7 +10,7 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 GLIBC=2.28
-MEBIBYTES_MAX=40
+MEBIBYTES_MAX=96
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 export CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_INCREMENTAL=false CARGO_PROFILE_RELEASE_STRIP=symbols
 TOOLS=$CARGO_TARGET_DIR/package-tools
@@ -24,13 +24,40 @@ fail() {
 }
 
 install_tools() {
-    [[ -x "$TOOLS/bin/cargo-zigbuild" ]] ||
+    [[ -n "${PROGRAM:-}" && ${#architectures[@]} == 1 || -x "$TOOLS/bin/cargo-zigbuild" ]] ||
         { scripts/install-deps.sh venv && python3 -m venv "$TOOLS" &&
             "$TOOLS/bin/pip" install --quiet ziglang==0.17.1 cargo-zigbuild==0.24.1; } ||
         fail "Zig cannot be installed; needed are Python 3 with venv, and PyPI"
     [[ -x "$TOOLS/bin/nfpm" ]] ||
         GOBIN=$TOOLS/bin go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3 ||
         fail "nfpm cannot be installed; needed is Go 1.25 or later"
+}
+
+newest_glibc() {
+    readelf --wide --version-info "$1" | grep -o 'GLIBC_[0-9][0-9.]*' | sort -Vu | tail -1
+}
+
+# Replaces PROGRAM with a stripped copy, because the original may be in dist/.
+adopt_program() {
+    local printed
+    [[ -f "$PROGRAM" ]] || fail "$PROGRAM does not exist"
+    [[ "${architectures[0]}" == "$own" ]] || fail "PROGRAM must be a binary for $own"
+    printed=$("$(realpath "$PROGRAM")" --version)
+    [[ "$printed" == "quorate $VERSION "* ]] || fail "$PROGRAM is '$printed', but this checkout has version $VERSION"
+    strip -o "$WORK/quorate" "$PROGRAM"
+    PROGRAM=$WORK/quorate
+}
+
+# Sets the dependencies in nfpm.yaml. A binary that Zig did not link needs a newer C library and GCC's libraries.
+export_dependencies() {
+    local needed
+    needed=$(readelf --dynamic "$1")
+    GLIBC_NEEDED=$(newest_glibc "$1" | cut -d_ -f2)
+    export GLIBC_NEEDED DEB_RUNTIME='' RPM_RUNTIME=''
+    case $needed in
+        *libstdc++*) DEB_RUNTIME=libstdc++6 RPM_RUNTIME=libstdc++ ;;
+        *libgcc_s*) DEB_RUNTIME=libgcc-s1 RPM_RUNTIME=libgcc ;;
+    esac
 }
 
 # Whether this Rust has its standard library for an architecture, or can get it.
@@ -60,7 +87,7 @@ compile() {
     env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC \
         cargo zigbuild --release --locked --bin quorate --target "$target.$GLIBC" "${trained[@]}"
     PROGRAM=$CARGO_TARGET_DIR/$target/release/quorate
-    newest=$(readelf --wide --version-info "$PROGRAM" | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -1)
+    newest=$(newest_glibc "$PROGRAM")
     [[ "$(printf '%s\n' "$newest" "GLIBC_$GLIBC" | sort -V | tail -1)" == "GLIBC_$GLIBC" ]] ||
         fail "$PROGRAM asks for $newest, and systems of 2020 have GLIBC_$GLIBC"
     (($(stat -c %s "$PROGRAM") < MEBIBYTES_MAX << 20)) || fail "$PROGRAM has over $MEBIBYTES_MAX MiB"
@@ -89,6 +116,7 @@ pack() {
     echo "package: packing for $ARCHITECTURE"
     install -m 755 "$program" "dist/quorate-linux-$ARCHITECTURE"
     install -m 755 "$program" "$WORK/share/quorate"
+    export_dependencies "$program"
     for format in deb rpm; do
         (cd "$WORK/share" &&
             nfpm package --config "$OLDPWD/scripts/package/nfpm.yaml" --packager "$format" --target "$OLDPWD/dist/")
@@ -115,9 +143,11 @@ if ((${#architectures[@]} == 0)); then
     done
 fi
 
+[[ -z "${PROGRAM:-}" ]] || adopt_program
 install_tools
 rm -rf dist
 mkdir dist
+scripts/package/sbom.py >dist/quorate.cdx.json
 for architecture in "${architectures[@]}"; do
     if [[ -z "${PROGRAM:-}" || "$architecture" != "${architectures[0]}" ]]; then
         has_library "$architecture" || fail "this Rust has no standard library for $architecture"

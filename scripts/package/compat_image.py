@@ -22,10 +22,10 @@ LINKS = {
 Entry = tuple[tarfile.TarInfo, bytes]
 
 
-def entries(architecture: str) -> Iterator[Entry]:
+def entries(architecture: str, libraries: list[str]) -> Iterator[Entry]:
     """Yields the files and links for an architecture with Debian's name, such as `amd64`."""
     with tempfile.TemporaryDirectory() as directory:
-        for package in download(Path(directory), architecture):
+        for package in download(Path(directory), architecture, PACKAGES + libraries):
             yield from unpack(package)
     for name, source in SCRIPTS.items():
         script = tarfile.TarInfo(f"usr/bin/{name}")
@@ -37,7 +37,7 @@ def entries(architecture: str) -> Iterator[Entry]:
         yield link, b""
 
 
-def download(directory: Path, architecture: str) -> list[Path]:
+def download(directory: Path, architecture: str, packages: list[str]) -> list[Path]:
     """Downloads the packages and their dependencies, without changing the state of this machine's APT."""
     apt = ["apt-get", "-qq", "-o", "APT::Sandbox::User="]
     # Ubuntu does not install Debian's keys by default.
@@ -61,7 +61,7 @@ def download(directory: Path, architecture: str) -> list[Path]:
     }
     apt += [f"--option={name}={value}" for name, value in settings.items()]
     subprocess.run([*apt, "update"], check=True)
-    subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", *PACKAGES], check=True)
+    subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", *packages], check=True)
     return sorted((directory / "archives").glob("*.deb"))
 
 

@@ -20,6 +20,8 @@ from pathlib import Path
 import compat_image
 
 LIBRARIES = ["libc.so.6", "libm.so.6", "libpthread.so.0", "libdl.so.2", "librt.so.1", "libresolv.so.2"]
+# The libraries that a binary may need if Zig did not link it, and their packages.
+RUNTIMES = {"libgcc_s.so.1": "libgcc-s1", "libstdc++.so.6": "libstdc++6"}
 # Of each architecture: what images call it, Debian's name, and where programs look for their loader.
 ARCHITECTURES = {
     "x86_64": ("amd64", "amd64", "lib64/ld-linux-x86-64.so.2"),
@@ -39,26 +41,31 @@ def main():
     options.add_argument("--version", required=True)
     options.add_argument("--to", type=Path, required=True)
     options.add_argument("--compat", action="store_true", help="add a shell and tools for MinIO's Compose files")
-    options.add_argument("--compression", type=int, default=9, help="the gzip level, from 0 to 9")
+    options.add_argument("--compression", type=int, default=6, help="the gzip level, from 0 to 9")
     options = options.parse_args()
     moment = int(os.environ.get("SOURCE_DATE_EPOCH") or committed())
     layer = Layer(moment)
     layer.file("usr/bin/quorate", options.program.read_bytes(), 0o755)
     layer.file("usr/share/doc/quorate/copyright", options.licences.read_bytes())
     config = configuration(options, moment)
+    needed = subprocess.check_output(["readelf", "--dynamic", options.program], text=True)
+    runtimes = {name: package for name, package in RUNTIMES.items() if name in needed}
     if options.compat:
-        for entry, content in compat_image.entries(ARCHITECTURES[options.architecture][1]):
+        for entry, content in compat_image.entries(ARCHITECTURES[options.architecture][1], [*runtimes.values()]):
             layer.add(entry.name, entry.mode, entry.type, content, entry.linkname)
         # Files for MinIO's image expect to run as root, and may move the port that a built-in check would probe.
         config["config"].update(User="0:0", Entrypoint=["/usr/bin/docker-entrypoint.sh"], WorkingDir="/")
         del config["config"]["Healthcheck"]
     else:
-        add_c_library(layer, options.architecture)
+        add_c_library(layer, options.architecture, runtimes)
     layer.file("etc/passwd", PASSWD.encode())
     layer.file("etc/group", b"root:x:0:\n")
     if CERTIFICATES.exists():
         layer.file(str(CERTIFICATES)[1:], CERTIFICATES.read_bytes())
     layer.folder("data", 0o775)
+    # A new named volume inherits the permissions of its mount point.
+    for number in range(1, 17):
+        layer.folder(f"data{number}", 0o775)
     layer.folder("tmp", 0o1777)
     for mounted in ("dev", "proc", "sys"):
         layer.folder(mounted)
@@ -100,17 +107,17 @@ class Layer:
         return self.bytes.getvalue()
 
 
-def add_c_library(layer, architecture):
+def add_c_library(layer, architecture, runtimes):
     """What each program needs that is not static."""
     _, debian, loader = ARCHITECTURES[architecture]
     is_own = architecture == os.uname().machine
     package = "libc6" if is_own else f"libc6-{debian}-cross"
     with tempfile.TemporaryDirectory() as folder:
-        download = f"apt-get -qq -o APT::Sandbox::User= download {package}"
-        subprocess.run(f"{download} && dpkg-deb -x *.deb .", shell=True, cwd=folder, check=True)
+        download = f"apt-get -qq -o APT::Sandbox::User= download {package} {' '.join(runtimes.values())}"
+        subprocess.run(f"{download} && ls *.deb | xargs -I@ dpkg-deb -x @ .", shell=True, cwd=folder, check=True)
         found = {path.name: path for path in Path(folder).rglob("*.so*") if path.is_file()}
         layer.file(loader, found[Path(loader).name].read_bytes(), 0o755)
-        for name in LIBRARIES:
+        for name in [*LIBRARIES, *runtimes]:
             layer.file(f"lib/{architecture}-linux-gnu/{name}", found[name].read_bytes(), 0o755)
         licence = next(Path(folder).rglob("copyright"))
         layer.file("usr/share/doc/libc6/copyright", licence.read_bytes())

@@ -10,9 +10,9 @@ description: |
   Keeps objects on several machines and serves them through any of them.
 overrides:
   deb:
-    depends: [libc6 (>= 2.28), passwd]
+    depends: ["libc6 (>= ${GLIBC_NEEDED})", "${DEB_RUNTIME}", passwd]
   rpm:
-    depends: [glibc >= 2.28, shadow-utils]
+    depends: ["glibc >= ${GLIBC_NEEDED}", "${RPM_RUNTIME}", shadow-utils]
 contents:
   - { src: quorate, dst: /usr/bin/quorate }
   - { src: quorate.service, dst: /usr/lib/systemd/system/quorate.service, file_info: { mode: 0644 } }
