@@ -179,6 +179,7 @@ fn without_nonce(text: &str) -> Option<serde_json::Value> {
         account.remove("sessions_from");
         account.remove("revoked_people");
         account.remove("skipped");
+        account.remove("deleted_keys");
     }
     Some(value)
 }

@@ -162,6 +162,14 @@ pub(super) const BUGS: &[Bug] = &[
         "the wrong keys work",
     ),
     test(
+        ("key-deletion-unrecorded", "A key that two principals created survives its deletion."),
+        (
+            "strong",
+            "site_registry::control_plane::authority::deleted_key_stays_revoked_if_both_principals_created_it",
+        ),
+        "the wrong keys work",
+    ),
+    test(
         ("revisions-ignore-promotion", "Two principals use the same account revisions."),
         (
             "strong",

@@ -117,7 +117,7 @@ features! {
     LostInlineObjects = 11,
     /// Paxos promises for versions whose inline data is beyond repair.
     LostInlineVersions = 12,
-    /// The account revisions that a forced promotion skipped.
+    /// The account revisions that a forced promotion skipped, and the revisions of deleted keys.
     SkippedAccountRevisions = 12,
     /// Compressed bodies.
     Compression = 12,

@@ -43,6 +43,16 @@ pub struct Account {
     /// The revisions that forced promotions have skipped. A former principal may have used them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) skipped: Vec<Range<u64>>,
+    /// The latest deletions of access keys, newest first. Only a cluster with sites records them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) deleted_keys: Vec<DeletedKey>,
+}
+
+/// The deletion of an access key, at one revision of its account.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DeletedKey {
+    pub(super) id: String,
+    pub(super) revision: u64,
 }
 
 /// The kind of an [`Identity`].
@@ -328,6 +338,7 @@ impl Account {
             keys: BTreeMap::new(),
             revoked_people: None,
             skipped: Vec::new(),
+            deleted_keys: Vec::new(),
         }
     }
 

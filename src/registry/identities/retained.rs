@@ -10,6 +10,8 @@
 //!    unrelated accounts, or of two principals of one term, prove nothing.
 //! 4. An account records the revisions that it has skipped, so a later revocation does not pass for
 //!    the knowledge of an earlier one.
+//! 5. An account records its latest deletions of keys, because invariant 2 would otherwise spare a
+//!    deleted key that the new principal has also created or changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 
-use super::account::{Account, Identity};
+use super::account::{AccessKey, Account, DeletedKey, Identity};
 use super::storage::{decode, encode, is_account_row};
 
 /// The number of account revisions that belong to one term of the principal site.
@@ -31,14 +33,20 @@ const REVISIONS_PER_TERM: u64 = 1 << 32;
 const SKEW_MILLIS: u64 = 300_000;
 /// The number of forced promotions whose skipped revisions an account records.
 const SKIPS_MAX: usize = 16;
+/// The number of deleted keys that an account records.
+const DELETED_KEYS_MAX: usize = 256;
 
 type Identities = BTreeMap<String, Arc<Identity>>;
 
 impl Account {
+    fn has_skipped(&self, revision: u64) -> bool {
+        self.skipped.iter().any(|range| range.contains(&revision))
+    }
+
     /// Returns whether a key or an identity of this account, which was last revoked at the revision
     /// `latest`, lacks the revocation at `revision`.
     fn lacks_revocation(&self, latest: u64, revision: u64) -> bool {
-        let is_skipped = self.skipped.iter().any(|range| range.contains(&revision));
+        let is_skipped = self.has_skipped(revision);
         revision > latest
             || (revision < latest && is_skipped && !has_bug("later-revocation-enables"))
     }
@@ -64,6 +72,10 @@ fn with_revocations(theirs: &Account, ours: &Account, changed: UnixMillis) -> Op
     let was_known = |since: u64, created: UnixMillis| {
         since < ours.revision && created.0 <= changed.0.saturating_add(SKEW_MILLIS)
     };
+    let was_deleted = |key: &AccessKey| {
+        let is_missed = |it: &DeletedKey| it.id == key.id && theirs.has_skipped(it.revision);
+        was_known(key.sessions_from, key.created) || ours.deleted_keys.iter().any(is_missed)
+    };
     for key in merged.keys.values_mut().map(Arc::make_mut) {
         match ours.keys.get(&key.id) {
             Some(own) if own.sessions_from > key.sessions_from => {
@@ -77,7 +89,7 @@ fn with_revocations(theirs: &Account, ours: &Account, changed: UnixMillis) -> Op
             {
                 (key.is_disabled, key.sessions_from) = (true, revision);
             }
-            None if !key.is_disabled && was_known(key.sessions_from, key.created) => {
+            None if !key.is_disabled && was_deleted(key) => {
                 (key.is_disabled, key.sessions_from) = (true, revision);
             }
             _ => {}
@@ -116,6 +128,20 @@ impl Registry {
             next.skipped.truncate(SKIPS_MAX);
         }
         next
+    }
+
+    /// Records in `next` the keys that only its predecessor `old` has.
+    pub(super) fn record_deleted_keys(&self, old: &Account, next: &mut Account) {
+        let is_recorded = self.has_sites()
+            && self.coordinator.supports(Feature::SkippedAccountRevisions)
+            && !has_bug("key-deletion-unrecorded");
+        if !is_recorded {
+            return;
+        }
+        for id in old.keys.keys().filter(|id| !next.keys.contains_key(*id)) {
+            next.deleted_keys.insert(0, DeletedKey { id: id.clone(), revision: next.revision });
+            next.deleted_keys.truncate(DELETED_KEYS_MAX);
+        }
     }
 
     /// Returns `entry` with the revocations that this cluster knows and that the entry lacks. Returns

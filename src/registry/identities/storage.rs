@@ -266,6 +266,7 @@ impl Registry {
             is_key_taken: &is_key_taken,
         };
         let result = change(&mut edit)?;
+        self.record_deleted_keys(&old, &mut edit.account);
         // Only an added policy is rejected, so that a revocation always works.
         if let Err(error) = self.require(Feature::PolicyActions, NEWER_ACTIONS)
             && edit.revision_5_policies() > old.revision_5_policies()

@@ -134,6 +134,29 @@ fn returning_site_keeps_its_revocations_and_spares_new_keys() {
 }
 
 #[test]
+fn deleted_key_stays_revoked_if_both_principals_created_it() {
+    with_copies(async |all, [east, west]| {
+        toggle_key(east, "REUSED").await?;
+        toggle_key(east, "REUSED").await?;
+        sleep(all, 3).await;
+        isolate(all, east);
+        toggle_key(east, "REPEATED").await?;
+        promote(west).await?;
+        toggle_key(west, "REPEATED").await?;
+        toggle_key(west, "REUSED").await?;
+        toggle_key(east, "REPEATED").await?;
+
+        settle(all).await?;
+
+        for site in [east, west] {
+            let valid = ["REPEATED", "REUSED"].map(|key| accepts(site, key));
+            assert_eq!(valid, [false, true], "the wrong keys work at {}", site.name);
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn import_revives_no_secret_that_the_site_never_had() {
     with_copies(async |all, [east, west]| {
         east.create_key("ROTATED").await?;
