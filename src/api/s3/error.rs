@@ -223,6 +223,17 @@ impl S3Error {
         Self { message: message.into(), ..Self::new(code) }
     }
 
+    /// Adapts the error to the request's method. A read can lose a race while it settles a contested
+    /// row. S3 reports conflicts only to writes, so no client would retry that read.
+    pub(crate) fn for_method(self, method: &http::Method) -> Self {
+        match self.code {
+            Code::ConditionalRequestConflict if method.is_safe() => {
+                CatalogError::SlowDown { reason: CatalogError::Overtaken.to_string() }.into()
+            }
+            _ => self,
+        }
+    }
+
     /// Adds an element to the error body.
     pub(crate) fn detail(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.details.push((name, value.into()));
@@ -416,7 +427,16 @@ impl From<CatalogError> for S3Error {
 #[cfg(test)]
 mod tests {
     use super::{Code, S3Error};
+    use http::Method;
     use quorate_catalog::CatalogError;
+
+    #[test]
+    fn a_lost_race_is_a_conflict_only_for_a_write() {
+        let code = |method| S3Error::from(CatalogError::Overtaken).for_method(&method).code;
+
+        assert_eq!([Method::GET, Method::HEAD].map(code), [Code::SlowDown; 2]);
+        assert_eq!([Method::PUT, Method::POST].map(code), [Code::ConditionalRequestConflict; 2]);
+    }
 
     #[test]
     fn a_body_validation_error_passes_through_the_catalog_unchanged() {

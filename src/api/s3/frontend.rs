@@ -213,7 +213,7 @@ impl S3Frontend {
                     pacer.delay_write().await;
                 }
                 let is_read = matches!(admitted.operation, Operation::GetObject(_));
-                let result = self.run(admitted, body).await;
+                let result = self.run(admitted, body).await.map_err(|it| it.for_method(&method));
                 if is_read && result.is_ok() {
                     pacer.observe_read(self.shared.clock.monotonic().since(started));
                 }
