@@ -211,6 +211,11 @@ pub(super) const BUGS: &[Bug] = &[
         "I2: a key is restored with other data",
     ),
     test(
+        ("repair-keeps-abandoned-tags", "A repair loses to the tags of a removed site."),
+        ("strong", "site_registry::control_plane::authority::repair_replaces_a_removed_homes_tags"),
+        "the backup has the wrong tags",
+    ),
+    test(
         ("repair-keeps-abandoned-write", "A repair loses to the write of a removed site."),
         (
             "strong",

@@ -99,6 +99,12 @@ impl Incoming {
         local.source.as_deref().filter(|it| is_comparable && Some(it.bucket) == self.change.origin)
     }
 
+    /// Returns whether the change is a repair, and `stored` is a write that only a removed site had.
+    pub(super) fn repairs_abandoned(&self, received: ChangeStamp, stored: ChangeStamp) -> bool {
+        let is_settled = self.change.settled_term.is_some_and(|term| stored.term < term);
+        self.overrides && received < stored && is_settled
+    }
+
     /// Compares the change with an unversioned state. A replication target must choose the same winner
     /// as the sites of its source.
     fn compare(&self, local: &Stamps) -> Result<Ordering, CatalogError> {
@@ -106,9 +112,8 @@ impl Incoming {
         let Some(source) = self.common_source(local) else {
             return Ok(self.aligned(received, local.data).cmp(&local.data));
         };
-        let is_abandoned = received < source.data
-            && self.change.settled_term.is_some_and(|term| source.data.term < term);
-        if is_abandoned && self.overrides && !has_bug("repair-keeps-abandoned-write") {
+        if self.repairs_abandoned(received, source.data) && !has_bug("repair-keeps-abandoned-write")
+        {
             return Ok(Ordering::Greater);
         }
         if received >= source.data || received.time <= source.data.time {

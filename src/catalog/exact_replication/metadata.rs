@@ -156,6 +156,18 @@ impl Incoming {
             Some(source) => received.cmp(&source.metadata),
             None => self.aligned(received, stamps.metadata).cmp(&stamps.metadata),
         };
+        // A repair replaces the tags of a removed site, but that site's locks still protect the data.
+        if self
+            .common_source(stamps)
+            .is_some_and(|it| self.repairs_abandoned(received, it.metadata))
+            && rights.may_tag
+            && object.settings.tags != source.settings.tags
+            && !has_bug("repair-keeps-abandoned-tags")
+        {
+            object.settings.tags = source.settings.tags.clone();
+            let metadata = stamps.metadata.successor();
+            return Ok(Some(Stamps { metadata, fields: None, ..stamps.clone() }));
+        }
         // The sites will merge the lock of a failed home, which may be lost before it returns.
         if self.common_source(stamps).is_some_and(|it| received.term < it.metadata.term)
             && !has_bug("backup-ignores-earlier-lock")

@@ -515,6 +515,38 @@ fn repair_replaces_a_removed_homes_write() {
 }
 
 #[test]
+fn repair_replaces_a_removed_homes_tags() {
+    const TAGS: &str =
+        "<Tagging><TagSet><Tag><Key>unseen</Key><Value>1</Value></Tag></TagSet></Tagging>";
+    with_copies(async |all, [east, west, north]| {
+        let tagging = |method| S3Request::new(method, "key").query("tagging", "");
+        let has_tag_after_repair = async || -> Result<bool> {
+            let (node, key) = (west.node()?, Key::new("key".to_owned())?);
+            let bucket = node.registry().bucket(BUCKET).unwrap();
+            let id = bucket.settings.subscriptions.find(Purpose::Replication, "backup").unwrap().id;
+            Box::pin(node.catalog.queue_repair(&bucket, &key, id, &[None])).await?;
+            sleep(all, 15).await;
+            let response = north.client(0).s3_ok("replica", tagging(Method::GET)).await?;
+            Ok(String::from_utf8_lossy(&response.body).contains("unseen"))
+        };
+        Box::pin(back_up(all, east, north)).await?;
+        put(east, "key", "kept").await?;
+        sleep(all, 10).await;
+        all.internet.cut("east", "west");
+        all.internet.cut("west", "east");
+        fail_over(east, west).await?;
+        east.client(0).s3_ok(BUCKET, tagging(Method::PUT).bytes(TAGS)).await?;
+        sleep(all, 10).await;
+        assert!(has_tag_after_repair().await?, "the failed home can still return");
+
+        remove(east, west).await?;
+
+        assert!(!has_tag_after_repair().await?, "the backup has the wrong tags");
+        Ok(())
+    });
+}
+
+#[test]
 fn quota_does_not_block_a_failback() {
     with_copies(async |all, [east, west]| {
         let registry = east.node()?.registry().clone();
