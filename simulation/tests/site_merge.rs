@@ -507,17 +507,33 @@ async fn start_plain_backup(all: &[Site]) {
 
 #[test]
 fn delayed_write_does_not_replace_a_later_one_in_a_plain_backup() {
+    assert_later_write_stays(object(Method::PUT).bytes("earlier"));
+}
+
+#[test]
+fn delayed_deletion_does_not_hide_a_later_write_in_a_plain_backup() {
+    assert_later_write_stays(object(Method::DELETE));
+}
+
+#[test]
+fn delayed_tagging_does_not_replace_a_later_write_in_a_plain_backup() {
+    let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
+    assert_later_write_stays(object(Method::PUT).query("tagging", "").bytes(tags));
+}
+
+/// West delivers `earlier` after east has delivered a later write, which west lacks.
+fn assert_later_write_stays(earlier: S3Request) {
     with_sites(&["east", "west", "backup"], PlacementMode::Active, async |sites, all| {
         let (backup, internet) = (all[2].client(0), &sites.0.internet);
         start_plain_backup(all).await;
+        put(&all[0], "first").await;
         sites.sleep(3).await;
         internet.cut("east", "west");
         internet.cut("west", "backup");
-        for (site, data) in [(&all[1], "earlier"), (&all[0], "later")] {
-            put(site, data).await;
-            sites.sleep(1).await;
-        }
-        sites.sleep(2).await;
+        send(&all[1], earlier).await;
+        sites.sleep(1).await;
+        put(&all[0], "later").await;
+        sites.sleep(3).await;
         assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "later");
 
         internet.heal();

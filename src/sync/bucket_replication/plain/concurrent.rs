@@ -1,36 +1,78 @@
 //! Writes of one key that several sites deliver at about the same time.
 //!
 //! A site can find the replica of a later write before that write has reached the site itself. It then
-//! retries instead of replacing the replica. The wait is limited, because the later write may have been
-//! deleted, or lost with its site.
+//! retries instead of replacing or deleting the replica. The wait is limited, because the later write may
+//! have been deleted, or lost with its site.
+
+use futures_util::FutureExt as _;
 
 use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
-use quorate_catalog::{DeliveryRequest, ObjectRecord};
-use quorate_registry::settings::Purpose;
+use quorate_catalog::{CatalogError, DeliveryRequest};
+use quorate_network::client::s3::RemoteHead;
+use quorate_registry::EntryKey;
+use quorate_registry::settings::{EventKind, Purpose};
 
 use super::headers::Origin;
-use super::{PlainDelivery, Remote};
+use super::{PlainDelivery, PlainError, existing};
 
 /// The time that a write gets to reach the other sites.
 const ARRIVAL_MILLIS: u64 = 10_000;
 
 impl PlainDelivery<'_> {
-    /// Returns whether `remote` is the replica of a recent write that is later than `current`.
-    pub(super) fn awaits_later_write(&self, current: &ObjectRecord, remote: &Remote) -> bool {
-        let DeliveryRequest { bucket, change, .. } = self.request;
-        let has_sites = bucket.settings.subscriptions.of(Purpose::Site).next().is_some();
-        let applies = has_sites && change.summary.kind.is_creation();
-        let Some(origin) = remote.head().filter(|_| applies).and_then(Origin::of) else {
-            return false;
-        };
+    /// Returns whether `replica` is from a write that may still arrive, and that is later than the
+    /// key's current state, which dates from `modified`.
+    pub(super) fn awaits_later_write(&self, modified: UnixMillis, replica: &RemoteHead) -> bool {
+        let change = self.request.change;
+        let Some(origin) = Origin::of(replica).filter(|_| self.has_sites()) else { return false };
         // A sequencer approximates the time of its change, which for a relayed write is its arrival.
         let written = HybridTime(origin.sequencer).millis();
-        let is_later = written > current.modified.0
-            && (origin.sequencer > change.sequencer || change.summary.relayed_from().is_some());
-        let now = self.catalog.coordinator().context().clock.wall();
-        is_later
-            && now.0.abs_diff(written) < ARRIVAL_MILLIS
+        let may_be_unknown = match change.summary.kind {
+            EventKind::Delete if change.summary.version.is_some() => {
+                change.summary.version != origin.version.parse().ok()
+            }
+            _ if origin.sequencer > change.sequencer => true,
+            EventKind::Existing => false,
+            kind => kind.is_metadata_change() || change.summary.relayed_from().is_some(),
+        };
+        may_be_unknown
+            && written > modified.0
+            && self.may_still_arrive(written)
             && !has_bug("earlier-write-wins-backup")
+    }
+
+    /// Works like [`Self::awaits_later_write`] for a key that is deleted at this site.
+    pub(super) async fn awaits_write_after_deletion(
+        &self,
+        replica: &RemoteHead,
+    ) -> Result<bool, PlainError> {
+        let DeliveryRequest { bucket, key, change, .. } = self.request;
+        if !self.has_sites() {
+            return Ok(false);
+        }
+        let deleted = match self.catalog.head_object(bucket, key, None).boxed().await {
+            Err(CatalogError::DeleteMarker { modified, .. }) => modified,
+            found => existing(found).map(|_| UnixMillis(HybridTime(change.sequencer).millis()))?,
+        };
+        Ok(self.awaits_later_write(deleted, replica))
+    }
+
+    fn has_sites(&self) -> bool {
+        self.request.bucket.settings.subscriptions.of(Purpose::Site).next().is_some()
+    }
+
+    /// A copy that returns after a partition also receives old writes. It first adopts the bucket's new
+    /// placement, or receives earlier changes.
+    fn may_still_arrive(&self, written: u64) -> bool {
+        let DeliveryRequest { bucket, change, .. } = self.request;
+        let now = self.catalog.coordinator().context().clock.wall();
+        let is_recent = |time: u64| now.0.abs_diff(time) < ARRIVAL_MILLIS;
+        let is_catching_up = || {
+            let entry = EntryKey::Bucket(bucket.name.clone());
+            is_recent(HybridTime(change.sequencer).millis())
+                || is_recent(self.catalog.registry().entry(&entry).changed.0)
+        };
+        is_recent(written) || (!bucket.settings.is_home() && is_catching_up())
     }
 }

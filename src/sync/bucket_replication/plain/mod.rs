@@ -334,11 +334,15 @@ impl PlainDelivery<'_> {
                 if self.update_covered_replicas(&reader.head, rule, &remote).boxed().await? {
                     return Ok(());
                 }
+                let modified = reader.head.modified;
                 match remote.head().filter(|head| self.keeps(head, &reader.head)) {
                     Some(head) if !self.repairs_lost_data().await => {
                         return self.send_attributes(&reader.head, head, None).await;
                     }
-                    None if self.awaits_later_write(&reader.head, &remote) => {
+                    None if remote
+                        .head()
+                        .is_some_and(|it| self.awaits_later_write(modified, it)) =>
+                    {
                         return Err(PlainError::LaterWrite);
                     }
                     _ => outcome = self.send_object(reader, rule, &remote).boxed().await,
@@ -353,6 +357,11 @@ impl PlainDelivery<'_> {
                     Remote::Absent => return confirm_absence(self.client, key, None).await,
                     Remote::Present(head) if self.outlives_deletion(&head).boxed().await? => {
                         return Ok(());
+                    }
+                    Remote::Present(head)
+                        if self.awaits_write_after_deletion(&head).boxed().await? =>
+                    {
+                        return Err(PlainError::LaterWrite);
                     }
                     _ => drop(self.client.delete_object(key, None).await?),
                 }
