@@ -198,9 +198,13 @@ token = "{self.cluster.token}"
             # A starting node is already live, but serves its metrics only once all its ports are open.
             lambda: self.healthy(what) and (what != "live" or self.responds("/metrics")),
             patience,
-            lambda: f"node {self.number} is not {what}; {self.tail()}",
+            lambda: f"node {self.number} is not {what}; {self.findings()}{self.tail()}",
             lambda: self.must_be_alive(),
         )
+
+    def findings(self) -> str:
+        """Returns the output of `quorate status`, which explains a failing health check."""
+        return self.cli("status", check=False).stdout if self.responds("/metrics") else ""
 
     def voting_members(self) -> set[str]:
         headers = {"Authorization": f"Bearer {self.cluster.token}"}

@@ -116,6 +116,9 @@ def test_a_disk_is_pulled_under_load_and_no_request_fails(new_cluster):
     assert load.audit(clients[:1]) == []
     assert "DISK_" not in node.cli("status", "-o", "json").stdout
 
+    # Until the next repair, only the other nodes have an upload that was in progress when the disk failed.
+    written = [{"Key": key} for worker in load.workers for key in worker.allowed]
+    assert "Errors" not in clients[0].delete_objects(Bucket=BUCKET, Delete={"Objects": written})
     # The first node alone has bytes from here on: what is read is what it fetched.
     for other in (second, third):
         other.stop()
