@@ -25,6 +25,7 @@ mod operator;
 mod packing;
 mod reencoding;
 mod repair;
+mod site_backups;
 mod site_data;
 mod site_entries;
 mod site_merge;

@@ -6,9 +6,9 @@ use quorate_network::client::s3::S3Request;
 use quorate_registry::settings::PlacementMode;
 use quorate_simulation::sites::Site;
 
+use crate::site_backups::replicate_all;
 use crate::site_merge::{
-    BUCKET, Sites, VERSIONED, configure, enable_locks, object, put, replicate_all, send,
-    set_lifecycle, with_sites,
+    BUCKET, Sites, VERSIONED, configure, enable_locks, object, put, send, set_lifecycle, with_sites,
 };
 
 const REPLICA: &str = "replica";

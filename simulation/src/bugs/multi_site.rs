@@ -46,7 +46,7 @@ pub(super) const BUGS: &[Bug] = &[
     ),
     test(
         ("caught-up-ignores-sites", "The status of a target covers only the local site."),
-        ("site_merge", "backup_has_not_caught_up_while_a_writing_site_is_silent"),
+        ("site_backups", "backup_has_not_caught_up_while_a_writing_site_is_silent"),
         "a false claim to have caught up",
     ),
     test(

@@ -102,7 +102,7 @@ pub(super) const BUGS: &[Bug] = &[
     ),
     test(
         ("rule-dated-before-fence", "A replication rule counts from before its fence."),
-        ("site_merge", "write_that_overlaps_with_a_new_rule_is_not_falsely_completed"),
+        ("site_backups", "write_that_overlaps_with_a_new_rule_is_not_falsely_completed"),
         "an unsent object is COMPLETED",
     ),
     sites(

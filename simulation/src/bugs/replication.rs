@@ -132,7 +132,7 @@ pub(super) const BUGS: &[Bug] = &[
     ),
     test(
         ("backfill-replicates-expiry", "A backfill deletes expired objects at a plain target."),
-        ("site_merge", "resync_keeps_an_expired_object_in_a_plain_backup"),
+        ("site_backups", "resync_keeps_an_expired_object_in_a_plain_backup"),
         "the backup is gone",
     ),
     test(
@@ -167,7 +167,7 @@ pub(super) const BUGS: &[Bug] = &[
     ),
     test(
         ("late-version-revives-backup", "A version below a delivered marker is sent to a target."),
-        ("site_merge", "version_that_arrives_below_a_marker_does_not_revive_a_plain_backup"),
+        ("site_backups", "version_that_arrives_below_a_marker_does_not_revive_a_plain_backup"),
         "a deleted object returns",
     ),
     sites(
@@ -336,22 +336,22 @@ pub(super) const BUGS: &[Bug] = &[
     ),
     test(
         ("plain-backup-ignores-terms", "A failed home sends its losing write to a plain target."),
-        ("site_merge", "failed_home_does_not_overwrite_a_plain_backup"),
+        ("site_backups", "failed_home_does_not_overwrite_a_plain_backup"),
         "the backup is overwritten",
     ),
     test(
         ("resync-ignores-terms", "A failed home's resync overwrites a plain target."),
-        ("site_merge", "resync_at_a_failed_home_does_not_overwrite_a_plain_backup"),
+        ("site_backups", "resync_at_a_failed_home_does_not_overwrite_a_plain_backup"),
         "the resync replaces a newer replica",
     ),
     test(
         ("earlier-write-wins-backup", "A site replaces the plain replica of a later write."),
-        ("site_merge", "delayed_write_does_not_replace_a_later_one_in_a_plain_backup"),
+        ("site_backups", "delayed_write_does_not_replace_a_later_one_in_a_plain_backup"),
         "the earlier write is current",
     ),
     test(
         ("backup-ignores-earlier-lock", "A target ignores a lock from an earlier term."),
-        ("site_merge", "backup_receives_the_hold_of_a_failed_home"),
+        ("site_backups", "backup_receives_the_hold_of_a_failed_home"),
         "the backup lacks a hold",
     ),
     test(
