@@ -8,12 +8,13 @@ use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::Site;
 
 /// The admin requests, each with a JSON pointer to the useful part of its response.
-const REPORTS: [(&str, &str); 5] = [
+const REPORTS: [(&str, &str); 6] = [
     ("STATUS -", "/health/findings"),
     ("WORKERS -", "/workers"),
     ("LIST_SITES -", ""),
     ("LIST_PLACEMENTS -", ""),
     ("REPLICATION -", "/replications"),
+    ("REPLICATION_VERIFICATION data", "/targets"),
 ];
 
 impl Run {
@@ -46,7 +47,8 @@ impl Run {
         for listed in list_versions(site, BUCKET).await.unwrap_or_default() {
             let (head, rank) = (&listed.head, if listed.is_latest { "current" } else { "older" });
             let contents = if listed.is_marker { "marker" } else { head.etag.as_str() };
-            note(format!("{:?} {} {rank} {contents} {:?}", head.key, listed.id, head.lock));
+            let (lock, tags) = (head.lock, &head.settings.tags);
+            note(format!("{:?} {} {rank} {contents} {lock:?} {tags:?}", head.key, listed.id));
         }
     }
 }
