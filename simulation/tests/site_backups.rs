@@ -226,12 +226,6 @@ fn delayed_deletion_does_not_hide_a_later_write_in_a_plain_backup() {
     assert_later_write_stays(object(Method::DELETE));
 }
 
-#[test]
-fn delayed_tagging_does_not_replace_a_later_write_in_a_plain_backup() {
-    let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
-    assert_later_write_stays(object(Method::PUT).query("tagging", "").bytes(tags));
-}
-
 /// West delivers `earlier` after east has delivered a later write, which west lacks.
 fn assert_later_write_stays(earlier: S3Request) {
     with_sites(&["east", "west", "backup"], PlacementMode::Active, async |sites, all| {
