@@ -379,6 +379,14 @@ pub(super) const BUGS: &[Bug] = &[
         "a PUT that loses a race fails",
     ),
     test(
+        ("tied-ballot-kept", "A write builds on a value with the time of its own ballot."),
+        (
+            "strong",
+            "silent_replica::simultaneous_puts_succeed_although_their_ballots_have_the_same_time",
+        ),
+        "a PUT that loses a race fails",
+    ),
+    test(
         ("unobserved-write-stays-unknown", "A blind write that no read saw is not repeated."),
         ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
         "a PUT that loses a race fails",

@@ -110,6 +110,28 @@ fn race_at_the_moment_of_a_failure_ends_within_a_few_round_trips() {
 }
 
 #[test]
+fn simultaneous_puts_succeed_although_their_ballots_have_the_same_time() {
+    with_cluster(200, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        // The second node prepares its writes, and the first one writes blindly with a lower ballot.
+        let network = harness.cluster.world().network();
+        network.cut(id(3), id(2));
+        for race in 0..300 {
+            let delay = Duration::from_millis(race % 10);
+            network.set_quality(id(2), id(1), network.usual_quality().slow(delay));
+            let key = race.to_string();
+            let put =
+                async |via| Box::pin(harness.put(via, &key, "", WriteCondition::Always)).await;
+
+            let results = join(put(1), put(2)).await;
+
+            assert!(matches!(results, (Ok(_), Ok(_))), "race {race}: {results:?}");
+            pause(&harness, 20).await;
+        }
+    });
+}
+
+#[test]
 fn gateways_without_a_replica_resolve_a_race_at_the_moment_of_a_failure() {
     for (seed, fault) in (190..).zip(FAULTS[2..].repeat(2)) {
         let options = ClusterOptions { nodes: 5, gateways: 2, ..<_>::default() };

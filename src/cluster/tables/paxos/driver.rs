@@ -386,6 +386,9 @@ impl ProposerDriver {
         while let Either::Left((Some(response), _)) =
             select(self.responses.next(), &mut timeout).await
         {
+            if self.is_tied(&response) {
+                return self.start_attempt(self.last_ballot_time, RetryMode::Prepared);
+            }
             match self.handle_response(response) {
                 Step::Wait if self.until == until => {}
                 step => return step,

@@ -19,6 +19,7 @@ use quorate_base::env::{Monotonic, deadline_in};
 use quorate_base::types::{FailureCause, NodeId};
 
 use super::driver::ProposerDriver;
+use super::operation::OperationKind;
 use super::response::{VoteResponse, VoteResult};
 
 /// The number of times that an operation with an unclear outcome asks the replicas again.
@@ -61,6 +62,17 @@ impl ProposerDriver {
         !can_rely_on_r13
             && (1..=spare).contains(&self.silent_replicas().count())
             && !has_bug("blind-write-despite-silence")
+    }
+
+    /// Returns whether a write should prepare again, because `response` shows a value with the time of
+    /// its own ballot. R11 and R12 compare only times, so neither could decide a race with that value.
+    pub(super) fn is_tied(&self, response: &VoteResponse) -> bool {
+        self.sent.is_none()
+            && matches!(self.operation.wanted, OperationKind::Write(..))
+            && response.request == self.request_number
+            && response.accepted_ballot().is_some_and(|it| it.time == self.last_ballot_time)
+            && self.silent_replicas().next().is_some()
+            && !has_bug("tied-ballot-kept")
     }
 
     /// Informs the proposer if `response` is a promise to which R13 applies.
