@@ -34,6 +34,8 @@ pub const REGISTRY_SERVICE: ServiceId = ServiceId(5);
 
 /// Timeout for a response from a peer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time within which a restarted peer resets a connection to its previous process.
+const RESET_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of attempts for a change that conflicts with concurrent changes.
 const MAX_ATTEMPTS: usize = 8;
 
@@ -131,6 +133,12 @@ impl RegistryRequest {
         }
     }
 
+    /// Returns whether a duplicate of this request fails instead of taking effect again.
+    fn applies_at_most_once(&self) -> bool {
+        matches!(self, Self::CreateBucket(_) | Self::DeleteBucket { .. })
+            && !has_bug("restarted-coordinator-fails-change")
+    }
+
     /// Returns the table and sort key of the row that this request changes, or `None` if it may
     /// change several rows.
     fn changed_row(&self, reply: &RegistryReply) -> Option<(TableId, String)> {
@@ -214,12 +222,29 @@ async fn call_peer_with_timeout<A: DeserializeOwned>(
 }
 
 impl Registry {
-    /// Applies a change locally if this node is the change coordinator, and otherwise forwards it
-    /// to the coordinator.
+    /// Applies a change. The first request to a restarted coordinator fails at once with an unknown
+    /// outcome, so it is repeated if that is safe. Only a success then settles the outcome.
     pub(super) async fn change(
         &self,
         request: RegistryRequest,
     ) -> Result<RegistryReply, RegistryError> {
+        let clock = &*self.coordinator.context().clock;
+        let duplicate = request.applies_at_most_once().then(|| request.clone());
+        let repeat_until = deadline_in(clock, RESET_DELAY_MAX);
+        match (Box::pin(self.route_change(request)).await, duplicate) {
+            (
+                Err(error @ RegistryError::Unavailable { outcome: Outcome::Unknown, .. }),
+                Some(again),
+            ) if clock.monotonic() < repeat_until => {
+                Box::pin(self.route_change(again)).await.or(Err(error))
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Applies a change locally if this node is the change coordinator, and otherwise forwards it
+    /// to the coordinator.
+    async fn route_change(&self, request: RegistryRequest) -> Result<RegistryReply, RegistryError> {
         let change_coordinator = self.change_coordinator()?;
         let forwarded = match change_coordinator == self.coordinator.context().node {
             true => None,

@@ -138,6 +138,14 @@ pub(super) const BUGS: &[Bug] = &[
         "the first encrypted write fails",
     ),
     test(
+        ("restarted-coordinator-fails-change", "A reset connection ends a bucket's creation."),
+        (
+            "strong",
+            "registry::bucket_is_created_although_the_change_coordinator_has_just_restarted",
+        ),
+        "CreateBucket fails",
+    ),
+    test(
         ("local-change-renews-entry", "A fence makes a stale entry look new."),
         (
             "strong",

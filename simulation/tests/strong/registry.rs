@@ -123,6 +123,22 @@ fn default_key_is_created_although_the_change_coordinator_has_just_died() {
 }
 
 #[test]
+fn bucket_is_created_although_the_change_coordinator_has_just_restarted() {
+    for seed in 56..62 {
+        with_cluster(seed, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            let (registry, owner) = (harness.node(2).registry().clone(), &harness.bucket.owner);
+            let bucket = CreateBucket::new("new".parse().unwrap(), owner.clone(), Level::Strong);
+            harness.cluster.start(id(1));
+
+            let created = Box::pin(registry.create_bucket(bucket)).await;
+
+            assert_eq!(created.err(), None, "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn restarted_node_without_peers_becomes_ready() {
     with_cluster(54, Level::Strong, |harness| async move {
         harness.sleep(5).await;
