@@ -5,9 +5,10 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use http::{Method, StatusCode};
 
+use quorate_base::types::Key;
 use quorate_network::client::s3::S3Request;
 use quorate_registry::identities::Secret;
-use quorate_registry::settings::PlacementMode;
+use quorate_registry::settings::{PlacementMode, Purpose};
 use quorate_registry::{RemoteBucket, Target};
 use quorate_simulation::sites::{ACCESS_KEY, REGION, SECRET_KEY, Site};
 
@@ -325,6 +326,15 @@ fn failed_home_does_not_overwrite_a_plain_backup() {
 
 #[test]
 fn version_that_arrives_below_a_marker_does_not_revive_a_plain_backup() {
+    assert_late_versions_stay_hidden(1);
+}
+
+#[test]
+fn versions_that_overflow_the_outbox_do_not_revive_a_plain_backup() {
+    assert_late_versions_stay_hidden(40);
+}
+
+fn assert_late_versions_stay_hidden(count: usize) {
     with_sites(&["east", "west", "backup"], PlacementMode::Active, async |sites, all| {
         configure(&all[0], "versioning", VERSIONED).await;
         let backup = all[2].client(0);
@@ -333,17 +343,21 @@ fn version_that_arrives_below_a_marker_does_not_revive_a_plain_backup() {
         sites.sleep(3).await;
         sites.0.internet.cut("west", "east");
         sites.0.internet.cut("west", "backup");
-        put(&all[1], "deleted").await;
+        for _ in 0..count {
+            put(&all[1], "deleted").await;
+        }
         sites.sleep(1).await;
         send(&all[0], object(Method::DELETE)).await;
         sites.sleep(3).await;
 
         sites.0.internet.heal();
         sites.0.internet.cut("west", "backup");
-        sites.sleep(30).await;
 
-        let replica = backup.s3("replica", object(Method::GET)).await.unwrap();
-        assert_eq!(replica.status, StatusCode::NOT_FOUND);
+        for _ in 0..300 {
+            sites.0.time.sleep(Duration::from_millis(100)).await;
+            let replica = backup.s3("replica", object(Method::GET)).await.unwrap();
+            assert_eq!(replica.status, StatusCode::NOT_FOUND);
+        }
     });
 }
 
@@ -367,5 +381,56 @@ fn backup_receives_the_hold_of_a_failed_home() {
         }
         let head = backup.s3_ok("replica", object(Method::HEAD)).await.unwrap();
         assert_eq!(head.header("x-amz-object-lock-legal-hold").as_deref(), Some("ON"));
+    });
+}
+
+#[test]
+fn backfill_of_a_known_version_leaves_a_plain_backup_alone() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Active, async |sites, all| {
+        start_plain_backup(all).await;
+        sites.sleep(3).await;
+        let old = put(&all[1], "old").await;
+        put(&all[1], "new").await;
+        sites.sleep(15).await;
+        sites.0.internet.cut("east", "backup");
+
+        // A new copy does this for the versions that it has received so far.
+        let (west, key) = (all[1].node().unwrap(), Key::new("key".to_owned()).unwrap());
+        let (bucket, versions) = (west.registry().bucket(BUCKET).unwrap(), [old.parse().ok()]);
+        let east = bucket.settings.subscriptions.find(Purpose::Site, "east").unwrap().id;
+        Box::pin(west.catalog.queue_existing(&bucket, &key, east, &versions)).await.unwrap();
+        sites.sleep(5).await;
+
+        assert_eq!(backup_state(&all[0]).await["pending"], 0, "an old version is sent again");
+    });
+}
+
+async fn backup_state(site: &Site) -> serde_json::Value {
+    let services = site.services().unwrap();
+    let (placements, replicator) = (services.node().placements(), services.replicator().unwrap());
+    let report = Box::pin(placements.replication_report(replicator, None)).await.unwrap();
+    serde_json::to_value(&report.replications[0]).unwrap()
+}
+
+#[test]
+fn differences_that_a_failback_resolves_are_no_longer_reported() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
+        all[2].client(0).s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
+        replicate_all(&all[0], "https://backup-1").await;
+        put(&all[0], "shared").await;
+        sites.sleep(3).await;
+        sites.fail_over().await;
+        put(&all[0], "only at east").await;
+        sites.sleep(3).await;
+        let replicator = all[1].services().unwrap().replicator().cloned().unwrap();
+        replicator.verify_replicas(BUCKET, <_>::default()).unwrap();
+        sites.sleep(60).await;
+        let finding = backup_state(&all[1]).await["last_error"].to_string();
+        assert!(finding.contains("found 1 difference"), "{finding}");
+
+        sites.heal().await;
+        sites.sleep(90).await;
+
+        assert_eq!(backup_state(&all[1]).await["condition"], "caught_up");
     });
 }

@@ -170,6 +170,21 @@ pub(super) const BUGS: &[Bug] = &[
         ("site_backups", "version_that_arrives_below_a_marker_does_not_revive_a_plain_backup"),
         "a deleted object returns",
     ),
+    test(
+        ("long-backlog-revives-backup", "Overflow rows hide that a marker was delivered."),
+        ("site_backups", "versions_that_overflow_the_outbox_do_not_revive_a_plain_backup"),
+        "a deleted object returns",
+    ),
+    test(
+        ("known-version-queued-again", "A backfilled duplicate counts as a new write."),
+        ("site_backups", "backfill_of_a_known_version_leaves_a_plain_backup_alone"),
+        "an old version is sent again",
+    ),
+    test(
+        ("differences-outlast-failback", "No comparison follows the return of a site."),
+        ("site_backups", "differences_that_a_failback_resolves_are_no_longer_reported"),
+        "an equal backup differs",
+    ),
     sites(
         ("backup-ignores-terms", "A target orders the writes of sites by time."),
         4,
@@ -182,7 +197,7 @@ pub(super) const BUGS: &[Bug] = &[
     ),
     sites(
         ("backup-not-inherited", "A copy queues nothing for replication targets."),
-        264,
+        283,
         "I14: an unsent object is COMPLETED",
     ),
     sites(

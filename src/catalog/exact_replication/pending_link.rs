@@ -10,8 +10,7 @@ use crate::change_recorder::ReplicaEffect;
 use crate::changes::write_context::WriteContext;
 use crate::error::CatalogError;
 use crate::rows::{
-    ChangeSummary, Entry, Outbox, OutboxRow, PendingChange, VersionContents, VersionName,
-    VersionRow, VersionState,
+    ChangeSummary, Entry, Outbox, OutboxRow, PendingChange, VersionName, VersionRow, VersionState,
 };
 use crate::service::Catalog;
 use crate::versions::version_row;
@@ -29,7 +28,7 @@ fn is_link(entry: &Entry) -> bool {
     entry.summary.as_ref().is_some_and(ChangeSummary::is_pending_link)
 }
 
-fn pending_link(row: &VersionRow) -> Option<PendingChange> {
+pub(super) fn pending_link(row: &VersionRow) -> Option<PendingChange> {
     row.outbox()?.entries.iter().rfind(|entry| is_link(entry))?.change()
 }
 
@@ -89,11 +88,11 @@ impl ReplicaReceiver<'_> {
         if incoming.is_superseded_null(record.as_ref()) {
             return Box::pin(self.discard_null(&incoming)).await;
         }
-        let effect = |_: Option<VersionState>, contents: &VersionContents| ReplicaEffect {
+        let effect = |_: Option<VersionState>, row: &VersionRow| ReplicaEffect {
             kind: Some(change.kind),
             null_term: change.null_term,
             version: Some(change.id()),
-            object: contents.object.clone(),
+            object: row.object().cloned(),
             received: Some(pending.time),
             ..ReplicaEffect::default()
         };

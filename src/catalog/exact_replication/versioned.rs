@@ -23,6 +23,7 @@ use quorate_registry::settings::EventKind;
 
 use super::change::ReplicaOutcome;
 use super::merge::{Decision, Incoming};
+use super::pending_link::pending_link;
 use super::receiver::{ReplicaReceiver, SkipReason, Step};
 use super::unversioned::merge_in_record;
 
@@ -43,9 +44,9 @@ pub(super) fn holds_version(record: Option<&ObjectRow>, name: VersionName) -> bo
 /// An update of a version's row, with its meaning for subscribers.
 pub(super) type RowUpdate = (VersionUpdate, ReplicaEffect);
 
-/// A function that returns the meaning of a link, given the key's state and the linked version.
+/// A function that returns the meaning of a link, given the key's state and the linked row.
 pub(super) type LinkEffect<'a> =
-    dyn Fn(Option<VersionState>, &VersionContents) -> ReplicaEffect + Sync + 'a;
+    dyn Fn(Option<VersionState>, &VersionRow) -> ReplicaEffect + Sync + 'a;
 
 impl ReplicaReceiver<'_> {
     /// Merges a version or a delete marker.
@@ -88,8 +89,8 @@ impl ReplicaReceiver<'_> {
         }
         probe::crash_point("replica stored, not linked");
         // An earlier attempt may have stopped at any step, so a duplicate repeats all of them.
-        let effect = |before: Option<VersionState>, contents: &VersionContents| {
-            link_effect(incoming, (before, outcome), contents)
+        let effect = |before: Option<VersionState>, row: &VersionRow| {
+            link_effect(incoming, (before, outcome), row)
         };
         Box::pin(self.link(incoming, begun, &effect)).await?;
         Ok(outcome)
@@ -171,9 +172,8 @@ impl ReplicaReceiver<'_> {
         check_null_replacement(incoming, record.as_ref())?;
         let row = catalog.read_row_of_version(bucket, &version_row(bucket, key, name)).await?;
         let contents = row.as_ref().and_then(|row| row.stored.clone());
-        let Some(contents) = contents.filter(|it| it.is_null == incoming.change.is_null) else {
-            return Ok(row);
-        };
+        let contents = contents.filter(|it| it.is_null == incoming.change.is_null);
+        let Some((linked, contents)) = row.as_ref().zip(contents) else { return Ok(row) };
         let withdrawal = incoming.merged_withdrawal(row.as_ref(), ticket);
         if withdrawal != row.as_ref().and_then(VersionRow::withdrawal) {
             Box::pin(self.merge_mark(incoming, record.as_ref(), ticket)).await?;
@@ -201,7 +201,7 @@ impl ReplicaReceiver<'_> {
             }
             _ => Link::Current(current_state(name, &contents, before, None)),
         };
-        let effect = effect(before, &contents);
+        let effect = effect(before, linked);
         let expected = record.map(|record| record.version.first_order());
         let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
             if current.map(|row| row.version.first_order()) != expected {
@@ -263,24 +263,31 @@ impl Link {
 fn link_effect(
     incoming: &Incoming,
     (before, stored): (Option<VersionState>, ReplicaOutcome),
-    contents: &VersionContents,
+    row: &VersionRow,
 ) -> ReplicaEffect {
     // A change of the metadata has its event in the version's row, unless it brought the data.
     let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
     let is_duplicate = stored != ReplicaOutcome::Applied
         && before.is_some_and(|before| before.name >= incoming.change.name);
+    // A new copy sends back the versions with which it is being filled. A plain target would take them
+    // for new writes.
+    let is_known = is_duplicate
+        && incoming.is_from_site()
+        && incoming.change.kind == EventKind::Existing
+        && pending_link(row).is_none()
+        && !has_bug("known-version-queued-again");
     // A duplicate may follow an interrupted attempt, but must not circulate between sites forever.
     let relay = match is_duplicate && incoming.change.is_relayed {
         true => incoming.is_from_site().then_some(Relay::Backfill),
         false => Some(incoming.relay(None)),
     }
-    .filter(|_| is_new);
+    .filter(|_| is_new && !is_known);
     ReplicaEffect {
         kind: relay.map(|_| incoming.event_kind()),
         null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()),
         relay: relay.unwrap_or_default(),
         version: Some(incoming.change.id()),
-        object: contents.object.clone(),
+        object: row.object().cloned(),
         ..ReplicaEffect::default()
     }
 }

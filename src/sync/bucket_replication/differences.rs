@@ -2,6 +2,7 @@
 //!
 //! Each subscription has at most one registry document. It is removed only when a comparison finds no
 //! such object. A repair or resync schedules that comparison, because a target may ignore a change.
+//! So does the return of a site, because the differences may have been its undelivered writes.
 
 use futures_util::FutureExt as _;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,9 @@ struct Document {
     count: u64,
     /// The number of automatic comparisons that are left.
     rechecks: u8,
+    /// The number of further comparisons, which wait until no site is absent.
+    #[serde(default)]
+    after_return: u8,
 }
 
 /// The access to the document of one subscription.
@@ -48,7 +52,7 @@ impl KnownDifferences<'_> {
 
     /// Returns the message for the operator, if differences are known.
     pub(super) fn describe(self) -> Option<String> {
-        let Document { count, rechecks } = self.stored()?;
+        let Document { count, rechecks, .. } = self.stored()?;
         let next = match rechecks {
             // Only the home may replace the writes of a removed site.
             _ if !self.bucket.settings.is_home() => format!(
@@ -63,7 +67,12 @@ impl KnownDifferences<'_> {
     }
 
     /// Stores the outcome of a comparison. A comparison that stopped early clears nothing.
-    pub(super) async fn record(self, result: &ReplicaComparison) -> Result<(), RegistryError> {
+    /// `lacked_site` tells whether a site was absent during the comparison.
+    pub(super) async fn record(
+        self,
+        result: &ReplicaComparison,
+        lacked_site: bool,
+    ) -> Result<(), RegistryError> {
         // Damage has its own condition, and an extra object is not a write that the target lacks.
         let damaged = result.data.as_ref().map_or(0, |it| it.damaged);
         let listed =
@@ -78,7 +87,9 @@ impl KnownDifferences<'_> {
         }
         let rechecks =
             if result.queued > 0 { RECHECKS } else { stored.map_or(0, |it| it.rechecks) };
-        self.store(Some(Document { count, rechecks })).await
+        let after_return =
+            if lacked_site { RECHECKS } else { stored.map_or(0, |it| it.after_return) };
+        self.store(Some(Document { count, rechecks, after_return })).await
     }
 
     /// Schedules a comparison, if differences are known.
@@ -108,24 +119,40 @@ pub fn describe_differences(
 }
 
 impl Replicator {
-    /// Compares both sides if the repair of known differences has been delivered.
+    /// Returns whether another site may have writes of `bucket` that cannot reach this one yet.
+    pub(super) fn lacks_site(&self, bucket: &BucketRecord) -> bool {
+        let has_failed = bucket.settings.placement.as_ref().is_some_and(|it| !it.failed.is_empty());
+        bucket.settings.has_site_copies()
+            && (has_failed || self.sites.get().is_some_and(|it| !it.knows_all_failovers()))
+            && !has_bug("differences-outlast-failback")
+    }
+
+    /// Compares both sides if a repair has been delivered, or if an absent site has returned.
     pub(crate) async fn recheck_differences(
         &self,
         bucket: &BucketRecord,
         subscription: &Subscription,
     ) -> Result<(), RegistryError> {
         let known = KnownDifferences { catalog: &self.catalog, bucket, subscription };
-        let Some(stored) = known.stored().filter(|it| it.rechecks > 0) else { return Ok(()) };
+        let Some(mut stored) = known.stored() else { return Ok(()) };
+        let lacks_site = self.lacks_site(bucket);
+        if stored.rechecks > 0 {
+            stored.rechecks -= 1;
+        } else if stored.after_return > 0 && !lacks_site {
+            stored.after_return -= 1;
+        } else {
+            return Ok(());
+        }
         if BackfillProgress::of(self.catalog.registry(), bucket, subscription).is_some()
             || !self.catalog.is_drained(bucket, subscription.id).boxed().await.unwrap_or(false)
         {
             return Ok(());
         }
-        known.store(Some(Document { rechecks: stored.rechecks - 1, ..stored })).await?;
+        known.store(Some(stored)).await?;
         let mut result = ReplicaComparison::default();
         let compared =
             self.compare(bucket, subscription, CheckDepth::Index, &mut result).boxed().await;
         result.error = compared.err();
-        known.record(&result).await
+        known.record(&result, lacks_site).await
     }
 }

@@ -58,6 +58,31 @@ impl PlainDelivery<'_> {
         Ok(self.awaits_later_write(deleted, replica))
     }
 
+    /// Returns whether the change created a version of a deleted key, and no deletion remains to be
+    /// delivered. Such a version came from another site, and would revive the key at the destination.
+    pub(super) async fn follows_its_deletion(&self) -> Result<bool, PlainError> {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        if !change.summary.kind.is_creation()
+            || self.has_expiration_rule()
+            || has_bug("late-version-revives-backup")
+        {
+            return Ok(false);
+        }
+        let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
+        if let Some(pending) = pending {
+            let mut later = pending.iter().filter(|it| it.sequencer > change.sequencer);
+            return Ok(pending.iter().any(|it| it.sequencer == change.sequencer)
+                && !later.any(|it| it.summary.kind.is_deletion()));
+        }
+        // The backlog is too long to read, but a marker that preceded the change cannot follow it.
+        match self.catalog.head_object(bucket, key, None).boxed().await {
+            Err(CatalogError::DeleteMarker { modified, .. }) => Ok(modified.0
+                < HybridTime(change.sequencer).millis()
+                && !has_bug("long-backlog-revives-backup")),
+            found => Ok(existing(found).map(|_| false)?),
+        }
+    }
+
     fn has_sites(&self) -> bool {
         self.request.bucket.settings.subscriptions.of(Purpose::Site).next().is_some()
     }

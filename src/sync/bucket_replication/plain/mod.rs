@@ -285,25 +285,6 @@ impl PlainDelivery<'_> {
         }
     }
 
-    /// Returns whether the change created a version of a deleted key, and no deletion remains to be
-    /// delivered. Such a version came from another site, and would revive the key at the destination.
-    async fn follows_its_deletion(&self) -> Result<bool, PlainError> {
-        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
-        if !change.summary.kind.is_creation()
-            || self.has_expiration_rule()
-            || has_bug("late-version-revives-backup")
-        {
-            return Ok(false);
-        }
-        let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
-        Ok(pending.is_some_and(|pending| {
-            pending.iter().any(|it| it.sequencer == change.sequencer)
-                && !pending
-                    .iter()
-                    .any(|it| it.sequencer > change.sequencer && it.summary.kind.is_deletion())
-        }))
-    }
-
     /// Checks only the current state for a change that another site has delivered. Sequencers of
     /// different sites are not comparable, so a second delivery of the history could duplicate versions.
     async fn check_relayed(&self, current: Option<ObjectReader>) -> Result<(), PlainError> {
