@@ -239,7 +239,9 @@ impl Run {
             self.give_up(home.name).await?;
         }
         Box::pin(self.end_local_procedures(&assignments)).await?;
-        if incident == Incident::Loss && self.commands.selected.contains("backup-repair") {
+        // A verification can find the lost site's writes in any later round.
+        let has_lost_site = self.ledger.borrow().lost_site.is_some();
+        if has_lost_site && self.commands.selected.contains("backup-repair") {
             Box::pin(self.repair_backup_after_loss()).await?;
         }
         Box::pin(self.await_healing(seed)).await?;
