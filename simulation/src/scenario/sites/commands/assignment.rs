@@ -168,7 +168,11 @@ impl Assignment<'_> {
         let response = run.call(gateway, &request).await?;
         // Even a refusal can follow a first attempt whose response was lost between the sites.
         if response.status.is_success() {
-            change.evidence = self.gather_evidence(&subject.1, &change.effect).await;
+            let setting = settings.borrow().get(&subject).cloned().unwrap_or_default();
+            let can_witness = |site: &str| {
+                site == gateway.0.name || !(effect.is_removal() && setting.missed_addition(site))
+            };
+            change.evidence = self.gather_evidence(&subject.1, &change.effect, can_witness).await;
             run.note(&format!("{change:?}"));
             if let Some(last) = settings.borrow_mut().entry(subject).or_default().0.last_mut() {
                 *last = change;
@@ -177,14 +181,19 @@ impl Assignment<'_> {
         Ok(response)
     }
 
-    async fn gather_evidence(&self, probe: &str, effect: &Effect) -> Evidence {
+    async fn gather_evidence(
+        &self,
+        probe: &str,
+        effect: &Effect,
+        can_witness: impl Fn(&str) -> bool,
+    ) -> Evidence {
         if self.procedure.is(Flag::Local) {
             return Evidence::Settled;
         }
         let (sites, mut witnesses) = (self.run.sites(), BTreeSet::new());
         for site in &sites {
             let result = self.run.commands.observe(site, self.seed.0, probe).await;
-            if result.is_ok_and(|it| effect.is_shown_by(&it)) {
+            if result.is_ok_and(|it| effect.is_shown_by(&it)) && can_witness(site.name) {
                 witnesses.insert(site.name);
             }
         }

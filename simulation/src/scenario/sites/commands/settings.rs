@@ -67,6 +67,13 @@ impl Takeovers {
 pub(super) struct Setting(pub(super) Vec<Change>);
 
 impl Setting {
+    /// Returns whether `site` did not show the latest acknowledged addition. The absence of that value
+    /// there is then no evidence of its removal, because the addition may still be on its way.
+    pub(super) fn missed_addition(&self, site: &str) -> bool {
+        let addition = self.0.iter().rfind(|it| !it.effect.is_removal()).map(|it| &it.evidence);
+        matches!(addition, Some(Evidence::SeenAt(sites)) if !sites.contains(site))
+    }
+
     /// Judges the result of the probe at each site, and returns the setting for the next round.
     pub(super) fn check(
         &self,
