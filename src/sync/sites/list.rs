@@ -182,9 +182,10 @@ impl SiteList {
     }
 
     /// Returns whether this list replaces `other`. If two sites were promoted for the same term, the
-    /// greater name wins at every site.
+    /// greater name wins at every site. A forced promotion ends a concurrent handover to the same site.
     pub(super) fn is_newer_than(&self, other: &Self) -> bool {
-        (self.term, &self.principal, self.revision) > (other.term, &other.principal, other.revision)
+        (self.term, &self.principal, self.handover_from.is_none(), self.revision)
+            > (other.term, &other.principal, other.handover_from.is_none(), other.revision)
     }
 
     /// Returns whether `site` decides changes.
@@ -289,6 +290,17 @@ mod tests {
         assert!(list("a", 2, 1).is_newer_than(&list("b", 1, 99)));
         assert!(list("b", 2, 1).is_newer_than(&list("a", 2, 99)));
         assert!(!list("a", 2, 1).is_newer_than(&list("a", 2, 1)));
+    }
+
+    #[test]
+    fn forced_promotion_wins_over_a_concurrent_handover_to_the_same_site() {
+        let forced = list("b", 2, 2);
+        for revision in 1..=3 {
+            let handover_from = Some("a".to_owned());
+            let handover = SiteList { handover_from, ..list("b", 2, revision) };
+
+            assert!(forced.is_newer_than(&handover) && !handover.is_newer_than(&forced));
+        }
     }
 
     #[test]
