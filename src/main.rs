@@ -34,6 +34,29 @@ fn limit_arenas() {
     }
 }
 
+/// A CPU check that precedes RocksDB's static constructors, which run before `main` and can use SSE4.
+/// It must not allocate, because the allocator was compiled for the same CPU.
+#[cfg(all(target_env = "gnu", target_arch = "x86_64", target_feature = "sse4.2"))]
+#[allow(unsafe_code, reason = "the packaged binary otherwise gets SIGILL on the CPU type qemu64")]
+#[unsafe(link_section = ".preinit_array")]
+#[used]
+static EARLY_CPU_CHECK: extern "C" fn() = {
+    extern "C" fn check() {
+        const SSE4_2: u32 = 1 << 20;
+        const MESSAGE: &str = "error: cannot start: this binary was compiled for CPUs with sse4.2, \
+            which this CPU lacks. In a virtual machine, select the CPU type 'host'. Otherwise, build \
+            a binary with 'cargo install --git URL quorate --locked', without RUSTFLAGS\n";
+        // SAFETY: Every x86-64 CPU has CPUID, and the two system calls need no initialization.
+        unsafe {
+            if std::arch::x86_64::__cpuid(1).ecx & SSE4_2 == 0 {
+                libc::write(libc::STDERR_FILENO, MESSAGE.as_ptr().cast(), MESSAGE.len());
+                libc::_exit(1);
+            }
+        }
+    }
+    check
+};
+
 fn main() -> ExitCode {
     if let Err(error) = quorate_base::env::check_cpu() {
         eprintln!("error: {error}");
