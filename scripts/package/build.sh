@@ -5,7 +5,7 @@
 #                                                   # one, and the other if this Rust can get its standard library
 #
 # Zig compiles and links, so that programs run with the C library of systems since 2019, whatever is installed here.
-# PROGRAM=FILE packs a program that is there, to try the packages without the hour that a build takes.
+# PROGRAM=FILE packs a program that is there, to try the packages without the hours that a build takes.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
