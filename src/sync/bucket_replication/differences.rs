@@ -33,6 +33,13 @@ struct Document {
     after_return: u8,
 }
 
+/// Whether another site may have writes of a bucket that cannot reach this site yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OtherSites {
+    Present,
+    Absent,
+}
+
 /// The access to the document of one subscription.
 #[derive(Clone, Copy)]
 pub(super) struct KnownDifferences<'a> {
@@ -67,11 +74,10 @@ impl KnownDifferences<'_> {
     }
 
     /// Stores the outcome of a comparison. A comparison that stopped early clears nothing.
-    /// `lacked_site` tells whether a site was absent during the comparison.
     pub(super) async fn record(
         self,
         result: &ReplicaComparison,
-        lacked_site: bool,
+        others: OtherSites,
     ) -> Result<(), RegistryError> {
         // Damage has its own condition, and an extra object is not a write that the target lacks.
         let damaged = result.data.as_ref().map_or(0, |it| it.damaged);
@@ -87,8 +93,10 @@ impl KnownDifferences<'_> {
         }
         let rechecks =
             if result.queued > 0 { RECHECKS } else { stored.map_or(0, |it| it.rechecks) };
-        let after_return =
-            if lacked_site { RECHECKS } else { stored.map_or(0, |it| it.after_return) };
+        let after_return = match others {
+            OtherSites::Absent => RECHECKS,
+            OtherSites::Present => stored.map_or(0, |it| it.after_return),
+        };
         self.store(Some(Document { count, rechecks, after_return })).await
     }
 
@@ -119,12 +127,12 @@ pub fn describe_differences(
 }
 
 impl Replicator {
-    /// Returns whether another site may have writes of `bucket` that cannot reach this one yet.
-    pub(super) fn lacks_site(&self, bucket: &BucketRecord) -> bool {
+    pub(super) fn other_sites(&self, bucket: &BucketRecord) -> OtherSites {
         let has_failed = bucket.settings.placement.as_ref().is_some_and(|it| !it.failed.is_empty());
-        bucket.settings.has_site_copies()
+        let is_absent = bucket.settings.has_site_copies()
             && (has_failed || self.sites.get().is_some_and(|it| !it.knows_all_failovers()))
-            && !has_bug("differences-outlast-failback")
+            && !has_bug("differences-outlast-failback");
+        if is_absent { OtherSites::Absent } else { OtherSites::Present }
     }
 
     /// Compares both sides if a repair has been delivered, or if an absent site has returned.
@@ -135,10 +143,10 @@ impl Replicator {
     ) -> Result<(), RegistryError> {
         let known = KnownDifferences { catalog: &self.catalog, bucket, subscription };
         let Some(mut stored) = known.stored() else { return Ok(()) };
-        let lacks_site = self.lacks_site(bucket);
+        let others = self.other_sites(bucket);
         if stored.rechecks > 0 {
             stored.rechecks -= 1;
-        } else if stored.after_return > 0 && !lacks_site {
+        } else if stored.after_return > 0 && others == OtherSites::Present {
             stored.after_return -= 1;
         } else {
             return Ok(());
@@ -153,6 +161,6 @@ impl Replicator {
         let compared =
             self.compare(bucket, subscription, CheckDepth::Index, &mut result).boxed().await;
         result.error = compared.err();
-        known.record(&result, lacks_site).await
+        known.record(&result, others).await
     }
 }

@@ -126,7 +126,7 @@ impl Replicator {
         for subscription in &subscriptions {
             let (target, repair) = (subscription.target.clone(), request.repair);
             let mut result = ReplicaComparison { target, repair, ..ReplicaComparison::default() };
-            let lacked_site = self.lacks_site(&bucket);
+            let others = self.other_sites(&bucket);
             result.error = self
                 .compare_and_clear(&bucket, subscription, depth, &mut result)
                 .boxed()
@@ -134,7 +134,7 @@ impl Replicator {
                 .err();
             let known = KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
             let recorded =
-                known.record(&result, lacked_site || self.lacks_site(&bucket)).boxed().await;
+                known.record(&result, others.max(self.other_sites(&bucket))).boxed().await;
             if let Err(error) = recorded {
                 result.error = Some(format!("cannot record the result: {error}"));
                 result.objects_only = false;
