@@ -21,7 +21,7 @@ from test_ldap_names import connect, sign_in
 
 NEEDS_ROOT = "Samba listens on fixed, privileged ports"
 pytestmark = [
-    pytest.mark.lengthy,
+    pytest.mark.alone,
     pytest.mark.needs("samba"),
     pytest.mark.may_skip(NEEDS_ROOT),
     pytest.mark.skipif(os.geteuid() != 0, reason=NEEDS_ROOT),

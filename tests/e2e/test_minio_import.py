@@ -182,7 +182,7 @@ def permitted_requests(server, root_key):
     return permitted
 
 
-@pytest.mark.lengthy
+@pytest.mark.alone
 @pytest.mark.needs("mc")
 def test_imported_keys_have_the_same_rights_as_in_minio(account, minio, tmp_path):
     bucket = "arn:aws:s3:::migrated"

@@ -32,6 +32,7 @@ def many(tmp_path):
     return tmp_path / "many", files
 
 
+@pytest.mark.alone
 def test_the_aws_cli_copies_syncs_and_removes_thousands_of_files(cluster, bucket, many, tmp_path):
     node, (root, files) = cluster.nodes[1], many
     environment = of_the_aws_cli(cluster, node, tmp_path / "home")
