@@ -399,3 +399,25 @@ fn removing_a_majority_of_replicas_while_they_are_down_is_reported() {
     }))
     .unwrap();
 }
+
+#[test]
+fn new_cluster_has_time_for_its_first_verification_although_a_report_is_late() {
+    simulate(Box::pin(async {
+        let world = World::new(Seed(5), WorldOptions::default());
+        let options = ClusterOptions { nodes: 3, partitions: 256, ..ClusterOptions::default() };
+        let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
+        cluster.founders().iter().for_each(|node| cluster.start(*node));
+        cluster.init().await.unwrap();
+        let harness = TestCluster { cluster, objects: Vec::new() };
+
+        world.network().cut(World::node_id(3), World::node_id(1));
+
+        let early = harness.status().await;
+        assert!(!codes(&early).contains("NOT_PROVEN"), "{:#?}", early.health);
+        harness.sleep(120).await;
+        let overdue = harness.status().await;
+        assert!(codes(&overdue).contains("NOT_PROVEN"), "{:#?}", overdue.health);
+        harness.shut_down();
+    }))
+    .unwrap();
+}

@@ -4,6 +4,7 @@
 use crate::start::Node;
 use quorate_admin::admin_api::{Finding, Redundancy};
 use quorate_admin::object_health::ClusterObjects;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::counted;
 use quorate_cluster::tables::OperatorCommand;
 use quorate_topology::is_range_plan;
@@ -68,7 +69,12 @@ impl Node {
         let is_placing = layout.splits().needs_placement || is_range_plan(&layout);
         let now = self.environment().clock.wall().0;
         let mut ages = inventory.nodes.values().map(|it| now.abs_diff(it.awake_since.millis()));
-        let is_new = inventory.nodes.len() == layout.members().len()
+        // The first verification can keep a live member too busy to report in time.
+        let is_present = |node| {
+            inventory.nodes.contains_key(&node)
+                || (self.coordinator.is_live(node) && !has_bug("late-report-warns"))
+        };
+        let is_new = layout.members().iter().all(|member| is_present(member.node))
             && ages.all(|age| age < FIRST_VERIFICATION_MILLIS)
             && (layout.storage_servers() == 1 || self.registry().buckets().is_empty());
         let pending = inventory
