@@ -1,4 +1,4 @@
-# Runs fresh simulation seeds and the slow tests, which continuous integration omits.
+# Runs what continuous integration omits: fresh seeds, the slow tests, every planted bug and longer fuzzing.
 name: Soak
 
 on:
@@ -27,3 +27,17 @@ jobs:
         run: |
           git config --global --add safe.directory "$PWD"
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make soak FOR=5h
+
+  mutations:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    env:
+      FEATURES: --features quorate-simulation/mutations
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: Check every planted bug, and fuzz with a new seed
+        run: make --keep-going mutations fuzz FOR=30
+        env:
+          FUZZ_SEED: ${{ github.run_number }}

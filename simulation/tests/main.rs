@@ -20,6 +20,8 @@ mod health;
 mod lifecycle;
 mod long_rows;
 mod members;
+#[cfg(feature = "mutations")]
+mod mutations;
 mod network;
 mod operator;
 mod packing;

@@ -25,6 +25,9 @@ pub(super) struct Arguments {
     /// Start no more checks after this many seconds. The fastest checks run first.
     #[arg(long)]
     within: Option<u64>,
+    /// Check these bugs first, and regardless of --within.
+    #[arg(long, num_args = 0.., value_name = "BUG")]
+    always: Vec<String>,
     /// Skip the bugs that are detected by tests, which need cargo.
     #[arg(long)]
     no_tests: bool,
@@ -63,6 +66,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let mut selected = bugs::all();
+    let is_known = |name: &str| selected.iter().any(|bug| bug.name == name);
+    if let Some(name) = arguments.always.iter().find(|name| !is_known(name)) {
+        bail!("no planted bug is named {name:?}; run 'mutations --list' to list them");
+    }
     selected.retain(|bug| arguments.only.as_ref().is_none_or(|only| only == bug.name));
     if selected.is_empty() {
         bail!("no planted bug has this name; run 'mutations --list' to list them");
@@ -75,10 +82,11 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     Ok(all)
 }
 
-/// Runs the checks of `entries` in parallel, fastest first.
+/// Runs the checks of `entries` in parallel: those of `--always`, and then the fastest.
 fn verify_all(mut entries: Vec<Bug>, arguments: &Arguments) -> anyhow::Result<bool> {
     entries.retain(|entry| !(arguments.no_tests && matches!(entry.detector, Detector::Test(_))));
-    entries.sort_by_key(|entry| entry.seconds);
+    let is_optional = |entry: &Bug| !arguments.always.iter().any(|name| name == entry.name);
+    entries.sort_by_key(|entry| (is_optional(entry), entry.seconds));
     let started = Instant::now();
     let until = arguments.within.map(|seconds| started + Duration::from_secs(seconds));
     let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -87,7 +95,9 @@ fn verify_all(mut entries: Vec<Bug>, arguments: &Arguments) -> anyhow::Result<bo
     let work = || {
         while let Some(entry) = entries.get(next.fetch_add(1, Ordering::Relaxed)) {
             let found = match until {
-                Some(until) if Instant::now() >= until => Ok(Detection::NotRun),
+                Some(until) if is_optional(entry) && Instant::now() >= until => {
+                    Ok(Detection::NotRun)
+                }
                 _ => verify(entry),
             };
             let mut results = results.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
