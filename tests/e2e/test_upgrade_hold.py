@@ -76,6 +76,7 @@ class Ledger:
 
 
 @pytest.mark.upgrade("0e08512")
+@pytest.mark.alone
 def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(
     request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]
 ) -> None:
