@@ -631,12 +631,16 @@ mod tests {
         ROWS.map(|row| meta.get(Family::Local, row.as_bytes()).unwrap().is_some())
     }
 
-    /// Copies the directory of a store that is still open.
+    /// Copies the directory of a store that is still open. RocksDB deletes obsolete files in the
+    /// background, so a listed file may no longer exist.
     fn copy(meta: &RocksMeta) -> TempDir {
         let directory = tempfile::tempdir().unwrap();
         for entry in std::fs::read_dir(&meta.path).unwrap() {
             let entry = entry.unwrap();
-            std::fs::copy(entry.path(), directory.path().join(entry.file_name())).unwrap();
+            let target = directory.path().join(entry.file_name());
+            if let Err(error) = std::fs::copy(entry.path(), target) {
+                assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{entry:?}: {error}");
+            }
         }
         directory
     }
