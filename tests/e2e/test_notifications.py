@@ -195,10 +195,10 @@ def test_secrets_are_never_shown(cluster, node, hook, tmp_path):
 def test_a_target_is_stored_encrypted_and_survives_a_secret_rotation(new_cluster, hook):
     (node,) = new_cluster(1).nodes
     target(node, "add", "kept", hook.url, "--auth-token", "hunter2")
-    assert not any(b"hunter2" in it.read_bytes() for it in (node.data_dir / "meta").rglob("*") if it.is_file())
 
     for variables in ({"QUORATE_CLUSTER__PREVIOUS_SECRET": node.cluster.secret}, {}):
         node.stop()
+        assert not any(b"hunter2" in it.read_bytes() for it in (node.data_dir / "meta").rglob("*") if it.is_file())
         node.write_config(secret=node.cluster.secret[::-1])
         node.variables = variables
         node.start(wait="ready")
