@@ -119,7 +119,7 @@ impl Derived {
 
     pub(super) fn of_object(row: &RowKey, stored: &ObjectRow, small_max: ByteCount) -> Self {
         let mut derived = Self { has_lifecycle: !stored.is_tombstone(), ..Self::default() };
-        derived.add_object(row, stored.object.as_ref(), stored.written(), small_max);
+        derived.add_object(row, stored.own_object(), stored.written(), small_max);
         derived
     }
 
@@ -167,7 +167,8 @@ impl Derived {
         self.total = forms.first().map(|form| (*form, object.size - saved));
         let saving = RowForm { class: object.class, ..RowForm::bare(RowKind::Saved) };
         self.saved = (saved > 0).then_some((saving, saved));
-        for form in forms.into_iter().filter(|form| form.kind != RowKind::Inline) {
+        let has_extents = |form: &RowForm| !matches!(form.kind, RowKind::Inline | RowKind::Empty);
+        for form in forms.into_iter().filter(has_extents) {
             self.add_body(row, form, written);
         }
         if let BodyLocation::Manifest(manifest) = &object.body {

@@ -58,10 +58,13 @@ pub(crate) enum RowKind {
     Corrupt,
     /// The bytes that compression saves, which the total of a version's other form omits.
     Saved,
+    /// An empty multipart object. Version 0.2.3 did not count these, so they need a total of their
+    /// own: deleting an uncounted one must not lower the total of other objects.
+    Empty,
 }
 
 impl RowKind {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Inline,
         Self::Attached,
         Self::Small,
@@ -74,11 +77,12 @@ impl RowKind {
         Self::Value,
         Self::Corrupt,
         Self::Saved,
+        Self::Empty,
     ];
 
     /// Returns whether a total of this kind counts object versions.
     pub(crate) fn is_version(self) -> bool {
-        self <= Self::Packed
+        self <= Self::Packed || self == Self::Empty
     }
 }
 
@@ -111,7 +115,7 @@ impl RowForm {
     }
 
     /// Returns the forms of a body. `small_max` is the size up to which bodies are replicated in
-    /// every class. A record that only points to a version row has no form.
+    /// every class.
     pub(crate) fn of_object(object: &StoredObject, small_max: ByteCount) -> Vec<Self> {
         let class = object.class;
         match &object.body {
@@ -120,6 +124,7 @@ impl RowForm {
             BodyLocation::Packed(body) => Self::of_extents(RowKind::Packed, class, &[body.pack]),
             BodyLocation::Manifest(list) => Self::of_extents(RowKind::Extents, class, list),
             BodyLocation::Extents(extents) => match &extents[..] {
+                [] => vec![Self { class, ..Self::bare(RowKind::Empty) }],
                 [only] if object.has_small_body(small_max) => {
                     let extent = ExtentForm::small(Medium::of(only.id));
                     vec![Self { kind: RowKind::Small, class, extent }]

@@ -346,9 +346,7 @@ impl Record for ObjectRow {
 
     /// Returns `false` for a record that points to a version row, because that row holds the data.
     fn brings_bytes(&self) -> bool {
-        let is_pointer =
-            |body: &BodyLocation| matches!(body, BodyLocation::Extents(all) if all.is_empty());
-        self.object.as_ref().is_some_and(|object| !is_pointer(&object.body))
+        self.own_object().is_some()
     }
 
     fn bucket_epoch(&self) -> Option<u64> {
@@ -357,6 +355,13 @@ impl Record for ObjectRow {
 }
 
 impl ObjectRow {
+    /// Returns the object, unless this record only points to a version row. The body alone cannot
+    /// decide this, because an empty multipart object has no extents either.
+    pub(crate) fn own_object(&self) -> Option<&StoredObject> {
+        let location = self.version_state.map(|state| state.location);
+        self.object.as_ref().filter(|_| location != Some(VersionLocation::OwnRow))
+    }
+
     /// Returns a tombstone for the given bucket and bucket epoch.
     pub(crate) fn tombstone(bucket: BucketId, bucket_epoch: u64) -> Self {
         let version = Version::unminted();
