@@ -70,22 +70,23 @@ def test_all_gateways_heed_a_number_of_objects(cluster, clients, bucket):
     until(lambda: not fits(clients[2], bucket, "other", b"x"), 20, lambda: "the quota is not kept")
 
 
+def upload_empty_part(s3, **where):
+    """Completes a multipart upload whose only part is empty."""
+    upload = {**where, "UploadId": s3.create_multipart_upload(**where)["UploadId"]}
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"")["ETag"]}
+    return s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+
+
 def test_an_empty_multipart_object_counts_once_as_a_current_or_noncurrent_version(cluster, s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     limit(cluster, bucket, "--max-objects", "3")
     where = {"Bucket": bucket, "Key": "empty"}
-
-    def upload_nothing():
-        upload = {**where, "UploadId": s3.create_multipart_upload(**where)["UploadId"]}
-        part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"")["ETag"]}
-        return s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})["VersionId"]
-
     versions = []
     for count in (1, 2, 3):
-        versions.append(upload_nothing())
+        versions.append(upload_empty_part(s3, **where)["VersionId"])
         wait_until_counted(cluster.nodes[0], bucket, f"in {count} object")
     with refused("QuotaExceeded", status=403):
-        upload_nothing()
+        upload_empty_part(s3, **where)
 
     # The object record now points to the row of the version that becomes current again.
     for count in (2, 1, 0):

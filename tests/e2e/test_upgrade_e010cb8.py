@@ -14,6 +14,7 @@ from prerequisites import former_binary
 from site_pair import eventually, read, report
 from test_fast_disks import held
 from test_members import Race, must_be_rare
+from test_quotas import upload_empty_part, wait_until_counted
 from test_upgrade_0e08512 import open_fixture
 from test_upgrade_e5f7cb7 import wait_for_requests
 from test_upgrade_hold import Ledger, await_state
@@ -89,3 +90,28 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
     race.must_be_right(first.s3())
     failures = [failure for load in loads for failure in load.failures]
     must_be_rare(failures + race.failures, sum(load.done for load in loads))
+
+
+@pytest.mark.upgrade("e010cb8")
+def test_uncounted_empty_objects_never_lower_the_count_of_others(new_cluster: Callable[..., Cluster]) -> None:
+    (node,) = new_cluster(1, binary=OLD_BINARY).nodes
+
+    def restart(binary: str) -> None:
+        node.stop()
+        node.binary = binary
+        node.start(wait="ready")
+
+    node.cli("upgrade", "hold")
+    node.s3().create_bucket(Bucket="counted")
+    node.s3().put_bucket_versioning(Bucket="counted", VersioningConfiguration={"Status": "Enabled"})
+    # The versions of one key share their totals.
+    where = {"Bucket": "counted", "Key": "key"}
+    node.s3().put_object(**where, Body=b"data")
+    versions = [upload_empty_part(node.s3(), **where)["VersionId"] for _ in range(3)]
+
+    restart(BINARY)
+    node.s3().delete_object(**where, VersionId=versions[0])
+    wait_until_counted(node, "counted", "4 B in 3 objects")
+
+    restart(OLD_BINARY)
+    wait_until_counted(node, "counted", "4 B in 1 object")
