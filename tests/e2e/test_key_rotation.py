@@ -15,6 +15,7 @@ from botocore.exceptions import ClientError
 from cluster import FEW_PARTITIONS, PATIENCE_SECONDS, until
 from content import KIB, MIB, data
 from kv import Kv
+from membership import kill_and_wait
 
 LEVELS = ["strong", "strict", "quorum", "all"]
 SIZES = {"inline": 100, "attached": 100 * KIB, "extent": MIB + 7}
@@ -127,8 +128,8 @@ def test_a_node_that_is_down_blocks_retirement_until_its_replicas_and_hints_are_
         s3.put_object(Bucket="sloppy", Key=key, Body=b"stale")
         assert kv.put("sloppy", key, b"before").status == 204
 
-    absent.kill()
-    until(lambda: "NODE_DOWN" in first.cli("status", check=False).stdout, PATIENCE_SECONDS, first.tail)
+    # A coordinator that still sees the node as up stores its hint only after a timeout, which can be after the rewrap.
+    kill_and_wait(absent)
     for key in keys[:6]:
         s3.put_object(Bucket="sloppy", Key=key, Body=b"hinted")
         assert kv.put("sloppy", key, b"hinted").status == 204
