@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 /// crate, and may import only strictly lower layers. The compiler enforces the order of the crates;
 /// this table also orders the modules inside them.
 const LAYERS: &[(&str, u32)] = &[
+    ("macros", 0),
     ("base/codec", 0),
     ("base/types", 1),
     ("base/causality", 2),

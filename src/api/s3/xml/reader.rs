@@ -93,13 +93,9 @@ pub(crate) fn parse(document: &[u8], root: &'static Schema) -> Result<Element, S
             Event::Text(text) => {
                 // Use XML 1.0 rules. XML 1.1 treats U+0085 and U+2028 as line breaks, but keys may
                 // contain them.
-                let text = text.xml10_content().map_err(|_| malformed())?;
-                push_text(&mut stack, &text)?;
+                push_text(&mut stack, &text.xml10_content())?;
             }
-            Event::CData(data) => {
-                let text = data.decode().map_err(|_| malformed())?;
-                push_text(&mut stack, &text)?;
-            }
+            Event::CData(data) => push_text(&mut stack, &data)?,
             Event::GeneralRef(reference) => {
                 let c = resolve(&reference).ok_or_else(malformed)?;
                 push_text(&mut stack, c.encode_utf8(&mut [0; 4]))?;
@@ -114,9 +110,8 @@ pub(crate) fn parse(document: &[u8], root: &'static Schema) -> Result<Element, S
     found.filter(|_| !unfinished).ok_or_else(malformed)
 }
 
-fn is_root_name(root: &Schema, name: &[u8]) -> bool {
-    name == root.name.as_bytes()
-        || ROOT_ALIASES.iter().any(|(own, alias)| *own == root.name && alias.as_bytes() == name)
+fn is_root_name(root: &Schema, name: &str) -> bool {
+    name == root.name || ROOT_ALIASES.iter().any(|(own, alias)| *own == root.name && *alias == name)
 }
 
 fn push_text(stack: &mut [(&Schema, Element)], text: &str) -> Result<(), S3Error> {
@@ -134,11 +129,11 @@ fn resolve(reference: &BytesRef<'_>) -> Option<char> {
         return Some(c);
     }
     match &**reference {
-        b"amp" => Some('&'),
-        b"lt" => Some('<'),
-        b"gt" => Some('>'),
-        b"quot" => Some('"'),
-        b"apos" => Some('\''),
+        "amp" => Some('&'),
+        "lt" => Some('<'),
+        "gt" => Some('>'),
+        "quot" => Some('"'),
+        "apos" => Some('\''),
         _ => None,
     }
 }

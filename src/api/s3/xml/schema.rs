@@ -61,16 +61,16 @@ impl Schema {
     /// unsupported one.
     pub(super) fn element(
         &self,
-        name: &[u8],
+        name: &str,
         mut siblings: impl Iterator<Item = &'static str>,
     ) -> Result<&'static Self, S3Error> {
         let elements = match self.content {
             ContentModel::Elements(elements) => elements,
             ContentModel::Text | ContentModel::Unsupported(_) => &[],
         };
-        let found = elements.iter().find(|element| element.name.as_bytes() == name);
+        let found = elements.iter().find(|element| element.name == name);
         let found = found.ok_or_else(|| {
-            let name: String = String::from_utf8_lossy(name).chars().take(NAME_CHARS_MAX).collect();
+            let name: String = name.chars().take(NAME_CHARS_MAX).collect();
             malformed(format!("unknown element {name} in {}", self.name))
         })?;
         if let ContentModel::Unsupported(remedy) = found.content {

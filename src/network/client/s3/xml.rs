@@ -68,7 +68,7 @@ fn parse(document: &[u8]) -> Option<XmlElement> {
                 if elements > ELEMENTS_MAX || stack.len() >= DEPTH_MAX {
                     return None;
                 }
-                let name = String::from_utf8(start.local_name().into_inner().to_vec()).ok()?;
+                let name = start.local_name().into_inner().to_owned();
                 stack.push(XmlElement { name, ..XmlElement::default() });
                 continue;
             }
@@ -78,8 +78,8 @@ fn parse(document: &[u8]) -> Option<XmlElement> {
                 parent.children.push(element);
                 continue;
             }
-            Event::Text(text) => text.xml10_content().ok()?,
-            Event::CData(data) => data.decode().ok()?,
+            Event::Text(text) => text.xml10_content(),
+            Event::CData(data) => data.into_inner(),
             Event::GeneralRef(reference) => resolve(&reference)?.into(),
             Event::DocType(_) | Event::Eof => return None,
             _ => continue,
@@ -93,6 +93,6 @@ fn parse(document: &[u8]) -> Option<XmlElement> {
 fn resolve(reference: &BytesRef<'_>) -> Option<String> {
     match reference.resolve_char_ref().ok()? {
         Some(character) => Some(character.to_string()),
-        None => resolve_xml_entity(&reference.decode().ok()?).map(str::to_owned),
+        None => resolve_xml_entity(reference).map(str::to_owned),
     }
 }
