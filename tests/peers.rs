@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -17,6 +16,7 @@ use quorate_base::env::{
 };
 use quorate_base::types::{ByteCount, NodeId};
 use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
+use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, ClusterSecret, FrameMetadata, Handler, HandlerError, LargeCallServer, Message,
     PeerError, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, RequestContext, ServiceId,
@@ -83,7 +83,7 @@ fn large_response(request: Message) -> Message {
     Message { body: request.body, attachment: pattern(5 << 20, request.attachment.len()) }
 }
 
-#[async_trait]
+#[boxed]
 impl Handler for TestHandler {
     async fn call(
         &self,

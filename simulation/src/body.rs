@@ -1,8 +1,8 @@
 //! In-memory request bodies for tests that do not depend on how a body is streamed.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
+use quorate_macros::boxed;
 
 /// A body that is available immediately. It reports a constant MD5, regardless of its content.
 pub struct ReadyBody(Option<Bytes>);
@@ -15,7 +15,7 @@ impl ReadyBody {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for ReadyBody {
     fn length(&self) -> Option<u64> {
         self.0.as_ref().map(|bytes| bytes.len() as u64)

@@ -186,7 +186,7 @@ impl TestCluster {
 
     async fn delete(&self) {
         let (node, request) = (self.node(1), DeletionRequest::default());
-        Box::pin(node.catalog.delete_object(&self.bucket, &self.key, request)).await.unwrap();
+        node.catalog.delete_object(&self.bucket, &self.key, request).await.unwrap();
     }
 
     async fn wait_until_all_space_is_freed(&self) {

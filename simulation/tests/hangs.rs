@@ -98,7 +98,7 @@ impl Harness {
     /// Asks node 2 for the obstacles to stopping a node.
     async fn obstacles(&self, number: u8) -> Vec<String> {
         let (node, nodes) = (self.node(2), BTreeSet::from([id(number)]));
-        let report = Box::pin(node.ok_to_stop(&nodes, &[])).await.unwrap();
+        let report = node.ok_to_stop(&nodes, &[]).await.unwrap();
         report.obstacles.into_iter().map(|it| it.code).collect()
     }
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_base::env::{Clock, Monotonic};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Gossip, Liveness};
+use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
     ServiceId, Transport,
@@ -29,7 +29,7 @@ struct CountingHandler {
     calls: Arc<AtomicU64>,
 }
 
-#[async_trait]
+#[boxed]
 impl Handler for CountingHandler {
     async fn call(
         &self,

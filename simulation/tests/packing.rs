@@ -208,7 +208,7 @@ impl TestCluster {
     async fn delete_version(&self, number: usize, version: Option<VersionId>) {
         let request = DeletionRequest { version, ..DeletionRequest::default() };
         let (node, bucket) = (self.node(), self.bucket());
-        Box::pin(node.catalog.delete_object(&bucket, &self.keys[number], request)).await.unwrap();
+        node.catalog.delete_object(&bucket, &self.keys[number], request).await.unwrap();
     }
 
     async fn read(

@@ -92,13 +92,10 @@ impl TestCluster {
                     let put = catalog.put_object(&bucket, key(number), object, always, &mut body);
                     Box::pin(put).await.map(drop)
                 }
-                None => Box::pin(catalog.delete_object(
-                    &bucket,
-                    &key(number),
-                    DeletionRequest::default(),
-                ))
-                .await
-                .map(drop),
+                None => catalog
+                    .delete_object(&bucket, &key(number), DeletionRequest::default())
+                    .await
+                    .map(drop),
             };
             let Err(error) = written else { break };
             assert!(attempt < 60, "{level}/{number}: {error}");

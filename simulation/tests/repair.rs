@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join;
 use quorate_base::causality::HybridTime;
@@ -22,6 +21,7 @@ use quorate_cluster::tables::{
     Inventory, Level, OperatorCommand, RedundancySummary, RepairSettings, ReplicationError, RowKey,
     RowWrite, TableId, WritePurpose, leaf_key,
 };
+use quorate_macros::boxed;
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
@@ -43,7 +43,7 @@ struct FencingBody {
     fencing_node: Arc<Node>,
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for FencingBody {
     fn length(&self) -> Option<u64> {
         self.body.length()

@@ -58,9 +58,7 @@ fn resync_keeps_an_expired_object_in_a_plain_backup() {
         send(&all[0], S3Request::bucket(Method::DELETE).query("lifecycle", "")).await;
 
         let services = all[0].services().unwrap();
-        Box::pin(services.replicator().unwrap().start_resync(BUCKET, &<_>::default()))
-            .await
-            .unwrap();
+        services.replicator().unwrap().start_resync(BUCKET, &<_>::default()).await.unwrap();
         sites.sleep(5).await;
 
         assert_eq!(all[0].client(0).s3("replica", object(Method::GET)).await.unwrap().body, "kept");
@@ -149,8 +147,7 @@ fn backup_has_not_caught_up_while_a_writing_site_is_silent() {
             sites.sleep(5).await;
             let (placements, replicator) =
                 (services.node().placements(), services.replicator().unwrap());
-            Box::pin(placements.replication_report(replicator, None)).await.unwrap().replications[0]
-                .caught_up
+            placements.replication_report(replicator, None).await.unwrap().replications[0].caught_up
         };
         assert!(has_caught_up().await);
 
@@ -259,7 +256,7 @@ fn assert_later_write_stays(earlier: S3Request) {
 
 async fn resync(site: &Site) {
     let replicator = site.services().unwrap().replicator().cloned().unwrap();
-    Box::pin(replicator.start_resync(BUCKET, &<_>::default())).await.unwrap();
+    replicator.start_resync(BUCKET, &<_>::default()).await.unwrap();
 }
 
 #[test]
@@ -408,7 +405,7 @@ fn backfill_of_a_known_version_leaves_a_plain_backup_alone() {
 async fn backup_state(site: &Site) -> serde_json::Value {
     let services = site.services().unwrap();
     let (placements, replicator) = (services.node().placements(), services.replicator().unwrap());
-    let report = Box::pin(placements.replication_report(replicator, None)).await.unwrap();
+    let report = placements.replication_report(replicator, None).await.unwrap();
     serde_json::to_value(&report.replications[0]).unwrap()
 }
 

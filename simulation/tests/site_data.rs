@@ -95,7 +95,7 @@ fn keys_of_all_kinds() -> Vec<(String, usize)> {
 async fn set_copies(site: &Site, copies: &[&str]) -> Result<()> {
     let copies = Some(copies.iter().map(ToString::to_string).collect());
     let request = SetPlacementRequest { copies, mode: None, stale_reads: Some(true) };
-    Box::pin(site.node()?.placements().configure_placement(BUCKET, request)).await?;
+    site.node()?.placements().configure_placement(BUCKET, request).await?;
     Ok(())
 }
 
@@ -572,7 +572,7 @@ fn only_an_older_release_switches_without_a_check() {
                 std::future::ready(Err::<(), _>(SiteError::Refused(reason.to_owned())))
             });
             let to = SwitchRequest { to: "west".to_owned(), ..<_>::default() };
-            let start = || Box::pin(node.placements().switch_home(BUCKET, kind, to.clone()));
+            let start = || node.placements().switch_home(BUCKET, kind, to.clone());
             let mut result = start().await;
             while result.as_ref().is_ok_and(|it| !it.finished) {
                 result = start().await;
@@ -638,7 +638,7 @@ async fn heal_with_wrong_and_right_data(pair: &Pair, west: &Site) -> Result<()> 
     let (mut damaged, mut next) = (Vec::<DamagedBody>::new(), Some(DataCursor::default()));
     while let Some(cursor) = next {
         let query = DataQuery { scope: scope.clone(), depth: CheckDepth::Bytes, cursor };
-        let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
+        let page = node.catalog.find_damaged_bodies(&bucket, &query).await?;
         damaged.extend(page.damaged);
         next = page.next;
     }
@@ -648,7 +648,7 @@ async fn heal_with_wrong_and_right_data(pair: &Pair, west: &Site) -> Result<()> 
     let receiver = node.catalog.replica_receiver(&bucket, &sender)?;
     let heal = async |data: Bytes| {
         let mut source = ReadyBody::new(data);
-        Box::pin(receiver.heal_body(body, ReplicaData::Attached(&mut source))).await
+        receiver.heal_body(body, ReplicaData::Attached(&mut source)).await
     };
     let forged = Bytes::from(vec![b'x'; 2_000]);
 

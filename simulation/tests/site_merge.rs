@@ -359,7 +359,7 @@ fn losing_write_with_a_customer_key_is_saved() {
             node.registry().bucket(&saved.saved_bucket).unwrap(),
             Key::new(saved.saved_key).unwrap(),
         );
-        let mut reader = Box::pin(node.catalog.get_object(&store, &key, None)).await.unwrap();
+        let mut reader = node.catalog.get_object(&store, &key, None).await.unwrap();
         let secret = WrappingKey::new([b'k'; 32]);
         node.catalog
             .open_key(&store, &key, &mut reader.head.encryption, Some(&secret))

@@ -77,7 +77,7 @@ impl Harness {
     }
 
     async fn obstacles(&self, via: u8, numbers: &[u8]) -> Vec<String> {
-        let report = Box::pin(self.node(via).ok_to_stop(&ids(numbers), &[])).await.unwrap();
+        let report = self.node(via).ok_to_stop(&ids(numbers), &[]).await.unwrap();
         assert_eq!(report.is_ok, report.obstacles.is_empty());
         report.obstacles.into_iter().map(|it| it.code).collect()
     }
@@ -107,7 +107,7 @@ impl Harness {
             }
             self.sleep(300).await;
         }
-        panic!("{:#?}", Box::pin(self.node(via).ok_to_stop(&ids(numbers), &[])).await);
+        panic!("{:#?}", self.node(via).ok_to_stop(&ids(numbers), &[]).await);
     }
 
     /// Stops the nodes, reads every object and writes more, and starts the nodes again.

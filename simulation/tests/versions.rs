@@ -656,9 +656,9 @@ fn undecided_write_from_before_versioning_does_not_replace_the_null_version() {
         let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
         assert_eq!(harness.size(0, "read", Some(VersionId::Null)).await, Some(100));
         let objects = ListObjects { prefix: "listed".into(), max: 9, ..<_>::default() };
-        Box::pin(catalog.list_objects(&harness.bucket, &objects)).await.unwrap();
+        catalog.list_objects(&harness.bucket, &objects).await.unwrap();
         let versions = ListVersions { prefix: "versions".into(), max: 9, ..<_>::default() };
-        Box::pin(catalog.list_versions(&harness.bucket, &versions)).await.unwrap();
+        catalog.list_versions(&harness.bucket, &versions).await.unwrap();
 
         others.iter().for_each(|other| network.heal(isolated, *other));
         harness.restart(2).await;

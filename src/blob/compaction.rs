@@ -23,6 +23,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use quorate_base::env::{Backlog, Monotonic, NextStep, Step, TaskHandle, Worker, blocking, log};
 use quorate_base::types::DiskId;
+use quorate_macros::boxed;
 use quorate_store::{
     CompactionLimits, CompactionStep, DiskSpace, SETTLED_DEAD_PERCENT, SegmentLog, StoreError,
 };
@@ -209,6 +210,7 @@ impl DiskCompactor {
 ///
 /// # Errors
 /// Returns an error if the free space cannot be measured.
+#[boxed]
 pub(super) async fn node_used_percent(context: &BlobContext) -> Result<u64, StoreError> {
     let segments = context.segments.clone();
     let space = blocking(&context.coordinator.context().tasks, move || segments.space()).await;

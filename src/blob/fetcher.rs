@@ -42,6 +42,7 @@ use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     DataPresence, KeyIntervals, ReadDetail, ReplicaSet, ReplicationError, TableId, scan_ranges,
 };
+use quorate_macros::boxed;
 use quorate_store::{
     Batch, Family, FamilyVersion, KeyRange, StoreError, Visit, has_unflagged_missing_extents,
 };
@@ -354,6 +355,7 @@ impl ExtentFetcher {
     ///
     /// # Errors
     /// Returns an error if the fetch queue cannot be read.
+    #[boxed]
     pub async fn recoverable_backlog_exceeds(
         &self,
         partition: Partition,
@@ -379,6 +381,7 @@ impl ExtentFetcher {
     /// Returns whether more than `tolerated` queued extents of `partition` satisfy the predicate
     /// `counts`. The predicate receives the reason why the extent's last fetch failed, if it
     /// failed.
+    #[boxed]
     async fn backlog_exceeds(
         &self,
         partition: Partition,

@@ -105,10 +105,11 @@ mod tests {
     use std::collections::VecDeque;
     use std::sync::Arc;
 
-    use async_trait::async_trait;
     use bytes::Bytes;
     use futures_util::FutureExt;
     use parking_lot::Mutex;
+
+    use quorate_macros::boxed;
 
     use super::{CreditSender, credit_limit, wait_for_credit};
     use crate::read_ahead::{ChunkReceiver, ChunkSender, ReadAhead, download_channel};
@@ -129,7 +130,7 @@ mod tests {
         }
     }
 
-    #[async_trait]
+    #[boxed]
     impl BulkSender for SentMessages {
         async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
             self.0.lock().push_back(Some(piece));
@@ -142,7 +143,7 @@ mod tests {
         }
     }
 
-    #[async_trait]
+    #[boxed]
     impl BulkReceiver for SentMessages {
         async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
             Ok(self.0.lock().pop_front().flatten())

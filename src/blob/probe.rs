@@ -20,6 +20,7 @@ use quorate_base::ring::{Layout, Reassignment};
 use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Level, ReadDetail, ReplicationError};
+use quorate_macros::boxed;
 use quorate_network::net::Message;
 use quorate_store::has_unflagged_missing_extents;
 
@@ -126,6 +127,7 @@ impl ExtentProber {
     /// # Errors
     /// Returns an error if the cluster is not initialized.
     #[doc(hidden)]
+    #[boxed]
     pub async fn reported_health(
         &self,
         extents: &[RoutedExtent],
@@ -161,6 +163,7 @@ impl ExtentProber {
     ///
     /// # Errors
     /// Returns an error if the cluster is not initialized.
+    #[boxed]
     pub async fn shares(
         &self,
         extent: ExtentRef,
@@ -191,6 +194,7 @@ impl ExtentProber {
     /// # Errors
     /// Returns an error if the fetch queue or an extent row cannot be read.
     #[doc(hidden)]
+    #[boxed]
     pub async fn queued_objects(
         &self,
         max: usize,

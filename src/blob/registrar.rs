@@ -40,6 +40,7 @@ use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::tables::{
     Outcome, ReadDetail, ReplicationError, RowKey, RowWrite, WritePurpose,
 };
+use quorate_macros::boxed;
 use quorate_store::{Batch, Family, StoreError, UnregisteredExtent};
 
 use super::context::BlobContext;
@@ -152,6 +153,7 @@ impl ExtentRegistrar {
     }
 
     /// Registers extents until a page has fewer than `page_min`, and returns the size of that page.
+    #[boxed]
     async fn register_pages(&self, page_min: usize) -> Result<usize, ReplicationError> {
         let (mut failed, mut first_error) = (BTreeSet::new(), None);
         loop {
@@ -388,6 +390,7 @@ impl ExtentRegistrar {
     ///
     /// # Errors
     /// Returns an error if local storage fails.
+    #[boxed]
     pub async fn delete_purged(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
         self.context.hook.delete_local_extent(extent, &mut batch);

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use quorate_base::codec::encode_format;
 use quorate_base::env::log;
 use quorate_cluster::tables::{Level, NewWrite, ReplicationError, RowKey};
+use quorate_macros::boxed;
 
 use super::context::BlobContext;
 use super::extent::{BlobWriteParams, ExtentRef, ObjectName, extent_row};
@@ -18,6 +19,7 @@ use super::extent_row::ExtentRow;
 ///
 /// # Errors
 /// Returns an error if the write does not reach a quorum of the row's replicas.
+#[boxed]
 pub(super) async fn free_extent(
     context: &BlobContext,
     row: &RowKey,

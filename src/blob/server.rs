@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::types::ExtentId;
+use quorate_macros::boxed;
 use quorate_network::net::{BulkStream, HandlerError, Message};
 use quorate_store::StoreError;
 
@@ -47,6 +48,7 @@ impl BlobServer {
     /// # Errors
     /// Returns an error if the request is malformed or needs a stream, or if the node is shutting
     /// down.
+    #[boxed]
     pub async fn serve_call(&self, request: Message) -> Result<Message, HandlerError> {
         let rejected = |reason: String| HandlerError::Refused(reason);
         let decoded = decode_message(&request.body).map_err(|error| rejected(error.to_string()))?;
@@ -98,6 +100,7 @@ impl BlobServer {
     /// # Errors
     /// Returns an error if the request is malformed or the transfer fails. The error aborts the
     /// stream.
+    #[boxed]
     pub async fn serve_bulk(&self, header: Bytes, stream: BulkStream) -> Result<(), HandlerError> {
         let request =
             decode_message(&header).map_err(|error| HandlerError::Refused(error.to_string()))?;

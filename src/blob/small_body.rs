@@ -24,6 +24,7 @@ use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::tables::{Fanout, Payload, WriteAnswer, WriteResponse};
+use quorate_macros::boxed;
 use quorate_network::net::Message;
 
 use super::context::BlobContext;
@@ -98,6 +99,7 @@ pub(super) enum PlaceBy {
 ///
 /// # Errors
 /// Returns an error if fewer replicas stored the body than the consistency level requires.
+#[boxed]
 pub(super) async fn put_small_body(
     context: &Arc<BlobContext>,
     late_permits: &Arc<Semaphore>,

@@ -29,6 +29,7 @@ use futures_util::stream::StreamExt;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::ExtentId;
 use quorate_cluster::tables::ReplicationError;
+use quorate_macros::boxed;
 
 use super::context::BlobContext;
 use super::erasure::StripeEncoder;
@@ -95,6 +96,7 @@ impl BlobWriter {
     ///
     /// # Errors
     /// Returns an error if fewer than a quorum of replicas remain.
+    #[boxed]
     pub async fn push(&mut self, mut bytes: Bytes) -> Result<(), BlobError> {
         while !bytes.is_empty() {
             if self.pending.is_empty() && bytes.len() >= CHUNK_BYTES {
@@ -121,6 +123,7 @@ impl BlobWriter {
     ///
     /// # Errors
     /// Returns an error if any extent did not reach its quorum.
+    #[boxed]
     pub async fn finish(mut self) -> Result<Vec<ExtentRef>, BlobError> {
         self.seal_all().await?;
         while let Some(at) = self.written.iter().position(|extent| self.is_at_risk(extent)) {

@@ -10,7 +10,7 @@ use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::Partition;
-use quorate_base::types::{ByteCount, boxed_future, with_names};
+use quorate_base::types::{ByteCount, with_names};
 use quorate_blob::Blobs;
 use quorate_cluster::tables::{
     ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record,
@@ -162,7 +162,7 @@ impl Catalog {
         match self.coordinator.write(row, write(bucket)?).await {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
-                let fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
+                let fresh = self.registry.refresh_bucket(bucket).await?;
                 let is_subscribed =
                     fresh.settings.records_changes() && !has_bug("blind-write-when-subscribed");
                 if row.table == TableId::Objects

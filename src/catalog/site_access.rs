@@ -9,6 +9,7 @@ use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
     NewRow, ReadDetail, RowKey, RowToChange, ScanEntry, ScanQuery, ScanVisibility, TableId, era_of,
 };
+use quorate_macros::boxed;
 use quorate_registry::settings::{ChangeSource, SiteAccess, SubscriptionId};
 use quorate_registry::{BucketRecord, shards};
 
@@ -86,6 +87,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if this site still stores the bucket, or too few replicas respond.
+    #[boxed]
     pub async fn purge_page(
         &self,
         bucket: &BucketRecord,

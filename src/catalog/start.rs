@@ -8,6 +8,7 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::Worker;
 use quorate_blob::{Blobs, ExtentRow};
 use quorate_cluster::tables::{Coordinator, Repair, Tables};
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message};
 use quorate_registry::Registry;
 
@@ -125,6 +126,7 @@ impl Catalog {
     /// # Errors
     /// Returns a [`HandlerError`] if the request cannot be decoded or the response cannot be
     /// encoded.
+    #[boxed]
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         if let Ok(key_request) = decode_message::<KeyRequest>(&request.body) {
             let reply = encode_message(&self.key_rotation().serve_key_request(key_request).await);

@@ -25,6 +25,7 @@ use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{CatalogLimits, GcSettings};
 use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig};
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
+use quorate_macros::boxed;
 use quorate_network::http::{Environment, Proxies, Server, Tls, router};
 use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
 use quorate_registry::Target;
@@ -109,6 +110,7 @@ pub struct ServeOptions {
 /// # Errors
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
+#[boxed]
 pub async fn serve(mut options: ServeOptions) -> anyhow::Result<()> {
     options.config.check()?;
     options.config = options.config.with_memory_shares();

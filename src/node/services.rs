@@ -4,13 +4,13 @@
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
-use async_trait::async_trait;
 use axum::body::Body;
 use http::{Request, Response};
 
 use quorate_admin::admin_api::{AdminToken, routes_with};
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
+use quorate_macros::boxed;
 use quorate_network::client::outbound::{Connector, HyperConnector, OutboundBody, boxed_body};
 use quorate_network::http::{Limits, router};
 use quorate_sync::bucket_import::Importer;
@@ -154,7 +154,7 @@ impl Services {
 /// The health checks of a node without listeners, which consider only the registry.
 struct RegistryHealth(Arc<Node>);
 
-#[async_trait]
+#[boxed]
 impl Health for RegistryHealth {
     fn is_ready(&self) -> bool {
         self.0.registry().unready().is_none()

@@ -25,6 +25,7 @@ use quorate_cluster::tables::{
     LocalStatus, NodeContext, PeerView, Repair, RepairSettings, Replica, ReplicaParts,
     ReplicationError, ReplicationFactorRange, TableId, Timeouts,
 };
+use quorate_macros::boxed;
 use quorate_network::http::Tls;
 use quorate_network::net::{LargeCallServer, Transport};
 use quorate_registry::{Registry, RegistryCache, SecretBox};
@@ -185,6 +186,7 @@ impl StoredState {
     /// # Errors
     /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
     /// than the one that the peers last saw.
+    #[boxed]
     pub async fn lay(mut environment: NodeEnvironment) -> Result<Self, StartError> {
         let (disk, entropy) = (Arc::clone(&environment.disk), Arc::clone(&environment.entropy));
         let identity = blocking(&environment.tasks, move || Identity::start(&disk, &*entropy))
@@ -325,6 +327,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns a [`StartError`] if the on-disk state cannot be recovered.
+    #[boxed]
     pub async fn start(
         settings: NodeSettings,
         stored_state: StoredState,
@@ -485,6 +488,7 @@ impl Node {
 
     /// Flushes pending commits and checkpoints the segment logs. Call this after the listeners have
     /// stopped.
+    #[boxed]
     pub async fn stop(&self) {
         if let Err(error) = self.coordinator.replica().flush().await {
             log::error!(%error, "failed to flush pending commits during shutdown");

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 
 use super::entries::EntryKey;
 use super::error::RegistryError;
@@ -41,6 +42,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket does not exist, and
     /// [`RegistryError::Unavailable`] if too many members are down.
+    #[boxed]
     pub async fn set_owner(
         &self,
         bucket: &BucketRecord,

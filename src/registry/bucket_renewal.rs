@@ -1,6 +1,7 @@
 //! The replacement of a bucket's local ID, with which a site forgets a copy that it has deleted.
 
 use quorate_base::types::BucketId;
+use quorate_macros::boxed;
 
 use super::error::RegistryError;
 use super::records::BucketRecord;
@@ -18,6 +19,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::BucketChanging`] if this site stores the bucket, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn renew_bucket_id(&self, bucket: &BucketRecord) -> Result<BucketId, RegistryError> {
         let row = self.active_bucket_row(&bucket.name, bucket.id)?;
         if row.settings.site_access != SiteAccess::Absent {

@@ -6,6 +6,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, TableId};
+use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
 use super::entries::EntryKey;
@@ -26,6 +27,7 @@ pub(crate) const NEWER_KEYS: &str =
 
 impl Registry {
     /// Applies a change to `bucket` and returns the updated bucket.
+    #[boxed]
     pub(super) async fn change_bucket(
         &self,
         change: RegistryRequest,
@@ -51,6 +53,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket does not exist. Returns
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a member's
     /// release does not support the setting.
+    #[boxed]
     pub async fn change_settings(
         &self,
         bucket: &BucketRecord,
@@ -128,6 +131,7 @@ impl Registry {
     /// Returns [`RegistryError::Unversionable`] if the bucket's level is not `strong`, and
     /// [`RegistryError::NoSuchBucket`] if the bucket does not exist. Returns
     /// [`RegistryError::Unavailable`] if so many members are down that some key may lack a quorum.
+    #[boxed]
     pub async fn set_versioning(
         &self,
         bucket: &BucketRecord,

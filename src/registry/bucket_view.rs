@@ -1,14 +1,13 @@
 //! The registry's responses to anti-entropy: where sloppy buckets are stored, and the transfer of
 //! bucket epochs to a joining replica.
 
-use async_trait::async_trait;
-
 use quorate_base::causality::HybridTime;
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::{BucketView, SloppyBuckets, TableId};
+use quorate_macros::boxed;
 
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
@@ -28,7 +27,7 @@ impl Registry {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BucketView for Registry {
     async fn sloppy_buckets(
         &self,

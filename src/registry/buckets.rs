@@ -12,6 +12,7 @@ use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Coordinator, Level, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
+use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
@@ -151,6 +152,7 @@ impl Registry {
     /// Returns [`RegistryError::BucketOwned`] or [`RegistryError::BucketTaken`] if the name is in
     /// use, and [`RegistryError::Unversionable`] if object lock is requested at a level other than
     /// `strong`. Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn create_bucket(
         &self,
         mut params: CreateBucket,
@@ -270,6 +272,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and
     /// [`RegistryError::Unavailable`] if the change does not reach this node in time.
     #[doc(hidden)]
+    #[boxed]
     pub async fn refresh_bucket(
         &self,
         bucket: &BucketRecord,

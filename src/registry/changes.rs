@@ -17,6 +17,7 @@ use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::tables::{
     Coordinator, Level, Outcome, StoredValues, TableId, max_registry_staleness,
 };
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
 
 use super::buckets::CreateBucket;
@@ -224,6 +225,7 @@ async fn call_peer_with_timeout<A: DeserializeOwned>(
 impl Registry {
     /// Applies a change. The first request to a restarted coordinator fails at once with an unknown
     /// outcome, so it is repeated if that is safe. Only a success then settles the outcome.
+    #[boxed]
     pub(super) async fn change(
         &self,
         request: RegistryRequest,
@@ -411,6 +413,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the request cannot be decoded or the response cannot be encoded.
+    #[boxed]
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let request = decode_message::<RegistryRequest>(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 
 use super::error::RegistryError;
 use super::records::BucketName;
@@ -44,6 +45,7 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, if an upgrade is
     /// held, or if a member's release does not support compression.
     #[doc(hidden)]
+    #[boxed]
     pub async fn set_compression(
         &self,
         bucket: &BucketName,
@@ -74,6 +76,6 @@ impl Registry {
         {
             return Ok(());
         }
-        Box::pin(self.set_compression(bucket, CompressionMode::Off)).await
+        self.set_compression(bucket, CompressionMode::Off).await
     }
 }

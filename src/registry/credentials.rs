@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_base::env::{Entropy, UnixMillis};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{TableId, Version};
+use quorate_macros::boxed;
 
 use super::changes::{RegistryReply, RegistryRequest};
 use super::documents::is_document_row;
@@ -35,6 +36,7 @@ impl Registry {
     /// Returns [`RegistryError::CredentialExists`] if the ID is in use, [`RegistryError::Refused`]
     /// if the supplied values are invalid, and [`RegistryError::Unavailable`] if the metadata
     /// voters have no quorum.
+    #[boxed]
     pub async fn create_credential(
         &self,
         name: &str,
@@ -119,6 +121,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist,
     /// [`RegistryError::Refused`] for the root credential, and [`RegistryError::Unavailable`] if
     /// the metadata voters have no quorum.
+    #[boxed]
     pub async fn rotate_secret(&self, existing: &Credential) -> Result<Credential, RegistryError> {
         if existing.owner.0 == ROOT_OWNER_ID {
             let reason = "cannot rotate the root credential, because its secret is set whenever \
@@ -154,6 +157,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist. Returns
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a member's
     /// release does not support quotas.
+    #[boxed]
     pub async fn set_quota(&self, access_key_id: &str, quota: Quota) -> Result<(), RegistryError> {
         // Removing a quota is safe with members of any release.
         if !quota.is_none() {
@@ -182,10 +186,11 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
         // An account whose row was encrypted with a lost secret could otherwise never have users again.
         // The same applies to the name of a document.
-        Box::pin(self.complete_account_log(access_key_id)).await?;
+        self.complete_account_log(access_key_id).await?;
         let row = self.cache.credential_row(access_key_id);
         let is_lost = (account_of_row(access_key_id).is_some() || is_document_row(access_key_id))
             && row.is_none_or(|row| self.cache.complete_secret(&row).is_none());
@@ -203,6 +208,7 @@ impl Registry {
     }
 
     /// Deletes any row of the credentials table, including the rows of named keys.
+    #[boxed]
     pub(super) async fn delete_credential_row(&self, id: &str) -> Result<(), RegistryError> {
         let access_key_id = id.to_owned();
         self.change(RegistryRequest::DeleteCredential { access_key_id }).await?;

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
+use quorate_macros::boxed;
 
 use super::entries::{EntryDigest, has_writer};
 use super::error::RegistryError;
@@ -61,6 +62,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[doc(hidden)]
+    #[boxed]
     pub async fn store_deleted_credentials(
         &self,
         deleted: DeletedCredentials,

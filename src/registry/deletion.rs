@@ -19,6 +19,7 @@ use quorate_base::env::{NextStep, Step, Worker, deadline_in, log, probe};
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Level, Outcome, ReplicationError, TableId};
+use quorate_macros::boxed;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
 use super::changes::RegistryRequest;
@@ -52,6 +53,7 @@ impl Registry {
     /// [`RegistryError::Unavailable`] if too many members are down. All members must be up if the
     /// bucket has a sloppy level, or if it had one and its replicas have not been verified in sync
     /// since.
+    #[boxed]
     pub async fn delete_bucket(&self, bucket: &BucketRecord) -> Result<(), RegistryError> {
         if let Some(link) = self.site_link()?
             && link.prepare_deletion(bucket).await? == DeletingSite::Remote
@@ -136,6 +138,7 @@ impl Registry {
         }
     }
 
+    #[boxed]
     pub(super) async fn is_empty(&self, row: &BucketRow) -> Result<bool, RegistryError> {
         let mut level = row.level;
         if row.may_be_under_replicated() {

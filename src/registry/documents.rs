@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, TableId};
+use quorate_macros::boxed;
 
 use super::entries::EntryKey;
 use super::error::RegistryError;
@@ -207,6 +208,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn remove_document(&self, name: &str) -> Result<bool, RegistryError> {
         match self.delete_credential_row(&format!("{ROW_PREFIX}{name}")).await {
             Err(RegistryError::NoSuchCredential) => Ok(false),

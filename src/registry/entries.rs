@@ -16,6 +16,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Record};
+use quorate_macros::boxed;
 
 use super::cache::RegistryCache;
 use super::error::RegistryError;
@@ -396,11 +397,12 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn committed_entry(&self, key: &EntryKey) -> Result<StoredEntry, RegistryError> {
         match key {
             EntryKey::Credential(id) => {
                 self.refresh_row(&self.new_credential(id, "")?).await?;
-                Box::pin(self.complete_account_log(id)).await?;
+                self.complete_account_log(id).await?;
             }
             EntryKey::Bucket(name) => {
                 self.refresh_row(&self.blank_bucket_row(name)).await?;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::{Level, Record};
+use quorate_macros::boxed;
 
 use super::buckets::CreateBucket;
 use super::entries::{BucketEntry, CredentialEntry, Entry, EntryKey, RowVersion, combine_settings};
@@ -28,6 +29,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Superseded`] if the row has another version, and
     /// [`RegistryError::BucketNotEmpty`] if a bucket with data would have to be deleted.
+    #[boxed]
     pub async fn swap_entry(
         &self,
         key: &EntryKey,

@@ -27,6 +27,7 @@ use quorate_cluster::tables::{
     Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
     UndecidedRows, WritePurpose,
 };
+use quorate_macros::boxed;
 use quorate_store::FamilyVersion;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
@@ -484,6 +485,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if the peer does not respond or storage fails.
+    #[boxed]
     pub async fn agrees_with(&self, peer: NodeId) -> Result<bool, RegistryError> {
         self.exchange_all(peer).await?;
         let layout = self.coordinator.layout()?;

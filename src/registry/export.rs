@@ -15,6 +15,7 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Entropy, blocking};
 use quorate_cluster::membership::facts::CURRENT_REVISION;
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 
 use super::entries::{Entry, EntryKey};
 use super::error::RegistryError;
@@ -220,6 +221,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if the passphrase is too short, or if this node's replica may be stale.
+    #[boxed]
     pub async fn export(&self, passphrase: Option<&str>) -> Result<ExportFile, ExportError> {
         if let Some(reason) = self.unready() {
             return Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into());
@@ -277,6 +279,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if the file is corrupt, or if no given secret decrypts it.
+    #[boxed]
     pub async fn open_export(
         &self,
         file: &ExportFile,

@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +23,7 @@ use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::tables::{LossRecorder, ReplicationError, RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_store::{Batch, Family, RowUpdate};
 
 use super::records::BucketRecord;
@@ -230,6 +230,7 @@ impl Registry {
     /// # Errors
     /// Returns an error if the metadata store cannot be written.
     #[doc(hidden)]
+    #[boxed]
     pub async fn record_lost_majority(
         &self,
         layout: &Layout,
@@ -265,7 +266,7 @@ impl Registry {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl LossRecorder for Registry {
     async fn record_discarded(&self, row: &RowKey) -> Result<(), ReplicationError> {
         if row.table.is_index() && self.unready().is_some() {

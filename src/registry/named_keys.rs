@@ -18,6 +18,7 @@ use quorate_base::cipher::WrappingKey;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
@@ -170,6 +171,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a
     /// member's release does not support encryption.
+    #[boxed]
     pub async fn encrypt_all(&self) -> Result<(), RegistryError> {
         self.require(Feature::StorageClasses, "encryption")?;
         let supplied = Some((ENCRYPT_ALL_MARKER.to_owned(), self.generate_secret()));
@@ -185,6 +187,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn encrypt_as_asked(&self) -> Result<(), RegistryError> {
         match self.delete_credential_row(ENCRYPT_ALL_MARKER).await {
             Err(RegistryError::NoSuchCredential) => Ok(()),
@@ -233,6 +236,7 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] if the key must be created and the metadata voters
     /// have no quorum.
     #[doc(hidden)]
+    #[boxed]
     pub async fn default_key(&self) -> Result<NamedKey, RegistryError> {
         let name = KeyName::default_key();
         if let Some(key) = self.newest_key(&name) {
@@ -256,6 +260,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::CredentialExists`] if the key already exists, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn create_key(&self, name: &KeyName) -> Result<NamedKey, RegistryError> {
         match self.newest_key(name) {
             Some(_) => Err(RegistryError::CredentialExists),
@@ -268,6 +273,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if the key does not exist, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn rotate_key(&self, name: &KeyName) -> Result<NamedKey, RegistryError> {
         match self.newest_key(name) {
             Some(_) => self.create_generation(name).await,
@@ -300,6 +306,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the peer does not respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), RegistryError> {
         if peer != self.coordinator.context().node {
             self.exchange_all(peer).await?;

@@ -3,6 +3,7 @@
 
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::TableId;
+use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
 use super::entries::EntryKey;
@@ -27,6 +28,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchCredential`] if the account has no root credential, and
     /// [`RegistryError::Refused`] if a limit is invalid. Returns [`RegistryError::Unavailable`] if
     /// the metadata voters have no quorum, or if a member's release does not support rate limits.
+    #[boxed]
     pub async fn change_rate_limits(
         &self,
         owner: &OwnerId,

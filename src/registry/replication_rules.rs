@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
+use quorate_macros::boxed;
 
 use super::settings::{
     BucketSettings, Purpose, ReplicationRule, Subscription, SubscriptionId, SubscriptionRules,
@@ -18,6 +19,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Refused`] if there are rules and versioning is suspended, and the
     /// errors of [`Registry::change_settings_fenced`].
+    #[boxed]
     pub async fn set_replication(
         &self,
         bucket: &BucketRecord,
@@ -55,6 +57,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the errors of [`Registry::change_settings_fenced`].
+    #[boxed]
     pub async fn request_resync(
         &self,
         bucket: &BucketRecord,

@@ -17,6 +17,7 @@ use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 
 use super::exchange::established_voters;
 use super::service::Registry;
@@ -30,6 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 impl Registry {
     /// Waits for a limited time until a restarted node has fetched the changes that it has missed.
     #[doc(hidden)]
+    #[boxed]
     pub async fn await_restart_sync(&self) {
         let clock = &*self.coordinator.context().clock;
         let deadline = deadline_in(clock, SYNC_WAIT);

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 
 use super::credentials::generate_credential;
 use super::deleted_credentials::grants_access;
@@ -258,6 +259,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Refused`] if the plan has conflicts or an entry is rejected, and
     /// [`RegistryError::Unavailable`] if the import must be run again.
+    #[boxed]
     pub async fn restore(&self, plan: &RestorePlan) -> Result<(), RegistryError> {
         if let Some(entry) = plan.conflicts().next() {
             let reason = format!("{entry} differs from the export");
@@ -266,7 +268,7 @@ impl Registry {
         self.require(Feature::Outbox, "the import of an export")?;
         for (base, entry) in &plan.writes {
             let key = entry.key();
-            let Err(error) = Box::pin(self.swap_entry(&key, *base, Some(entry))).await else {
+            let Err(error) = self.swap_entry(&key, *base, Some(entry)).await else {
                 continue;
             };
             let reason = format!("the import stopped at {key}, and can be run again: {error}");

@@ -10,6 +10,7 @@
 //!   configured secret and keeps its buckets.
 
 use quorate_cluster::tables::TableId;
+use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
 use super::credentials::check_credential;
@@ -42,6 +43,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Refused`] if the ID or secret is invalid, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn keep_root(
         &self,
         access_key_id: &str,
@@ -63,6 +65,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
     pub async fn end_former_roots(
         &self,
         access_key_id: &str,

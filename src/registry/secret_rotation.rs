@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::TableId;
+use quorate_macros::boxed;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
@@ -118,6 +119,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the node is unreachable or runs a release without
     /// secret rotation.
+    #[boxed]
     pub async fn secret_state_of(&self, node: NodeId) -> Result<SecretState, RegistryError> {
         if node == self.coordinator.context().node {
             return Ok(self.secret_state());
@@ -138,6 +140,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum. The call is
     /// safe to retry.
+    #[boxed]
     pub async fn rewrap_secrets(&self) -> Result<u64, RegistryError> {
         self.rewrap_row(ROTATION_MARKER_ID).await?;
         let mut rows = self.cache.live_rows();

@@ -17,6 +17,7 @@ use async_trait::async_trait;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 
 use super::entries::{Entry, EntryDigest, EntryKey, PortableRow, StoredEntry};
 use super::error::RegistryError;
@@ -129,6 +130,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the principal is unreachable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn refresh_entry(&self, key: &EntryKey) -> Result<(), RegistryError> {
         if !key.is_global() || has_bug("stale-site-skips-change") {
             return Ok(());

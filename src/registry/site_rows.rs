@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate_base::env::UnixMillis;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, Record};
+use quorate_macros::boxed;
 
 use super::credentials::generate_credential;
 use super::entries::{Manifest, PortableRow};
@@ -199,6 +200,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if no account has the key.
+    #[boxed]
     pub async fn disable_key_here(&self, access_key_id: &str) -> Result<(), RegistryError> {
         if self.credential(access_key_id).is_none()
             && self.cache.accounts_with_key(access_key_id).is_empty()

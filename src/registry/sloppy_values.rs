@@ -25,6 +25,7 @@ use quorate_base::ring::Layout;
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, ReplicaSet, StoredValues, TableId};
+use quorate_macros::boxed;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
@@ -96,6 +97,7 @@ impl Registry {
 
     /// Works like [`Registry::admit_sloppy_values`], but waits briefly for the mark.
     #[doc(hidden)]
+    #[boxed]
     pub async fn await_sloppy_values(&self, bucket: &BucketRecord) -> bool {
         let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, MARK_TIMEOUT);
@@ -185,7 +187,7 @@ impl Registry {
                 _ => return None,
             }
         };
-        Some(!Box::pin(coordinator.are_deleted(values, bucket.n.into())).await.unwrap_or(false))
+        Some(!coordinator.are_deleted(values, bucket.n.into()).await.unwrap_or(false))
     }
 
     /// Returns this node's values in a bucket, unless it still accepts writes from before `epoch`.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::membership::facts::{CURRENT_REVISION, ROLLBACK_REVISION_MIN};
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 
 use super::error::RegistryError;
 use super::service::Registry;
@@ -40,6 +41,7 @@ impl Registry {
     /// # Errors
     /// Returns the errors of [`Registry::change_document`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn hold_upgrade(&self, revision: u32) -> Result<(), RegistryError> {
         let change = |stored: &mut Option<UpgradeHold>| {
             let hold = stored.get_or_insert_default();
@@ -56,6 +58,7 @@ impl Registry {
     /// # Errors
     /// Returns the errors of [`Registry::change_document`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn finalize_upgrade(&self) -> Result<(), RegistryError> {
         let change = |stored: &mut Option<UpgradeHold>| {
             let finalized = stored.map_or(0, |it| it.finalized).max(CURRENT_REVISION);

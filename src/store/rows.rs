@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use quorate_macros::boxed;
+
 use super::commit_history::CommitHistory;
 use super::committer::{CommitLimits, CommitWait, Committer, ObservedRow};
 use super::driver;
@@ -79,6 +81,7 @@ impl Rows {
     ///
     /// # Errors
     /// Returns the errors of [`Rows::get`], or [`StoreError::Stopping`].
+    #[boxed]
     pub async fn fetch(&self, family: Family, key: &Bytes) -> Result<Option<Bytes>, StoreError> {
         match self.meta().get_cached(family, key)? {
             Cached::Known(value) => Ok(value),
@@ -249,6 +252,7 @@ impl Rows {
     ///
     /// # Errors
     /// Returns the outer errors of [`Rows::update`].
+    #[boxed]
     pub async fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         if batch.is_empty() {
             return Ok(());
@@ -262,6 +266,7 @@ impl Rows {
     ///
     /// # Errors
     /// Returns the outer errors of [`Rows::update`].
+    #[boxed]
     pub async fn barrier(&self) -> Result<(), StoreError> {
         self.inner.committer.wait_for_key_locks();
         let mut batch = Batch::new();

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use quorate_base::ring::Layout;
+use quorate_macros::boxed;
 
 use super::outlook::PlanPreview;
 use super::plan::{DangerPolicy, Plan};
@@ -73,6 +74,7 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Refused`] if no plan is running, or [`TopologyError::Dangerous`] if
     /// the cancellation has dangers that the caller did not accept.
+    #[boxed]
     pub async fn cancel_with(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
         let cancel = |layout: &Layout| {
             let plan = self.cancellation(layout)?;

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use quorate_base::reconfiguration::{SplitBuilder, SplitError};
 use quorate_base::ring::{Layout, LayoutDraft, MemberChange, Splits};
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 
 use super::outlook::PlanPreview;
 use super::plan::DangerPolicy;
@@ -56,6 +57,7 @@ impl Topology {
     ///
     /// # Errors
     /// Returns [`TopologyError::Refused`] if the ring cannot double now.
+    #[boxed]
     pub async fn stage_doubling(&self) -> Result<LayoutInfo, TopologyError> {
         let stage = |layout: &Layout| {
             self.doubled(layout)?;

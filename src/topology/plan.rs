@@ -13,6 +13,7 @@ use quorate_base::ring::{
 use quorate_base::types::{ByteCount, NodeId, Zone};
 use quorate_cluster::membership::{Feature, Liveness, PeerState, facts};
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 
 use super::doubling::doubling_advice;
 use super::outlook::PlanPreview;
@@ -269,6 +270,7 @@ impl Topology {
     ///
     /// # Errors
     /// Returns an error if a majority of the metadata voters is unavailable.
+    #[boxed]
     pub async fn clear_staged(&self) -> Result<LayoutInfo, TopologyError> {
         let clear = |layout: &Layout| {
             Ok(with_rebalance_change(layout, |rebalance| {

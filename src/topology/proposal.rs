@@ -13,6 +13,7 @@ use quorate_cluster::tables::{
     ChangeOutcome, NewRow, Outcome, ReadDetail, ReplicationError, RowContents, RowKey, RowToChange,
     TableId,
 };
+use quorate_macros::boxed;
 
 use super::record::LayoutRow;
 use super::service::Topology;
@@ -112,6 +113,7 @@ impl Topology {
     }
 
     /// Works like [`Topology::propose_layout`] for a successor that is already built.
+    #[boxed]
     pub(super) async fn propose(
         &self,
         layout: &Layout,

@@ -9,6 +9,7 @@ use quorate_base::ring::{Layout, MemberChange, Partition, Reassignment};
 use quorate_base::types::{ByteCount, NodeId, ReencodingProgress, Zone};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::ReplicaSet;
+use quorate_macros::boxed;
 
 use super::catch_up::is_rebalancing;
 use super::doubling::staged_doubling;
@@ -358,6 +359,7 @@ impl Topology {
     }
 
     /// Collects the transfer progress of all members, and of removed nodes that are still running.
+    #[boxed]
     pub async fn transfers(&self, layout: &Layout) -> Transfers {
         let mut responses = self.query_members(layout).await;
         let (mut nodes, mut silent) = (Vec::new(), Vec::new());

@@ -7,6 +7,7 @@ use quorate_base::env::deadline_in;
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{PeerState, facts};
+use quorate_macros::boxed;
 
 use super::plan::{StageRequest, StagedChange, has_startup_facts};
 use super::proposal::TopologyError;
@@ -22,6 +23,7 @@ impl Topology {
     /// Waits briefly for the nodes to add, because a node that just started takes a moment to
     /// appear in gossip.
     #[doc(hidden)]
+    #[boxed]
     pub async fn await_joining_nodes(&self, request: &StageRequest) {
         let clock = &self.coordinator.context().clock;
         let settle_time = self.membership.gossip().round_interval() * SERVER_SETTLE_ROUNDS;

@@ -194,8 +194,7 @@ impl Topology {
         for voter in voters {
             if missing > 0
                 && self.is_up(voter)
-                && (voter == self.me()
-                    || Box::pin(self.registry.agrees_with(voter)).await.unwrap_or(false))
+                && (voter == self.me() || self.registry.agrees_with(voter).await.unwrap_or(false))
             {
                 missing -= 1;
             }

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 
 use quorate_base::ring::{Layout, Partition, Reassignment};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 
 use super::service::Topology;
 
@@ -81,6 +82,7 @@ impl Topology {
 
     /// Queries the nodes that are joining or rebuilding, and caches their responses for
     /// [`Topology::uncounted`].
+    #[boxed]
     pub async fn survey_uncounted(&self, layout: &Layout) {
         let nodes = self.estimate_uncounted(layout).into_keys();
         let queries = nodes

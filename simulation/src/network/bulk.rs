@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_base::env::{Clock, Tasks};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_network::net::{
     BulkReceiver, BulkSender, BulkStream, HandlerError, PeerError, RequestContext, ServiceId,
 };
@@ -234,7 +234,7 @@ impl SimBulkSender {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BulkSender for SimBulkSender {
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
         assert!(
@@ -259,7 +259,7 @@ impl SimBulkReceiver {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BulkReceiver for SimBulkReceiver {
     async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
         if let Some(end) = &self.finished {

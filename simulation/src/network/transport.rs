@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, Shared, select};
 use parking_lot::Mutex;
 use quorate_base::env::{Clock, Monotonic, Tasks, timeout_at};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, FrameMetadata, Handler, HandlerError, LinkStats, Message, PeerError,
     RequestContext, ServiceId, SilenceDetector, Transport,
@@ -196,7 +196,7 @@ impl SimTransport {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Transport for SimTransport {
     async fn call(
         &self,

@@ -226,7 +226,7 @@ impl Client {
         let (bucket, position) = (self.bucket()?, self.begin(target, None));
         let request = DeletionRequest { version: target.1, ..DeletionRequest::default() };
         let key = &self.state.keys[target.0];
-        Box::pin(self.node.catalog.delete_object(&bucket, key, request)).await?;
+        self.node.catalog.delete_object(&bucket, key, request).await?;
         self.acknowledge(target, position);
         Ok(())
     }

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Clock, Entropy, Tasks};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Gossip, Liveness};
+use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, Handler, HandlerError, Message, PeerError, RequestContext, ServiceId, Transport,
 };
@@ -193,7 +193,7 @@ impl Peer {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Handler for Peer {
     async fn call(
         &self,

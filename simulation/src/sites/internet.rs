@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
@@ -16,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use quorate_base::env::Tasks;
+use quorate_macros::boxed;
 use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{
     Connector, DEFAULT_STALL_TIMEOUT, InvalidCa, Outbound, OutboundBody, full_body, read_body,
@@ -209,7 +209,7 @@ impl Connector for Uplink {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Outbound for Uplink {
     async fn send(
         &self,

@@ -15,7 +15,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -30,6 +29,7 @@ use quorate_catalog::{
     PutReceipt, VerifiedBody, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::{Level, OperatorCommand, Outcome, RepairSettings};
+use quorate_macros::boxed;
 use quorate_node::Node;
 use quorate_registry::settings::Tags;
 use quorate_registry::{
@@ -1132,7 +1132,7 @@ struct SlowBody {
     sleep: Duration,
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for SlowBody {
     fn length(&self) -> Option<u64> {
         None
@@ -1182,7 +1182,7 @@ fn extents_of_a_slow_upload_are_not_collected_as_orphans() {
 /// A body whose client disconnects after the given number of bytes.
 struct DisconnectingBody(u64);
 
-#[async_trait]
+#[boxed]
 impl BodySource for DisconnectingBody {
     fn length(&self) -> Option<u64> {
         None

@@ -47,7 +47,7 @@ impl TestCluster {
         let (node, started) = (self.node(via), self.world().time().elapsed());
         let request = ListObjects { max: 1_000, ..ListObjects::default() };
         for _ in 0..40 {
-            let page = Box::pin(node.catalog.list_objects(bucket, &request)).await.unwrap();
+            let page = node.catalog.list_objects(bucket, &request).await.unwrap();
             assert_eq!(page.entries.len(), count);
         }
         self.world().time().elapsed() - started

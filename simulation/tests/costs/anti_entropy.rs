@@ -380,7 +380,7 @@ fn indexes_remain_valid_after_the_ring_doubles() {
         harness.put(&bucket, 0..120, 1).await;
         harness.delete(&bucket, 100..120).await;
         let node = harness.node(0);
-        Box::pin(node.topology.stage_doubling()).await.unwrap();
+        node.topology.stage_doubling().await.unwrap();
         Box::pin(node.topology.commit(DangerPolicy::Refused)).await.unwrap();
         for prefix in [JOURNAL, TOMBSTONES] {
             assert!(!stored(harness, 0, Family::Local, prefix).is_empty());

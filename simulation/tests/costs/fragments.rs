@@ -65,8 +65,7 @@ fn with_objects(count: u32, test: impl AsyncFnOnce(&TestCluster, &[Object])) {
                 Box::pin(catalog.put_object(&bucket, key(number), new, always, &mut body))
                     .await
                     .unwrap();
-                let reader =
-                    Box::pin(catalog.get_object(&bucket, &key(number), None)).await.unwrap();
+                let reader = catalog.get_object(&bucket, &key(number), None).await.unwrap();
                 Object { reader, content: content.clone() }
             };
             let objects = join_all((0..count).map(upload)).await;

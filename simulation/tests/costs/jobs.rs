@@ -107,7 +107,10 @@ fn marker(number: usize) -> Vec<u8> {
 
 async fn delete_keys(harness: &TestCluster, bucket: &BucketRecord, keys: &[Key]) {
     for key in keys {
-        Box::pin(harness.node(0).catalog.delete_object(bucket, key, DeletionRequest::default()))
+        harness
+            .node(0)
+            .catalog
+            .delete_object(bucket, key, DeletionRequest::default())
             .await
             .unwrap();
     }

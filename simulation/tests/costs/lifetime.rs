@@ -42,7 +42,7 @@ fn lifetime(bytes: usize, bays: u8) -> Costs {
             // Concurrent seals would share the keys of their disk's log position.
             for number in 0..OBJECTS {
                 harness.put(&bucket, number..number + 1, bytes).await;
-                let reader = Box::pin(node.catalog.get_object(&bucket, &key(number), None)).await;
+                let reader = node.catalog.get_object(&bucket, &key(number), None).await;
                 let pieces: Vec<_> = reader.unwrap().read(0..u64::MAX).try_collect().await.unwrap();
                 assert_eq!(pieces.concat().len(), bytes);
             }

@@ -75,8 +75,7 @@ impl TestCluster {
         }
         let node = self.node(0);
         for number in 0..16 {
-            let reader =
-                Box::pin(node.catalog.get_object(bucket, &key(number), None)).await.unwrap();
+            let reader = node.catalog.get_object(bucket, &key(number), None).await.unwrap();
             let pieces: Vec<_> = reader.read(0..u64::MAX).try_collect().await.unwrap();
             assert!(pieces.concat() == vec![7; if number < 8 { SMALL } else { STREAMED }]);
         }

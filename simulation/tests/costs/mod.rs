@@ -121,9 +121,7 @@ impl TestCluster {
     async fn delete(&self, bucket: &BucketRecord, numbers: Range<u32>) {
         let catalog = &self.node(0).catalog;
         let delete = |number| async move {
-            Box::pin(catalog.delete_object(bucket, &key(number), DeletionRequest::default()))
-                .await
-                .unwrap();
+            catalog.delete_object(bucket, &key(number), DeletionRequest::default()).await.unwrap();
         };
         stream::iter(numbers).for_each_concurrent(16, delete).await;
     }

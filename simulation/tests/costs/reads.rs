@@ -47,7 +47,7 @@ pub(super) async fn objects(
         let (new, mut body) = (NewObject::default(), ReadyBody::new(content.clone()));
         let put = catalog.put_object(&bucket, key(number), new, WriteCondition::Always, &mut body);
         Box::pin(put).await.unwrap();
-        let reader = Box::pin(catalog.get_object(&bucket, &key(number), None)).await.unwrap();
+        let reader = catalog.get_object(&bucket, &key(number), None).await.unwrap();
         objects.push(Object { reader, content: content.clone() });
     }
     harness.sleep(2).await;

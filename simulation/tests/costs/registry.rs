@@ -38,11 +38,7 @@ fn add_users(account: &mut AccountEdit<'_>, numbers: Range<u32>) -> Result<(), I
 
 async fn new_account(harness: &TestCluster) -> OwnerId {
     let given = Some(("ADMIN".to_owned(), "a secret".to_owned()));
-    Box::pin(harness.node(0).registry().create_credential("admin", given))
-        .await
-        .unwrap()
-        .owner
-        .clone()
+    harness.node(0).registry().create_credential("admin", given).await.unwrap().owner.clone()
 }
 
 async fn create_users(harness: &TestCluster, owner: &OwnerId, numbers: Range<u32>) {
@@ -97,13 +93,11 @@ fn a_large_account_is_exported_whole_and_deleted_with_its_log() {
             (registry.account(&owner).unwrap(), registry.export(None).await.unwrap());
         assert!(live_slots() > 1);
 
-        Box::pin(registry.delete_credential("ADMIN")).await.unwrap();
+        registry.delete_credential("ADMIN").await.unwrap();
         assert_eq!(live_slots(), 0);
 
         let entries = registry.open_export(&file, None, None).await.unwrap();
-        Box::pin(registry.restore(&registry.plan_restore(entries, OnConflict::Refuse)))
-            .await
-            .unwrap();
+        registry.restore(&registry.plan_restore(entries, OnConflict::Refuse)).await.unwrap();
         let after = registry.account(&owner).unwrap();
         assert!(after.identities(IdentityKind::User).eq(before.identities(IdentityKind::User)));
         assert!(after.custom_policies().eq(before.custom_policies()));

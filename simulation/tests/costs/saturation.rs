@@ -136,7 +136,7 @@ impl Run {
         let rules = format!(
             "<NotificationConfiguration><QueueConfiguration><Queue>{}</Queue>\
              <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>",
-            Box::pin(node.registry().add_target(target)).await.unwrap().arn()
+            node.registry().add_target(target).await.unwrap().arn()
         );
         let request = S3Request::bucket(Method::PUT).query("notification", "").bytes(rules);
         self.send(&client, "subscribed", request).await;

@@ -75,7 +75,7 @@ fn listing_corrects_a_replica_that_missed_a_creation_and_an_abort() {
         let aborted = create(harness, &bucket, 0).await;
         harness.sleep(1).await;
         harness.cluster.world().network().set_deaf(harness.cluster.founders()[2], 1_000);
-        Box::pin(node.catalog.uploads().abort(&bucket, &key(0), aborted)).await.unwrap();
+        node.catalog.uploads().abort(&bucket, &key(0), aborted).await.unwrap();
         let open = create(harness, &bucket, 1).await;
 
         assert_eq!(list(harness, &bucket, 2).await, [open]);

@@ -104,7 +104,7 @@ impl Servers {
     async fn verify(&self, key: &Key, size: usize) {
         let node = self.node();
         let bucket = node.registry().bucket(BUCKET).unwrap();
-        let reader = Box::pin(node.catalog.get_object(&bucket, key, None)).await.unwrap();
+        let reader = node.catalog.get_object(&bucket, key, None).await.unwrap();
         let chunks: Vec<_> = reader.read(0..u64::MAX).try_collect().await.unwrap();
         assert!(chunks.concat() == content(key, size), "{key} has changed");
     }

@@ -39,7 +39,7 @@ fn resync_hides_an_expired_object_only_if_it_expired_before_the_rule() {
 async fn resync(pair: &Pair) -> Result<Vec<&'static str>> {
     let (services, west) = (pair.all.clusters[0].services()?, &pair.all.clusters[1]);
     let replicator = services.replicator().context("no replicator")?;
-    Box::pin(replicator.start_resync(BUCKET, &<_>::default())).await?;
+    replicator.start_resync(BUCKET, &<_>::default()).await?;
     pair.sleep(10).await;
     let mut current = Vec::new();
     for key in ["deleted", "expired"] {

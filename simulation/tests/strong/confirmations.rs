@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use http::{Request, Response};
 use parking_lot::Mutex;
 
@@ -11,6 +10,7 @@ use quorate_catalog::{
     DeletionRequest, NewEncryption, NewObject, ReplicationStatus, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{Connector, InvalidCa, Outbound, OutboundBody, full_body};
 use quorate_registry::identities::Secret;
@@ -42,7 +42,7 @@ struct Destination {
     requests: Arc<Mutex<Vec<String>>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Outbound for Destination {
     async fn send(
         &self,
@@ -78,10 +78,10 @@ impl Source {
         };
         let (node, url) = (harness.node(1), "http://127.0.0.1:9000".parse().unwrap());
         let target = Target { s3: Some(remote), ..Target::new("copy", url) };
-        Box::pin(node.registry().add_target(target)).await.unwrap();
+        node.registry().add_target(target).await.unwrap();
         let rule = ReplicationRule { enabled: true, delete_markers: true, ..<_>::default() };
         let rules = BTreeMap::from([("copy".to_owned(), vec![rule])]);
-        let bucket = Box::pin(node.registry().set_replication(&harness.bucket, &rules)).await;
+        let bucket = node.registry().set_replication(&harness.bucket, &rules).await;
         let destination = Destination { script, requests: Arc::default() };
         for node in [1, 2, 3].map(|number| harness.node(number)) {
             let replicator = Replicator::new(node.catalog.clone(), Arc::new(destination.clone()));
@@ -151,9 +151,7 @@ fn deletion_stays_pending_after_a_404_without_an_error_code() {
         assert_eq!(source.put(NewObject::default()).await, Some(ReplicationStatus::Completed));
         let (node, bucket, name) = (source.harness.node(1), &source.bucket, key("k"));
 
-        Box::pin(node.catalog.delete_object(bucket, &name, DeletionRequest::default()))
-            .await
-            .unwrap();
+        node.catalog.delete_object(bucket, &name, DeletionRequest::default()).await.unwrap();
         source.harness.sleep(5).await;
 
         let id = bucket.settings.subscriptions.iter().next().unwrap().id;
@@ -166,8 +164,7 @@ fn encrypted_object_is_not_sent_to_a_store_that_does_not_encrypt() {
     with_cluster(98, Level::Strong, |harness| async move {
         let source = Source::start(harness, plain_store).await;
         let (node, name, method) = (source.harness.node(1), key("k"), NewEncryption::Cluster);
-        let encryption =
-            Box::pin(node.catalog.new_encryption(&source.bucket, &name, &method)).await;
+        let encryption = node.catalog.new_encryption(&source.bucket, &name, &method).await;
         let object =
             NewObject { encryption: Some(Box::new(encryption.unwrap())), ..<_>::default() };
 

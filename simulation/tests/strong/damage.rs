@@ -38,7 +38,7 @@ async fn damaged_extents(harness: &TestCluster, number: u8) -> usize {
 }
 
 async fn obstacles(harness: &TestCluster, number: u8) -> Vec<String> {
-    let report = Box::pin(harness.node(number).ok_to_stop(&[id(number)].into(), &[])).await;
+    let report = harness.node(number).ok_to_stop(&[id(number)].into(), &[]).await;
     report.unwrap().obstacles.into_iter().map(|it| it.code).collect()
 }
 

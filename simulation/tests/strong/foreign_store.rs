@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use http::{Method, Request, Response};
 
 use quorate_base::env::Workers;
 use quorate_catalog::{ListEntry, ListObjects, ObjectRecord, WriteCondition};
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{Connector, InvalidCa, Outbound, OutboundBody, full_body};
 use quorate_registry::identities::Secret;
@@ -57,7 +57,7 @@ impl Store {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Outbound for Store {
     async fn send(
         &self,
@@ -102,7 +102,7 @@ async fn add_target(harness: &TestCluster) {
     };
     let target =
         Target { s3: Some(remote), ..Target::new("old", "http://127.0.0.1:9000".parse().unwrap()) };
-    Box::pin(harness.node(1).registry().add_target(target)).await.unwrap();
+    harness.node(1).registry().add_target(target).await.unwrap();
 }
 
 /// An import whose scan has not started yet.
@@ -144,7 +144,7 @@ impl Import {
         let (node, bucket, mut keys) = (self.harness.node(1), self.bucket(), Vec::new());
         let mut request = ListObjects { max: 1, ..ListObjects::default() };
         loop {
-            let page = Box::pin(node.catalog.list_objects(&bucket, &request)).await.unwrap();
+            let page = node.catalog.list_objects(&bucket, &request).await.unwrap();
             for entry in page.entries {
                 let ListEntry::Object(record) = entry else { panic!("a prefix was listed") };
                 keys.push(record.key.as_str().to_owned());
@@ -174,7 +174,7 @@ fn import_keeps_the_unlisted_objects_that_it_served() {
         let import = Import::start(harness, Store::Finite).await;
         import.head("a/small").await;
         import.head("a/large").await;
-        let loss = Box::pin(import.importers[1].loss(&import.bucket())).await.unwrap();
+        let loss = import.importers[1].loss(&import.bucket()).await.unwrap();
         assert!(loss.keys.iter().any(|key| key == "a/large"), "{loss:?}");
 
         assert_eq!(import.scan().await.state, ImportPhase::Finished);
@@ -192,7 +192,7 @@ fn import_from_a_store_that_hides_keys_waits_for_the_operator() {
         let status = import.scan().await;
 
         assert!(status.obstacle().is_some_and(|it| it.contains("report/page")), "{status:?}");
-        assert!(!Box::pin(import.importers[1].loss(&import.bucket())).await.unwrap().complete);
+        assert!(!import.importers[1].loss(&import.bucket()).await.unwrap().complete);
         import.head("a/small").await;
         Box::pin(import.importers[1].finish(&import.bucket())).await.unwrap();
         assert_eq!(import.scan().await.state, ImportPhase::Finished);
@@ -240,7 +240,7 @@ fn verification_reports_each_difference_once() {
         }
         let rule = ReplicationRule { enabled: true, delete_markers: true, ..<_>::default() };
         let (node, rules) = (harness.node(1), BTreeMap::from([("old".to_owned(), vec![rule])]));
-        Box::pin(node.registry().set_replication(&harness.bucket, &rules)).await.unwrap();
+        node.registry().set_replication(&harness.bucket, &rules).await.unwrap();
         let replicator = Arc::new(Replicator::new(node.catalog.clone(), Arc::new(Store::Finite)));
 
         replicator.verify_replicas("tests", VerifyReplicasRequest::default()).unwrap();
@@ -255,7 +255,7 @@ fn verification_reports_each_difference_once() {
         let state = Box::pin(other.report(None)).await.unwrap().replications.remove(0);
         assert_eq!(state.condition, ReplicationCondition::Differs, "{state:?}");
         assert!(state.last_error.unwrap().contains("2 differences"));
-        let resynced = Box::pin(other.start_resync("tests", &<_>::default())).await.unwrap();
+        let resynced = other.start_resync("tests", &<_>::default()).await.unwrap();
         assert_eq!(resynced.replications[0].condition, ReplicationCondition::Differs);
     });
 }

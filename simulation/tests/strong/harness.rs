@@ -4,7 +4,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt};
@@ -13,6 +12,7 @@ use quorate_catalog::{
     BodyError, BodyMd5, BodySource, CatalogError, NewObject, VerifiedBody, WriteCondition,
 };
 use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_macros::boxed;
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
@@ -35,7 +35,7 @@ impl TextBody {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for TextBody {
     fn length(&self) -> Option<u64> {
         self.0.as_ref().map(|bytes| bytes.len() as u64)

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join;
 
@@ -13,6 +12,7 @@ use quorate_catalog::{
     BodyError, BodySource, DeletionRequest, ListUploads, OriginObject, VerifiedBody, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, SubscriptionRules};
 
@@ -34,12 +34,12 @@ async fn set_imports(harness: &TestCluster, origins: &[&str]) -> Arc<BucketRecor
 async fn copy(harness: &TestCluster, bucket: &BucketRecord, name: &str) -> bool {
     let object = OriginObject::listed(6, "etag".to_owned(), UnixMillis(1_000));
     let (node, key, mut body) = (harness.node(3), key(name), TextBody::new("origin"));
-    Box::pin(node.catalog.store_imported(bucket, &key, object, &mut body)).await.unwrap()
+    node.catalog.store_imported(bucket, &key, object, &mut body).await.unwrap()
 }
 
 async fn delete(harness: &TestCluster, bucket: &BucketRecord, name: &str) {
     let (node, key) = (harness.node(2), key(name));
-    Box::pin(node.catalog.delete_object(bucket, &key, DeletionRequest::default())).await.unwrap();
+    node.catalog.delete_object(bucket, &key, DeletionRequest::default()).await.unwrap();
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn copy_in_flight_at_the_end_of_the_import_is_rejected() {
 /// A body that yields one byte every 20 seconds. A space ends a part.
 struct SlowBody(Arc<dyn Clock>, std::str::Bytes<'static>);
 
-#[async_trait]
+#[boxed]
 impl BodySource for SlowBody {
     fn length(&self) -> Option<u64> {
         None
@@ -104,9 +104,7 @@ fn copy_outlasts_the_purge_lag() {
             let listed = OriginObject::listed(10, "etag-2".to_owned(), UnixMillis(1_000));
             let object = OriginObject { parts: vec![4, 6], ..listed };
             let mut body = SlowBody(Arc::clone(&node.environment().clock), "slow origin".bytes());
-            Box::pin(uploads.import_in_chunks(&bucket, &key(name), object, &mut body))
-                .await
-                .unwrap()
+            uploads.import_in_chunks(&bucket, &key(name), object, &mut body).await.unwrap()
         };
         let deletion = async {
             harness.sleep(5).await;

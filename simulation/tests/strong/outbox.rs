@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use quorate_catalog::{
@@ -14,6 +13,7 @@ use quorate_catalog::{
 };
 use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::settings::{
     EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
 };
@@ -35,7 +35,7 @@ struct Target {
     events: Mutex<Vec<(String, EventKind, u64)>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Target {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         if self.is_down.load(Ordering::Relaxed) || request.key.as_str().starts_with("poison") {
@@ -91,7 +91,7 @@ async fn set_rules(harness: &TestCluster, rules: Vec<(String, SubscriptionRules)
 async fn replicate(harness: &TestCluster) -> Result<Arc<BucketRecord>, RegistryError> {
     let rule = ReplicationRule { enabled: true, delete_markers: true, ..<_>::default() };
     let (node, rules) = (harness.node(1), BTreeMap::from([("t".to_owned(), vec![rule])]));
-    Box::pin(node.registry().set_replication(&harness.bucket, &rules)).await
+    node.registry().set_replication(&harness.bucket, &rules).await
 }
 
 async fn replication_status(harness: &TestCluster, name: &str) -> Option<ReplicationStatus> {
@@ -113,7 +113,7 @@ async fn put(harness: &TestCluster, via: u8, name: &str, size: usize) {
 
 async fn delete(harness: &TestCluster, name: &str) {
     let (node, bucket, key) = (harness.node(2), current_bucket(harness), key(name));
-    Box::pin(node.catalog.delete_object(&bucket, &key, DeletionRequest::default())).await.unwrap();
+    node.catalog.delete_object(&bucket, &key, DeletionRequest::default()).await.unwrap();
 }
 
 fn rows_in(harness: &TestCluster, family: Family) -> usize {
@@ -339,14 +339,14 @@ fn void_deletion_of_a_version_has_no_event() {
         let tasks = Arc::clone(&node.environment().tasks);
         let deletion = async move {
             let request = DeletionRequest { version, ..DeletionRequest::default() };
-            drop(Box::pin(node.catalog.delete_object(&deleted, &key("k"), request)).await);
+            drop(node.catalog.delete_object(&deleted, &key("k"), request).await);
         };
         tasks.spawn("deletion", Box::pin(deletion)).detach();
         harness.sleep(20).await;
         assert!(harness.cluster.node(id(3)).is_none());
         // Any change of the current version makes the interrupted deletion void.
         let keep = Arc::new(|settings: &ObjectSettings| Ok(settings.clone()));
-        Box::pin(catalog.change_object_settings(&bucket, &key("k"), version, keep)).await.unwrap();
+        catalog.change_object_settings(&bucket, &key("k"), version, keep).await.unwrap();
         target.set_down(false);
         harness.sleep(30).await;
 
@@ -414,7 +414,7 @@ fn replication_is_refused_if_versioning_was_suspended_in_the_meantime() {
     with_cluster(88, Level::Strong, |harness| async move {
         let node = harness.node(1);
         for versioning in [Versioning::Enabled, Versioning::Suspended] {
-            Box::pin(node.registry().set_versioning(&harness.bucket, versioning)).await.unwrap();
+            node.registry().set_versioning(&harness.bucket, versioning).await.unwrap();
         }
         harness.sleep(5).await;
 

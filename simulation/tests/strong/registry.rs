@@ -116,7 +116,7 @@ fn default_key_is_created_although_the_change_coordinator_has_just_died() {
         let registry = harness.node(2).registry().clone();
         harness.isolate(1);
 
-        let key = Box::pin(registry.default_key()).await;
+        let key = registry.default_key().await;
 
         assert_eq!(key.map(|it| it.generation), Ok(1), "the first encrypted write fails");
     });

@@ -215,7 +215,7 @@ fn write_continues_in_a_new_voter_configuration() {
                 Box::pin(harness.put(1, "k", "text", WriteCondition::Always)).await
             };
 
-            let results = join(write, Box::pin(node.coordinator.begin_voter_config())).await;
+            let results = join(write, node.coordinator.begin_voter_config()).await;
 
             assert!(matches!(results, (Ok(_), Ok(_))), "after {millis} ms: {results:?}");
         }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::{join, join_all};
 use http::{Request, Response};
 use parking_lot::Mutex;
 use quorate_base::env::Workers;
 use quorate_catalog::{NewObject, WriteCondition};
 use quorate_cluster::tables::{Level, Outcome};
+use quorate_macros::boxed;
 use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{
     Connector, InvalidCa, Outbound, OutboundBody, full_body, read_body,
@@ -54,7 +54,7 @@ impl Connector for Port {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Outbound for Port {
     async fn send(
         &self,

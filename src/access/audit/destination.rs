@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 
 use quorate_base::env::{Clock, Monotonic, NextStep, Step, Worker, log, metrics};
 use quorate_base::types::{ExponentialBackoff, counted};
+use quorate_macros::boxed;
 
 /// Maximum size of a batch in bytes. A longer line forms a batch of its own.
 const BATCH_BYTES_MAX: usize = 1_000_000;
@@ -192,6 +193,7 @@ impl Destination {
     }
 
     /// Delivers lines until the queue is empty. The caller must limit the time that this takes.
+    #[boxed]
     pub async fn flush(&self) {
         loop {
             match self.deliver().await {

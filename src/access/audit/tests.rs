@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::Either;
@@ -11,6 +10,8 @@ use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+
+use quorate_macros::boxed;
 
 use super::redaction::{redact_path, redact_query, redact_url};
 use super::{
@@ -26,7 +27,7 @@ struct MemorySink {
     error: Arc<Mutex<Option<SinkError>>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Sink for MemorySink {
     fn label(&self) -> &'static str {
         "file"

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 
+use quorate_macros::boxed;
+
 use crate::audit::{self, Api};
 use crate::identity_providers::Federation;
 use quorate_base::env::log::{self, Instrument as _};
@@ -120,6 +122,7 @@ impl IamFrontend {
         Box::pin(self.respond(request, id).instrument(span)).await
     }
 
+    #[boxed]
     async fn respond(&self, request: Request<Body>, id: String) -> Response<Body> {
         let clock = &self.shared.config.clock;
         let started = clock.monotonic();

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use super::ldap::LdapDirectory;
 use super::oidc::{CodeFlow, Issuer};
 
@@ -38,6 +40,7 @@ impl Federation {
     ///
     /// # Errors
     /// Returns a description of the first issuer whose last refresh failed.
+    #[boxed]
     pub async fn refresh_issuers(&self) -> Result<(), String> {
         let mut refreshes = Vec::new();
         for issuer in &self.issuers {
@@ -54,6 +57,7 @@ impl Federation {
     ///
     /// # Errors
     /// Returns the reason why the last check failed.
+    #[boxed]
     pub async fn check_directory(&self) -> Result<(), String> {
         let Some(directory) = &self.directory else { return Ok(()) };
         directory.check_if_due().await;

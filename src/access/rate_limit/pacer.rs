@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 
+use quorate_macros::boxed;
 use quorate_network::http::Slot;
 
 use quorate_base::env::timeline::{self, Resource, Wait};
@@ -77,6 +78,7 @@ impl Pacer {
     }
 
     /// Waits until `bytes` more bytes may be transferred.
+    #[boxed]
     pub async fn pass(&mut self, mut bytes: u64) {
         while bytes > 0 {
             let granted = poll_fn(|context| self.poll_piece(context, bytes)).await;

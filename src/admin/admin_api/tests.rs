@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::Router;
 use axum::body::Body;
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
+
+use quorate_macros::boxed;
 
 use super::{
     AdminError, AdminToken, BucketInfo, BytesReport, ClusterControl, ClusterStatus,
@@ -30,7 +31,7 @@ fn not_found<T>(what: &str) -> Result<T, AdminError> {
     Err(AdminError::new(ErrorKind::NotFound, format!("not found: {what}")))
 }
 
-#[async_trait]
+#[boxed]
 impl ClusterControl for FakeCluster {
     async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError> {
         let nodes = (1..=request.expect).map(|i| format!("n{i}")).collect();

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use quorate_access::audit::{self, Api};
 use quorate_base::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
 use quorate_catalog::Catalog;
+use quorate_macros::boxed;
 use quorate_network::http::admission::PermitPool;
 use quorate_network::http::{Caller as Peer, LongLived};
 use quorate_network::signature::{
@@ -88,6 +89,7 @@ impl MinioAdminFrontend {
     }
 
     /// Handles one request, and converts any error into an error response.
+    #[boxed]
     pub async fn handle(&self, request: Request<Body>) -> Response<Body> {
         audit::note(|event| event.api = Api::MinioAdmin);
         let id = format!("{:016X}", self.config.entropy.next_u64());

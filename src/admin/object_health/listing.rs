@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_base::env::deadline_in;
 use quorate_blob::Availability;
 use quorate_catalog::{InspectError, ObjectAtRisk, ShardCursor};
+use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, ShardId};
 
 use super::monitor::ObjectMonitor;
@@ -98,6 +99,7 @@ impl ListPage {
 
 impl ObjectMonitor {
     /// Examines objects starting at the query's cursor, and returns one page of matching objects.
+    #[boxed]
     pub async fn list(&self, query: ListQuery) -> ListPage {
         let ListQuery { buckets, at_least, cursor: start } = query;
         let deadline = deadline_in(self.clock(), PAGE_TIME);

@@ -16,6 +16,7 @@ use quorate_blob::ObjectName;
 use quorate_catalog::Catalog;
 use quorate_cluster::membership::{Gossip, Liveness};
 use quorate_cluster::tables::ReplicationError;
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
 use quorate_registry::{LossRecords, ShardId};
 
@@ -127,6 +128,7 @@ impl ObjectMonitor {
     /// # Errors
     /// Returns an error if the cluster is not initialized, or if this node's loss records cannot be
     /// read.
+    #[boxed]
     pub async fn gather(&self, evidence: Evidence) -> Result<ClusterObjects, ReplicationError> {
         let layout = self.catalog.coordinator().layout()?;
         let request = Request::Report { evidence };
@@ -165,6 +167,7 @@ impl ObjectMonitor {
     ///
     /// # Errors
     /// Returns the same errors as [`ObjectMonitor::gather`].
+    #[boxed]
     pub async fn gather_cached(&self) -> Result<ClusterObjects, ReplicationError> {
         let mut cached = self.cached.lock().await;
         let now = self.clock().monotonic();
@@ -180,6 +183,7 @@ impl ObjectMonitor {
     ///
     /// # Errors
     /// Returns an error if this node cannot store the acknowledgement.
+    #[boxed]
     pub async fn acknowledge(&self, known: &ClusterObjects) -> Result<(), ReplicationError> {
         let mut losses = known.losses.clone();
         losses.acknowledge_shards();
@@ -208,7 +212,7 @@ impl ObjectMonitor {
         let transport = &**self.catalog.coordinator().transport();
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
         let service = (peer, OBJECT_HEALTH_SERVICE);
-        let mut call = Box::pin(call_large(transport, self.clock(), service, message, deadline));
+        let mut call = call_large(transport, self.clock(), service, message, deadline);
         // A status request must not wait out the timeout of a node whose failure it could report.
         let response = loop {
             let check = deadline_in(self.clock(), LIVENESS_INTERVAL);
@@ -241,6 +245,7 @@ impl ObjectMonitor {
     ///
     /// # Errors
     /// Returns a [`HandlerError`] if the request is malformed or a storage operation fails.
+    #[boxed]
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let failed = |error: &dyn std::fmt::Display| HandlerError::Failed(error.to_string());
         let request = decode_message(&request.body)

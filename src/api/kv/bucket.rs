@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_network::signature::RequestParts;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketName, CreateBucket, OwnerId, Registry, RegistryError};
@@ -17,6 +18,7 @@ use super::route::BASE;
 ///
 /// # Errors
 /// Returns `bucket_exists` if the name belongs to another account or to a bucket of another mode.
+#[boxed]
 pub(super) async fn create(
     registry: &Registry,
     (name, owner, level): (&str, &OwnerId, Level),

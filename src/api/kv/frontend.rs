@@ -18,6 +18,7 @@ use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate_catalog::{BucketTraffic, Catalog, CatalogError, KV_VALUE_MAX, KvChange, KvTags};
 use quorate_cluster::tables::{Level, Outcome};
+use quorate_macros::boxed;
 use quorate_network::http::admission::Permit;
 use quorate_network::http::{Caller, Limits};
 use quorate_network::signature::{
@@ -297,6 +298,7 @@ impl KvFrontend {
         Ok(bucket::create(self.shared.catalog.registry(), settings, &parts).await?.map(Body::from))
     }
 
+    #[boxed]
     async fn run(&self, request: AuthorizedRequest, body: Body) -> HttpResult {
         let (call, parts) = (self.call(&request)?, &request.request_parts);
         let operation = request.route.operation;
@@ -357,6 +359,7 @@ impl KvFrontend {
     }
 
     /// Serves a read or a scan with the parameter `wait`.
+    #[boxed]
     async fn wait(&self, request: AuthorizedRequest) -> HttpResult {
         let AuthorizedRequest { route, request_parts: parts, bucket, caller, .. } = &request;
         let (call, wait) = (self.call(&request)?, request::wait(parts)?);

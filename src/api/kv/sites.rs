@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::{Request, Response};
 
+use quorate_macros::boxed;
 use quorate_network::signature::percent;
 use quorate_sync::sites::{
     ClientApi, Forwarded, PlacementError, Placements, RequestClass, RoutedRequest,
@@ -23,6 +24,7 @@ fn bucket_of(path: &str) -> Option<String> {
 
 impl KvFrontend {
     /// Serves a request here, or forwards it to the home of its bucket.
+    #[boxed]
     pub async fn route_between_sites(
         &self,
         placements: &Placements,

@@ -172,7 +172,7 @@ impl S3Frontend {
     {
         let request = request.map(Body::new);
         let response = match self.shared.placements.get().filter(|it| it.is_active()) {
-            Some(placements) => boxed_future(|| self.route_between_sites(placements, request)),
+            Some(placements) => self.route_between_sites(placements, request),
             None => self.serve_here(request),
         };
         response.await

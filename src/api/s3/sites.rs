@@ -10,6 +10,7 @@ use http::Method;
 use http::request::Parts;
 use parking_lot::Mutex;
 
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_sync::sites::{
     ClientApi, Forwarded, PlacementError, Placements, RequestClass, RoutedRequest,
@@ -140,6 +141,7 @@ impl S3Frontend {
     }
 
     /// Serves a request here, or forwards it to the site that must serve it.
+    #[boxed]
     pub(super) async fn route_between_sites(
         &self,
         placements: &Placements,
@@ -163,7 +165,7 @@ impl S3Frontend {
             Ok(None) => {
                 let reply = self.serve_here(request).await;
                 if reply.status().is_success() {
-                    Box::pin(placements.echo_write(&routed)).await;
+                    placements.echo_write(&routed).await;
                 }
                 Ok(reply)
             }

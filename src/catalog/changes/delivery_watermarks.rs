@@ -17,6 +17,7 @@ use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError};
+use quorate_macros::boxed;
 use quorate_registry::settings::{Subscription, SubscriptionId};
 use quorate_registry::{BucketRecord, call_peer};
 
@@ -67,6 +68,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
     #[doc(hidden)]
+    #[boxed]
     pub async fn delivery_watermarks(&self) -> Result<DeliveryWatermarks, CatalogError> {
         let (coordinator, context) = (&self.coordinator, self.coordinator.context());
         let (layout, started) = (coordinator.layout()?, context.clock.wall());

@@ -6,6 +6,7 @@ use quorate_base::env::log;
 use quorate_base::types::{BucketId, Key};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Coordinator, Outcome};
+use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, KeyName, NamedKey, Registry};
 
 use super::error::EncryptionError;
@@ -48,6 +49,7 @@ impl Catalog {
     /// Returns [`EncryptionError::NoSuchKey`] if the named key does not exist. Returns
     /// [`CatalogError::Unavailable`] if a member does not support encryption, or if the cluster has
     /// no key yet and cannot create one.
+    #[boxed]
     pub async fn new_encryption(
         &self,
         bucket: &BucketRecord,
@@ -197,6 +199,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an [`EncryptionError`] if the master key is missing, wrong or unavailable.
+    #[boxed]
     pub async fn open_key(
         &self,
         bucket: &BucketRecord,

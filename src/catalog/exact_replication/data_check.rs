@@ -13,6 +13,8 @@ use futures_util::future::try_join_all;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::jobs::Pace;
@@ -206,6 +208,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the records cannot be read.
     #[doc(hidden)]
+    #[boxed]
     pub async fn find_damaged_bodies(
         &self,
         bucket: &BucketRecord,
@@ -282,7 +285,7 @@ impl Catalog {
         extents: &[RoutedExtent],
     ) -> Result<Vec<Availability>, CatalogError> {
         let (prober, n) = (self.blobs.prober(), usize::from(bucket.n));
-        let health = Box::pin(prober.reported_health(extents, n, bucket.level)).await?;
+        let health = prober.reported_health(extents, n, bucket.level).await?;
         // A corrupt replica counts as readable until its repair has failed, which is no evidence.
         let states = extents.iter().zip(health).map(|(routed, health)| {
             match health.available < routed.extent.code.map_or(1, |code| code.data()) {
@@ -358,7 +361,7 @@ impl Catalog {
         detail: ReadDetail,
     ) -> Result<Option<(LocalBody, Bytes)>, CatalogError> {
         let (key, version) = (wanted.key.clone(), wanted.version);
-        let rows = Box::pin(self.read_version_rows(bucket, (&key, version), detail)).await?;
+        let rows = self.read_version_rows(bucket, (&key, version), detail).await?;
         let Some((name, contents)) = rows.found else { return Ok(None) };
         let own_row = rows.row.map(|_| version_row(bucket, &key, name));
         let Some(object) = contents.object else { return Ok(None) };
@@ -378,7 +381,7 @@ impl Catalog {
         body: &DamagedBody,
     ) -> Result<bool, CatalogError> {
         let version = (&body.key, body.version);
-        let rows = Box::pin(self.read_version_rows(bucket, version, ReadDetail::Record)).await?;
+        let rows = self.read_version_rows(bucket, version, ReadDetail::Record).await?;
         Ok(rows.found.is_some_and(|(_, contents)| contents.object.is_some()))
     }
 
@@ -427,7 +430,7 @@ impl Catalog {
         body: &LocalBody,
     ) -> Result<bool, CatalogError> {
         let mut encryption = own_encryption(&body.object);
-        match Box::pin(self.open_key(bucket, &body.key, &mut encryption, None)).await {
+        match self.open_key(bucket, &body.key, &mut encryption, None).await {
             Err(CatalogError::Encryption(error)) if !error.is_transient() => Ok(true),
             result => result.map(|()| false),
         }
@@ -459,7 +462,7 @@ impl Catalog {
         let (extents, base) = match &body.object.body {
             BodyLocation::Inline { .. } => {
                 let (version, detail) = ((&body.key, body.version), ReadDetail::RecordAndBytes);
-                let rows = Box::pin(self.read_version_rows(bucket, version, detail)).await?;
+                let rows = self.read_version_rows(bucket, version, detail).await?;
                 return match rows.found.and_then(|(_, contents)| contents.omitted_inline()) {
                     Some(_) => Err(CatalogError::BytesUnavailable { reason: "it is lost".into() }),
                     None => Ok(()),

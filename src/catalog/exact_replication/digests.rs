@@ -10,6 +10,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::records::ObjectRecord;
 use crate::rows::{OutboxRow, VersionId, VersionName, Withdrawal};
@@ -242,6 +244,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn scan_digests(
         &self,
         bucket: &BucketRecord,
@@ -259,7 +262,7 @@ impl Catalog {
                 after_version: page.next.as_ref().map(|it| VersionId::Named(it.name)),
                 max: PAGE_VERSIONS,
             };
-            let listing = Box::pin(self.list_versions(bucket, &request)).await?;
+            let listing = self.list_versions(bucket, &request).await?;
             for entry in listing.entries {
                 let VersionEntry::Version(version) = entry else { continue };
                 let (head, is_null) = (&version.head, version.id == VersionId::Null);
@@ -286,6 +289,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn scan_entry_digests(
         &self,
         bucket: &BucketRecord,
@@ -312,6 +316,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn entry_statuses(
         &self,
         bucket: &BucketRecord,
@@ -336,6 +341,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn version_statuses(
         &self,
         bucket: &BucketRecord,
@@ -356,6 +362,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn is_expiry_marker(
         &self,
         bucket: &BucketRecord,

@@ -15,6 +15,8 @@
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 
+use quorate_macros::boxed;
+
 use crate::body::BodySource;
 use crate::body::checksum::{ChecksumAlgorithm, ChecksumHasher};
 use crate::encryption::{Encryption, MasterKeyRef};
@@ -115,6 +117,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns the error of `may_read`, or an error if the data cannot be read at present.
+    #[boxed]
     pub async fn serve_body_piece(
         &self,
         wanted: &DamagedBody,
@@ -166,6 +169,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
+    #[boxed]
     pub async fn stage_healing(
         &self,
         damaged: &DamagedBody,
@@ -193,6 +197,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if the data is rejected or too few replicas respond.
+    #[boxed]
     pub async fn heal_body(
         &self,
         damaged: &DamagedBody,
@@ -205,7 +210,7 @@ impl ReplicaReceiver<'_> {
         };
         let is_final = matches!(result, Ok(()) | Err(ReplicaError::Invalid(_)));
         if let Some(upload) = staged.filter(|_| is_final) {
-            Box::pin(self.discard_staged(&damaged.key, upload)).await?;
+            self.discard_staged(&damaged.key, upload).await?;
         }
         result
     }
@@ -297,7 +302,7 @@ impl ReplicaReceiver<'_> {
         Box::pin(self.check_client_data(body, object.clone(), inline.clone())).await?;
         let row = body.own_row.clone().unwrap_or_else(|| object_row(bucket, &body.key));
         let coordinator = &self.catalog.coordinator;
-        let restored = Box::pin(coordinator.refill_inline(&row, bucket.n.into(), inline)).await;
+        let restored = coordinator.refill_inline(&row, bucket.n.into(), inline).await;
         Ok(restored.map_err(CatalogError::from)?)
     }
 

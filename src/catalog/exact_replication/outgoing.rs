@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use super::conflict::null_term_of;
 use crate::changes::delivery_request::DeliveryRequest;
 use crate::encryption::{Encryption, MasterKeyRef};
@@ -58,6 +60,7 @@ pub(super) struct VersionRows {
 
 impl Catalog {
     /// Reads a version or a delete marker.
+    #[boxed]
     pub(super) async fn read_version_rows(
         &self,
         bucket: &BucketRecord,
@@ -96,6 +99,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond or the object's key cannot be unwrapped.
     #[doc(hidden)]
+    #[boxed]
     pub async fn read_replica(
         &self,
         request: DeliveryRequest<'_>,

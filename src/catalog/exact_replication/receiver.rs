@@ -5,6 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use quorate_macros::boxed;
+
 use crate::changes::stamper::{is_replicated, term_of};
 use crate::changes::write_context::WriteContext;
 use crate::error::CatalogError;
@@ -106,6 +108,7 @@ impl ReplicaReceiver<'_> {
     /// # Errors
     /// Returns an error if the change is rejected or too few replicas respond. The change may then
     /// have been applied in part, and the sender must repeat it.
+    #[boxed]
     pub async fn apply_change(
         &self,
         change: ReplicaChange,
@@ -135,7 +138,7 @@ impl ReplicaReceiver<'_> {
             reservation.into_iter().for_each(QuotaReservation::done);
         }
         if let Some(upload) = staged {
-            Box::pin(self.discard_staged(&key, upload)).await?;
+            self.discard_staged(&key, upload).await?;
         }
         Ok(outcome)
     }

@@ -3,6 +3,7 @@
 
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::EventKind;
 
@@ -20,6 +21,7 @@ impl Catalog {
     /// Returns an error if the object does not use SSE-C, if a member runs an older release, or if
     /// too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn save_ciphertext(
         &self,
         (store, key): (&BucketRecord, Key),
@@ -54,8 +56,6 @@ impl Catalog {
         };
         let (sender, now) = (ReplicaSender::Bucket(rights), self.coordinator.context().now());
         let receiver = self.replica_receiver(store, &sender)?;
-        Box::pin(receiver.apply_change(change, now, ReplicaData::Attached(ciphertext)))
-            .await
-            .map(drop)
+        receiver.apply_change(change, now, ReplicaData::Attached(ciphertext)).await.map(drop)
     }
 }

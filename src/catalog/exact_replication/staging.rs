@@ -11,6 +11,8 @@ use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::body::BodySource;
 use crate::error::CatalogError;
 use crate::model::records::{NewObject, UploadSummary};
@@ -68,6 +70,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if the change is rejected or too few replicas respond.
+    #[boxed]
     pub async fn stage(
         &self,
         change: ReplicaChange,
@@ -150,6 +153,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns the errors of storing a part.
+    #[boxed]
     pub async fn put_chunk(
         &self,
         key: &Key,
@@ -168,9 +172,10 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
+    #[boxed]
     pub async fn discard_staged(&self, key: &Key, upload: UploadId) -> Result<(), ReplicaError> {
         self.check_staging(key, upload)?;
-        match Box::pin(self.catalog.uploads().abort(self.bucket, key, upload)).await {
+        match self.catalog.uploads().abort(self.bucket, key, upload).await {
             Ok(_) | Err(CatalogError::NoSuchUpload) => Ok(()),
             Err(error) => Err(error.into()),
         }

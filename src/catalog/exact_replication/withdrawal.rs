@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use crate::change_recorder::{ReplicaEffect, VersionNote};
 use crate::changes::delivery_request::DeliveryRequest;
 use crate::changes::stamper::is_replicated;
@@ -67,6 +69,7 @@ impl Catalog {
     }
 
     /// Returns the version that is current after the version `deleted` was deleted, if any is left.
+    #[boxed]
     pub(crate) async fn read_survivor(
         &self,
         bucket: &BucketRecord,
@@ -107,6 +110,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn queue_withdrawal(
         &self,
         bucket: &BucketRecord,
@@ -170,6 +174,7 @@ impl ReplicaReceiver<'_> {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn omit_withdrawn(
         &self,
         versions: &[VersionCoordinate],

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use quorate_macros::boxed;
 use quorate_registry::bucket_of;
 use tokio::sync::MutexGuard;
 
@@ -177,6 +178,7 @@ impl JobIndex {
 impl Catalog {
     /// Returns the totals of this node's rows in `scan_range`. Rows are read only for the first
     /// call after a split or a rebuild of the index.
+    #[boxed]
     pub(crate) async fn totals_of(&self, scan_range: &ScanRange) -> Result<Totals, CatalogError> {
         for bound in [Some(&scan_range.start), scan_range.end.as_ref()] {
             if let Some(bound) =
@@ -312,6 +314,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if storage fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn stored_shards(&self) -> Result<Option<BTreeSet<Bytes>>, CatalogError> {
         if !self.jobs.is_complete() {
             return Ok(None);

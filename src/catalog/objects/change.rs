@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::object_record::{PutReceipt, UpdateRecordFn};
@@ -54,7 +56,7 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
     ) -> Result<BucketRecord, CatalogError> {
-        let fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
+        let fresh = self.registry.refresh_bucket(bucket).await?;
         if fresh.level == Level::Strong { Ok(fresh) } else { Err(CatalogError::BucketChanging) }
     }
 
@@ -68,6 +70,7 @@ impl Catalog {
     /// - [`CatalogError::BucketChanging`] if the bucket has become versioned.
     /// - [`CatalogError::SlowDown`] if the update keeps losing races.
     /// - The error of `update`, or an error if too few replicas respond.
+    #[boxed]
     pub(super) async fn update_in_place(
         &self,
         bucket: &BucketRecord,

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::object_record::RecordUpdate;
@@ -28,6 +30,7 @@ impl Catalog {
     /// Returns the errors of [`Catalog::put_object`], or [`CatalogError::Locked`] if object lock
     /// protects the version. [`CatalogError::NoSuchKey`] is returned only if no version is
     /// specified and the condition requires an ETag.
+    #[boxed]
     pub async fn delete_object(
         &self,
         bucket: &BucketRecord,
@@ -44,7 +47,7 @@ impl Catalog {
             {
                 // The bucket has become versioned, so delete its `null` version.
                 Err(CatalogError::BucketChanging) => {
-                    fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
+                    fresh = self.registry.refresh_bucket(bucket).await?;
                     bucket = &fresh;
                 }
                 deleted => return deleted,

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::encryption::MasterKeyRef;
 use crate::error::CatalogError;
 use crate::lost_writes::LostWrite;
@@ -45,6 +47,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if the key cannot be read.
+    #[boxed]
     pub async fn history(
         &self,
         bucket: &BucketRecord,

@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::body::BodySource;
 use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::changes::write_context::WriteContext;
@@ -52,6 +54,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns the errors of [`Catalog::put_object`].
+    #[boxed]
     pub async fn store_imported(
         &self,
         bucket: &BucketRecord,

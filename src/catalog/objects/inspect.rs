@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
@@ -225,6 +227,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an [`InspectError`] if no replica of the shard can be listed.
+    #[boxed]
     pub async fn inspect_shard(
         &self,
         bucket: &BucketRecord,
@@ -262,6 +265,7 @@ impl Catalog {
     /// Checks the versions of one key, or the first objects in the key range of a pack. The result
     /// has a next position if some of them may have been left out.
     #[doc(hidden)]
+    #[boxed]
     pub async fn inspect_object(
         &self,
         bucket: &BucketRecord,
@@ -275,12 +279,11 @@ impl Catalog {
             None => ((first.clone(), 1), (versions_of_key(&first), PAGE_OBJECTS)),
         };
         let cursor = ShardCursor { is_noncurrent: false, from: first.clone() };
-        let mut page = Box::pin(self.inspect_page(bucket, scan_range, &cursor, current)).await?;
+        let mut page = self.inspect_page(bucket, scan_range, &cursor, current).await?;
         page.next.take_if(|_| separator.is_none());
         if bucket.is_versioned() {
             let cursor = ShardCursor { is_noncurrent: true, from: versions_prefix(&first) };
-            let older =
-                Box::pin(self.inspect_page(bucket, scan_range, &cursor, noncurrent)).await?;
+            let older = self.inspect_page(bucket, scan_range, &cursor, noncurrent).await?;
             page.examined += older.examined;
             page.at_risk.extend(older.at_risk);
             page.incomplete_partitions.extend(older.incomplete_partitions);
@@ -324,6 +327,7 @@ impl Catalog {
     }
 
     /// Checks one page. The page has no next position if the scan range ends in the cursor's table.
+    #[boxed]
     async fn inspect_page(
         &self,
         bucket: &BucketRecord,

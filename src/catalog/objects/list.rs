@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::pagination::{page_start, scan_nonempty_page};
 use crate::model::records::ObjectRecord;
@@ -55,6 +57,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
+    #[boxed]
     pub async fn list_objects(
         &self,
         bucket: &BucketRecord,

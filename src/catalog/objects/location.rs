@@ -1,5 +1,7 @@
 //! The location report, which shows operators the partition and the replicas of a key.
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::rows::ObjectRow;
@@ -44,6 +46,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] before `cluster init`.
+    #[boxed]
     pub async fn locate(
         &self,
         bucket: &BucketRecord,

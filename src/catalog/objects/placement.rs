@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::rows::BodyLocation;
@@ -72,6 +74,7 @@ impl Catalog {
     /// Works like [`Catalog::current_body_placement`], and also returns the offset of a packed body
     /// in its pack.
     #[doc(hidden)]
+    #[boxed]
     pub async fn body_placement(
         &self,
         bucket: &BucketRecord,

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::model::records::{ObjectRecord, ObjectSettings};
@@ -31,6 +33,7 @@ impl Catalog {
     /// Returns [`CatalogError::Refused`] in a sloppy-quorum bucket unless the data is inline. In
     /// such a bucket, two writes that reference the same extents could both appear to be replaced,
     /// and one of them could reappear later.
+    #[boxed]
     pub async fn change_object_settings(
         &self,
         bucket: &BucketRecord,

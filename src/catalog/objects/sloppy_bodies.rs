@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
@@ -59,6 +61,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the queue cannot be read.
     #[doc(hidden)]
+    #[boxed]
     pub async fn check_sloppy_bodies(
         &self,
         from: &[u8],

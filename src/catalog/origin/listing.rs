@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quorate_base::codec::decode_format;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, TableId};
+use quorate_macros::boxed;
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, shards};
 
@@ -114,6 +115,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the bucket cannot be listed.
+    #[boxed]
     pub async fn compare_with_origin(
         &self,
         bucket: &BucketRecord,

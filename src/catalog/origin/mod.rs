@@ -20,6 +20,7 @@ use futures_util::stream::BoxStream;
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageClass, Subscription, SubscriptionId, Tags};
 
@@ -216,6 +217,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an unavailability error if the object could not be copied.
+    #[boxed]
     pub async fn fetch_from_origin(
         &self,
         bucket: &BucketRecord,

@@ -1,5 +1,7 @@
 //! Queuing of existing objects for a subscription, as a backfill or a resync needs it.
 
+use quorate_macros::boxed;
+
 use crate::changes::write_context::Requester;
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
@@ -53,6 +55,7 @@ impl Catalog {
         self.queue_versions(bucket, key, subscription, versions, requester).await
     }
 
+    #[boxed]
     async fn queue_versions(
         &self,
         bucket: &BucketRecord,

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::changes::outbox_index::{LaneId, read_page};
 use crate::changes::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::error::CatalogError;
@@ -60,6 +62,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
+    #[boxed]
     pub async fn backlogs(&self, bucket: Option<BucketId>) -> Result<BacklogReport, CatalogError> {
         let mut sums: BTreeMap<(BucketId, SubscriptionId), SubscriptionBacklog> = BTreeMap::new();
         let mut unresponsive = Vec::new();
@@ -84,6 +87,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
+    #[boxed]
     pub async fn pending_keys(
         &self,
         bucket: &BucketRecord,
@@ -110,6 +114,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
+    #[boxed]
     pub async fn is_drained(
         &self,
         bucket: &BucketRecord,
@@ -145,6 +150,7 @@ impl Catalog {
     /// Returns the number of members that do not respond, or `None` if any other member has a
     /// pending change. A write at a sloppy level can be pending on any member.
     #[doc(hidden)]
+    #[boxed]
     pub async fn silent_members_if_drained(
         &self,
         bucket: &BucketRecord,
@@ -170,6 +176,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Refused`] with the name of a target that still has pending changes.
+    #[boxed]
     pub async fn await_deliveries(&self, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let clock = &*self.coordinator.context().clock;
         let deadline = deadline_in(clock, DELETION_WAIT);

@@ -66,8 +66,7 @@ impl KeyDrain {
         let Some(rules) = self.backup_target().map(Subscription::replication_rules) else {
             return Ok(());
         };
-        let survivor =
-            Box::pin(self.catalog.read_survivor(&self.bucket, (&self.key, name), rules)).await?;
+        let survivor = self.catalog.read_survivor(&self.bucket, (&self.key, name), rules).await?;
         let Some(survivor) = survivor else { return Ok(()) };
         change.summary.kind = EventKind::Existing;
         if is_retained {

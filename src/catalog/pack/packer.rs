@@ -12,6 +12,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::classes::pack_state::{PackSettings, PackingStatus};
 use crate::error::CatalogError;
 use crate::jobs::{Follower, FormWatch, Pace, RowKind, stripe_bytes};
@@ -106,6 +108,7 @@ impl Catalog {
     }
 
     /// Returns the packing status of `bucket`, according to the nodes that respond.
+    #[boxed]
     pub async fn packing_status(&self, bucket: &BucketRecord) -> PackingStatus {
         let mut status = self.local_packing_status(bucket.id).await.unwrap_or_default();
         let Ok(layout) = self.coordinator.layout() else { return status };

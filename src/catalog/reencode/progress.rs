@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::jobs::scan_ranges::scan_ranges_of;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
@@ -92,6 +94,7 @@ impl Catalog {
     }
 
     /// Returns how much of `bucket` remains to be re-encoded, according to the nodes that respond.
+    #[boxed]
     pub async fn reencoding_left(&self, bucket: &BucketRecord) -> StorageAmount {
         let mut left = self.backlog.census(Some(bucket.id)).pending();
         let Ok(layout) = self.coordinator.layout() else { return left };

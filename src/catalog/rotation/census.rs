@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::encryption::key_generation::KeyGeneration;
 use crate::encryption::key_messages::{
     CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, storage_members,
@@ -64,12 +66,13 @@ impl Dependents {
     }
 }
 
-impl KeyRotation<'_> {
+impl<'a> KeyRotation<'a> {
     /// Counts the records that depend on each key generation, on every member. Members that do not
     /// finish within `limit` are reported as gaps.
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if the cluster has no layout.
+    #[boxed('a)]
     pub async fn census(self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
         let deadline =
             limit.map(|limit| deadline_in(&*self.catalog.coordinator.context().clock, limit));

@@ -3,6 +3,8 @@
 
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::encryption::key_generation::KeyGeneration;
 use crate::encryption::key_messages::{KeyRequest, storage_members};
 use crate::error::CatalogError;
@@ -42,12 +44,13 @@ impl KeyCensus {
     }
 }
 
-impl KeyRotation<'_> {
+impl<'a> KeyRotation<'a> {
     /// Permanently deletes a generation of a cluster key. Returns the counts of the records that
     /// became unreadable.
     ///
     /// # Errors
     /// Returns a [`RetireError`] if the generation was not deleted.
+    #[boxed('a)]
     pub async fn retire(
         self,
         name: &KeyName,

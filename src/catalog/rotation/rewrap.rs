@@ -12,6 +12,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::encryption::key_messages::{
     KeyCallError, KeyReply, KeyRequest, RewrapPage, send_key_request, storage_members,
 };
@@ -77,13 +79,14 @@ impl RewrapPosition {
     }
 }
 
-impl KeyRotation<'_> {
+impl<'a> KeyRotation<'a> {
     /// Rewraps one page of a bucket's objects, versions, open uploads and values. `after` is empty
     /// for the first page, and [`RewrapResult::next`] for later pages.
     ///
     /// # Errors
     /// Returns [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that
     /// does not support rewrapping.
+    #[boxed('a)]
     pub async fn rewrap(
         self,
         bucket: &BucketRecord,

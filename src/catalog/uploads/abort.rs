@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::upload_row;
 use crate::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
@@ -16,13 +18,14 @@ use super::transition::ObservedUpload;
 const POLL_BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Aborts an open upload. After a successful abort the upload cannot be completed, unless the
     /// bucket uses a sloppy quorum. Repeating an abort succeeds while the upload's row is retained.
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload is unknown or completed, or
     /// [`CatalogError::Unavailable`] if a concurrent completion may still create the object.
+    #[boxed('a)]
     pub async fn abort(
         self,
         bucket: &BucketRecord,

@@ -37,6 +37,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::records::{NewObject, ObjectRecord};
 use crate::model::row_keys::upload_row;
@@ -93,7 +95,7 @@ struct PendingCompletion {
     stamp: Stamp,
 }
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Creates an object from the upload's parts if the request's precondition holds. A retry
     /// returns the same result.
     ///
@@ -114,11 +116,12 @@ impl Uploads<'_> {
         request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
         let prepared = self.prepare_completion(bucket, key, upload).await?;
-        Box::pin(self.complete_prepared(bucket, prepared, request)).await
+        self.complete_prepared(bucket, prepared, request).await
     }
 
     /// Works like [`Uploads::complete`] after [`Uploads::prepare_completion`].
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn complete_prepared(
         self,
         bucket: &BucketRecord,

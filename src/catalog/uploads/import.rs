@@ -11,8 +11,9 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+
+use quorate_macros::boxed;
 
 use crate::body::checksum::Checksum;
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
@@ -61,7 +62,7 @@ struct Chunks<'a> {
     checksums: Vec<Checksum>,
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for Chunks<'_> {
     fn length(&self) -> Option<u64> {
         None
@@ -90,12 +91,13 @@ impl BodySource for Chunks<'_> {
     }
 }
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Works like [`Catalog::store_imported`](crate::Catalog::store_imported), without its time limit.
     ///
     /// # Errors
     /// Returns the errors of storing a part or a record.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn import_in_chunks(
         self,
         bucket: &BucketRecord,
@@ -110,7 +112,7 @@ impl Uploads<'_> {
             NewObject { class: Some(bucket.settings.class), encryption, ..NewObject::default() };
         let upload = self.open_staging((bucket, key), ID_PREFIX, staged).await?;
         let result = Box::pin(self.copy_chunks((bucket, key), upload, object, body)).await;
-        if let Err(error) = Box::pin(self.abort(bucket, key, upload)).await {
+        if let Err(error) = self.abort(bucket, key, upload).await {
             log::debug!(bucket = %bucket.name, %error, "failed to abort the upload of an import");
         }
         result
@@ -189,13 +191,14 @@ impl Uploads<'_> {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn abort_import_uploads(self, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let mut request = ListUploads { max: PAGE_UPLOADS, ..ListUploads::default() };
         loop {
             let mut page = Box::pin(self.list(bucket, &request)).await?;
             page.uploads.retain(|it| is_import_upload(it.upload));
             for open in &page.uploads {
-                Box::pin(self.abort(bucket, &open.key, open.upload)).await?;
+                self.abort(bucket, &open.key, open.upload).await?;
             }
             let Some(next) = page.next else { return Ok(()) };
             (request.after_key, request.after_upload) = next;

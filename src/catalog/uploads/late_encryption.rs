@@ -18,9 +18,10 @@
 //! - *A completion reads the upload as unencrypted but finds an encrypted part.* It encrypts the
 //!   upload again and asks the client to retry.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+
+use quorate_macros::boxed;
 
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use crate::encryption::object_keys::require_encryption_support;
@@ -46,12 +47,13 @@ fn retry_error(upload: UploadId) -> CatalogError {
     CatalogError::Unavailable { outcome: Outcome::None, reason }
 }
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Stores a part that is copied from an encrypted object, and encrypts the upload first if
     /// necessary.
     ///
     /// # Errors
     /// Returns the same errors as [`Self::put_part`].
+    #[boxed('a)]
     pub async fn put_encrypted_part(
         self,
         bucket: &BucketRecord,
@@ -178,7 +180,7 @@ impl PlaintextPart {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for PlaintextPart {
     fn length(&self) -> Option<u64> {
         Some(self.summary.size)

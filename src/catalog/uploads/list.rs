@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::records::{PartSummary, UploadSummary};
@@ -68,11 +70,12 @@ pub struct UploadsPage {
     pub served: ServiceLevel,
 }
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Lists one page of an upload's parts.
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open.
+    #[boxed('a)]
     pub async fn list_parts(
         self,
         bucket: &BucketRecord,
@@ -104,6 +107,7 @@ impl Uploads<'_> {
     }
 
     /// Works like [`Uploads::list`], but only for `scan_range` if one is given.
+    #[boxed('a)]
     pub(crate) async fn list_in(
         self,
         bucket: &BucketRecord,

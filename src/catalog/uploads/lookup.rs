@@ -15,6 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::rows::{UploadKind, UploadRow};
@@ -68,6 +70,7 @@ impl Uploads<'_> {
         self.observe_upload(bucket, key, upload).await.map(|it| (it.row, it.served))
     }
 
+    #[boxed]
     pub(super) async fn observe_upload(
         &self,
         bucket: &BucketRecord,

@@ -16,6 +16,8 @@
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::body::BodySource;
 use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::encryption::Encryption;
@@ -89,12 +91,13 @@ pub(super) struct UncommittedPart {
     started_at: HybridTime,
 }
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Creates a multipart upload.
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if too few replicas respond, or
     /// [`CatalogError::Class`] if the cluster has too few nodes for the object's storage class.
+    #[boxed('a)]
     pub async fn create(
         self,
         bucket: &BucketRecord,
@@ -155,6 +158,7 @@ impl Uploads<'_> {
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
+    #[boxed('a)]
     pub async fn get_as_created(
         self,
         bucket: &BucketRecord,
@@ -174,6 +178,7 @@ impl Uploads<'_> {
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn get_in_any_state(
         self,
         bucket: &BucketRecord,
@@ -208,6 +213,7 @@ impl Uploads<'_> {
     }
 
     /// Checks the quotas and stores a part of an upload that the caller has just read.
+    #[boxed]
     pub(super) async fn add_part(
         &self,
         bucket: &BucketRecord,

@@ -7,6 +7,8 @@
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, ready, select, try_join};
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::records::UploadSummary;
 use crate::model::row_keys::upload_row;
@@ -52,12 +54,13 @@ pub struct PreparedCompletion {
     pub(super) inputs: PendingInputs,
 }
 
-impl Uploads<'_> {
+impl<'a> Uploads<'a> {
     /// Starts the reads of a completion, and returns as soon as the upload is known.
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn prepare_completion(
         self,
         bucket: &BucketRecord,

@@ -1,12 +1,12 @@
 //! The emptiness check that the registry runs before it deletes a bucket.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 
 use quorate_base::codec::decode_format;
 use quorate_cluster::tables::{
     Coordinator, Level, ReplicationError, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
+use quorate_macros::boxed;
 use quorate_registry::settings::{EventKind, Purpose};
 use quorate_registry::{BucketRecord, EmptinessCheck, shards};
 
@@ -28,10 +28,11 @@ impl BucketContents {
 
     /// Returns whether a bucket has key-value entries.
     pub(crate) async fn has_values(&self, bucket: &BucketRecord) -> Result<bool, ReplicationError> {
-        Ok(!Box::pin(self.is_table_empty(bucket, TableId::Kv, bucket.level)).await?
-            || !Box::pin(self.is_table_empty(bucket, TableId::Registers, Level::Strong)).await?)
+        Ok(!self.is_table_empty(bucket, TableId::Kv, bucket.level).await?
+            || !self.is_table_empty(bucket, TableId::Registers, Level::Strong).await?)
     }
 
+    #[boxed]
     async fn is_table_empty(
         &self,
         bucket: &BucketRecord,
@@ -82,7 +83,7 @@ fn is_content(bucket: &BucketRecord, table: TableId, entry: &ScanEntry) -> bool 
         || (table == TableId::Objects && decode_format(record).ok().is_none_or(is_live))
 }
 
-#[async_trait]
+#[boxed]
 impl EmptinessCheck for BucketContents {
     async fn is_empty(
         &self,

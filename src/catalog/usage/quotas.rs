@@ -27,6 +27,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, log, metrics, probe};
 use quorate_base::types::{NodeId, boxed_future};
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 use quorate_registry::settings::{ChangeSource, Quota, StorageAmount, Usage};
 use quorate_registry::{BucketRecord, bucket_of, call_peer};
 
@@ -304,6 +305,7 @@ impl Catalog {
 
     /// Returns the usage of each bucket from counts that may be a few seconds old.
     #[doc(hidden)]
+    #[boxed]
     pub async fn usage_by_bucket(&self) -> Vec<CountedBucket> {
         let (buckets, mut shards) = (self.registry.buckets(), BTreeMap::new());
         let mut saved = BTreeMap::<_, StorageAmount>::new();
@@ -330,6 +332,7 @@ impl Catalog {
         buckets.into_iter().map(counted).collect()
     }
 
+    #[boxed]
     async fn count_buckets(
         &self,
         buckets: &[Arc<BucketRecord>],

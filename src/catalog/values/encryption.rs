@@ -9,7 +9,7 @@ use crate::encryption::object_keys::{cluster_key, require_encryption_support};
 use crate::error::CatalogError;
 use quorate_base::cipher::{CannotDecrypt, Salt, WrappingKey};
 use quorate_base::codec::Crc32c;
-use quorate_base::types::{BucketId, Key, boxed_future};
+use quorate_base::types::{BucketId, Key};
 use quorate_registry::{BucketRecord, KeyName, NamedKey};
 
 use super::handle::{KeyInBucket, KvStore};
@@ -46,7 +46,7 @@ impl KvStore<'_> {
             return Ok(None);
         }
         require_encryption_support(self.coordinator)?;
-        Ok(Some(boxed_future(|| self.registry.default_key()).await?))
+        Ok(Some(self.registry.default_key().await?))
     }
 
     /// Converts a value to its stored form. Every call uses a new salt.

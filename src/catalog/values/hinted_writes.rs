@@ -5,13 +5,15 @@
 
 use futures_util::future::join_all;
 
+use quorate_macros::boxed;
+
 use crate::model::row_keys::kv_row;
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::ReplicaSet;
 
 use super::handle::{KeyInBucket, KvStore};
 
-impl KvStore<'_> {
+impl<'a> KvStore<'a> {
     /// Returns whether every member confirms that it has no hint to deliver.
     #[doc(hidden)]
     pub async fn are_all_hints_delivered(self) -> bool {
@@ -32,6 +34,7 @@ impl KvStore<'_> {
         self.have_no_hints(fallbacks).await
     }
 
+    #[boxed('a)]
     async fn have_no_hints(self, mut nodes: Vec<NodeId>) -> bool {
         let Ok(layout) = self.coordinator.layout() else { return false };
         nodes.retain(|node| !layout.rebalance().is_out(*node));

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::changes::delivery_marks::Mark;
 use crate::error::CatalogError;
 use crate::model::row_keys::register_row;
@@ -138,12 +140,13 @@ fn without_unknown_restored(mut state: SiblingState, known: &VersionVector) -> S
     state
 }
 
-impl KvStore<'_> {
+impl<'a> KvStore<'a> {
     /// Merges an entry of another cluster. The call may be repeated, and in any order.
     ///
     /// # Errors
     /// Returns an error if the bucket rejects the write or too few replicas respond.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn apply_entry(
         self,
         bucket: &BucketRecord,
@@ -167,7 +170,7 @@ impl KvStore<'_> {
                 false => None,
             };
         let secret = match entry.is_encrypted {
-            true => Some(Box::pin(self.registry.default_key()).await?),
+            true => Some(self.registry.default_key().await?),
             false => self.encryption_key().await?,
         };
         for value in state.stored_values() {

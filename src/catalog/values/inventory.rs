@@ -6,6 +6,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 
+use quorate_macros::boxed;
+
 use crate::changes::write_context::Requester;
 use crate::error::CatalogError;
 use crate::model::row_keys::register_row;
@@ -53,7 +55,7 @@ fn digest_of(
     Ok(Some(murmur128(&encode_message(&(key, writes))?).to_le_bytes()))
 }
 
-impl KvStore<'_> {
+impl<'a> KvStore<'a> {
     /// Queues the current state of an entry for a subscription, as a repair. Clients see no change.
     ///
     /// # Errors
@@ -68,6 +70,7 @@ impl KvStore<'_> {
         self.queue_at((bucket, key), id, Level::Strict, Some(ChangeSummary::repairer())).await
     }
 
+    #[boxed('a)]
     async fn queue_at(
         self,
         (bucket, key): KeyInBucket<'_>,
@@ -107,6 +110,7 @@ impl KvStore<'_> {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn queue_entries(
         self,
         bucket: &BucketRecord,
@@ -133,6 +137,7 @@ impl KvStore<'_> {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn has_entries_for(
         self,
         bucket: &BucketRecord,
@@ -184,6 +189,7 @@ impl KvStore<'_> {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn digest_of_known(
         self,
         bucket: &BucketRecord,

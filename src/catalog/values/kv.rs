@@ -10,7 +10,7 @@ use crate::error::CatalogError;
 use quorate_base::causality::{CausalContext, Dot, Stamp};
 use quorate_base::codec::Crc32c;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{ByteCount, Key, boxed_future};
+use quorate_base::types::{ByteCount, Key};
 use quorate_cluster::tables::{Level, ServiceLevel};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
@@ -200,10 +200,10 @@ impl<'a> KvStore<'a> {
         level: Level,
     ) -> Result<(KeyRecord, (UnixMillis, ServiceLevel)), CatalogError> {
         if name.0.settings.kv == KvMode::Strong {
-            let (row, served, now) = boxed_future(|| self.read_register(name)).await?;
+            let (row, served, now) = self.read_register(name).await?;
             return Ok((row.map_or(KeyRecord::Missing, KeyRecord::Register), (now, served)));
         }
-        let (row, served, now) = boxed_future(|| self.read_siblings(name, level)).await?;
+        let (row, served, now) = self.read_siblings(name, level).await?;
         Ok((row.map_or(KeyRecord::Missing, KeyRecord::Siblings), (now, served)))
     }
 

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::versions::ListVersions;
 use quorate_base::types::Key;
@@ -85,12 +87,13 @@ impl KvListing {
     }
 }
 
-impl KvStore<'_> {
+impl<'a> KvStore<'a> {
     /// Lists one page of keys. The page is empty only if it is the last one.
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn list(
         self,
         bucket: &BucketRecord,
@@ -252,7 +255,7 @@ impl KvStore<'_> {
         let first = ListVersions { max: 1, ..ListVersions::default() };
         if is_failed_over
             || !bucket.settings.is_home()
-            || !Box::pin(self.catalog.list_versions(bucket, &first)).await?.entries.is_empty()
+            || !self.catalog.list_versions(bucket, &first).await?.entries.is_empty()
         {
             return Ok(());
         }
@@ -307,6 +310,7 @@ impl KvStore<'_> {
     /// Returns the registry's error. If the bucket has keys, the error comes with a message that
     /// explains how to delete them, because S3 tools do not show them.
     #[doc(hidden)]
+    #[boxed('a)]
     pub async fn delete_bucket(
         self,
         bucket: &BucketRecord,

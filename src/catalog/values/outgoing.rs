@@ -6,6 +6,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::changes::delivery_marks::Mark;
 use crate::changes::stamper::settled_term;
 use crate::error::CatalogError;
@@ -204,6 +206,7 @@ impl EntryDelivery<'_> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond or a value cannot be decrypted.
+    #[boxed]
     pub async fn read_outgoing(&self) -> Result<Option<OutgoingEntry>, CatalogError> {
         let snapshot = Box::pin(self.store.read_snapshot((self.bucket, self.key))).await?;
         let outgoing = self.encode_record(&snapshot.record)?;

@@ -12,6 +12,8 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::register_row;
 use crate::service::Catalog;
@@ -136,9 +138,10 @@ fn slow_down_if_preempted(error: ReplicationError) -> CatalogError {
     }
 }
 
-impl KvStore<'_> {
+impl<'a> KvStore<'a> {
     /// Reads a register, and deletes it first if its value has expired. Also returns the time at
     /// which that was checked.
+    #[boxed('a)]
     pub(super) async fn read_register(
         self,
         name: KeyInBucket<'_>,

@@ -100,7 +100,7 @@ impl KvStore<'_> {
         }
         let is_blind_delete = write.change == KvChange::Delete && write.context().is_none();
         if is_blind_delete || write.conditions.if_match.is_some() {
-            let (row, served, now) = Box::pin(self.read_siblings(name, level)).await?;
+            let (row, served, now) = self.read_siblings(name, level).await?;
             let context = row.as_ref().map(KvRow::context);
             let record = row.map_or(KeyRecord::Missing, KeyRecord::Siblings);
             let tag = tag_of(&record.live(now));
@@ -286,7 +286,7 @@ impl KvStore<'_> {
             // A write at any level marks the bucket, so that a later outage finds the mark in place.
             if !bucket.settings.has_site_copies()
                 && !self.registry.admit_sloppy_values(bucket)
-                && !Box::pin(self.registry.await_sloppy_values(bucket)).await
+                && !self.registry.await_sloppy_values(bucket).await
             {
                 level = without_fallbacks(level, n);
             }
@@ -295,7 +295,7 @@ impl KvStore<'_> {
                 Ok(receipt) => return Ok((decode_format(&receipt.record)?, receipt.served)),
                 // The marks of a merge were derived from the former subscriptions.
                 Err(ReplicationError::StaleBucket) if fresh.is_none() && !request.is_merge => {
-                    fresh = Some(Box::new(Box::pin(self.registry.refresh_bucket(bucket)).await?));
+                    fresh = Some(Box::new(self.registry.refresh_bucket(bucket).await?));
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::site_access::check_client_write;
 use crate::usage::quota_ledger::QuotaReservation;
@@ -178,13 +180,14 @@ pub(super) fn check_type(live: &[LiveValue<'_>], wanted: KvType) -> Result<(), K
     }
 }
 
-impl KvStore<'_> {
+impl<'a> KvStore<'a> {
     /// Applies a write. The result is the state of the key on the replica that assigned the version,
     /// which includes any concurrent values that this replica knows.
     ///
     /// # Errors
     /// Returns the errors of [`Self::put`] and [`CatalogError::QuotaExceeded`], or the reason why a
     /// counter or a set cannot be updated.
+    #[boxed('a)]
     pub async fn write(
         self,
         bucket: &BucketRecord,

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::change_recorder::Effect;
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
@@ -70,6 +72,7 @@ impl Catalog {
     /// # Errors
     /// Returns the errors of [`Catalog::head_object`] and of `change`, or an error if too few
     /// replicas respond.
+    #[boxed]
     pub async fn change_lock(
         &self,
         bucket: &BucketRecord,

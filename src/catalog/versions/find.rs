@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::changes::delivery_state::DeliveryState;
 use crate::error::CatalogError;
 use crate::model::records::ObjectRecord;
@@ -80,6 +82,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`], [`CatalogError::NoSuchVersion`] or
     /// [`CatalogError::DeleteMarker`].
+    #[boxed]
     pub(crate) async fn find_version(
         &self,
         bucket: &BucketRecord,

@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::condition::WriteCondition;
@@ -137,6 +139,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
+    #[boxed]
     pub async fn list_versions(
         &self,
         bucket: &BucketRecord,

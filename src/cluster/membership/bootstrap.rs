@@ -21,6 +21,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, Monotonic, Tasks, blocking, deadline_in};
 use quorate_base::ring::{Capacity, Layout, LayoutVersion, Member, PartitionCount};
 use quorate_base::types::{ClusterId, NodeId, Zone};
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, ServiceId, Transport, call_large};
 use quorate_store::{Disk, StoreError};
 
@@ -170,6 +171,7 @@ impl Membership {
     ///
     /// # Errors
     /// Returns [`BootstrapError`] if initialization does not complete. The call is safe to retry.
+    #[boxed]
     pub async fn init(
         &self,
         expected: usize,
@@ -235,6 +237,7 @@ impl Membership {
 
     /// Sends `layout` to every other member, and returns an error for each member that did not
     /// install it. Those members fetch the layout when they learn about it.
+    #[boxed]
     pub async fn bring_to_members(&self, layout: &Layout) -> Vec<BootstrapError> {
         let me = self.identity().node;
         let (push, mut failures) = (LayoutPush::new(layout, None), Vec::new());
@@ -292,7 +295,7 @@ impl Membership {
             Err(error) => return MembershipReply::Refused { reason: error.to_string() },
         };
         let expected = usize::try_from(expected).unwrap_or(usize::MAX);
-        let result = Box::pin(self.init(expected, partitions, timeout)).await;
+        let result = self.init(expected, partitions, timeout).await;
         let encoded = result
             .map_err(|error| error.to_string())
             .and_then(|layout| encode_format(&*layout).map_err(|error| error.to_string()));
@@ -430,6 +433,7 @@ impl Membership {
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the request cannot be decoded or the response cannot be encoded.
+    #[boxed]
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let request = decode_message(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
@@ -480,6 +484,7 @@ impl Membership {
 }
 
 /// Sends a membership request whose request and response each fit in one frame.
+#[boxed]
 pub(super) async fn call_member(
     transport: &dyn Transport,
     node: NodeId,

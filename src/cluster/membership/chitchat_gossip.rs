@@ -18,7 +18,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
-use async_trait::async_trait;
 use bytes::Bytes;
 use chitchat::transport::{Socket, Transport as ChitchatTransport};
 use chitchat::{
@@ -27,6 +26,8 @@ use chitchat::{
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
+
+use quorate_macros::boxed;
 
 use super::gossip::{Gossip, Liveness, PeerState};
 use super::gossip_admission::{INCARNATION_BYTES_MAX, admit, digest_bytes};
@@ -124,6 +125,7 @@ impl ChitchatGossip {
     /// # Errors
     /// Returns [`GossipError::Taken`] if gossip is already running on the transport, or
     /// [`GossipError::Start`] if chitchat fails to start.
+    #[boxed]
     pub async fn start(
         transport: Arc<QuicTransport>,
         config: GossipConfig,
@@ -475,7 +477,7 @@ struct GossipTransport {
     cluster_id: String,
 }
 
-#[async_trait]
+#[boxed]
 impl ChitchatTransport for GossipTransport {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
@@ -496,7 +498,7 @@ struct GossipSocket {
     cluster_id: String,
 }
 
-#[async_trait]
+#[boxed]
 impl Socket for GossipSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         self.transport.send_gossip(to, Bytes::from(message.serialize_to_vec()));

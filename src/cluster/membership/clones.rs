@@ -9,6 +9,7 @@ use futures_util::future::{join, join_all};
 
 use quorate_base::env::Monotonic;
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_network::net::Transport;
 
 use super::bootstrap::{Membership, MembershipReply, MembershipRequest, call_member};
@@ -26,6 +27,7 @@ pub fn clone_message(address: SocketAddr) -> String {
 
 /// Returns the address at which `node` responds to this process or to one of `peers`. `previous` is
 /// the address at which its data directory last ran.
+#[boxed]
 pub async fn find_original(
     transport: &dyn Transport,
     (node, previous): (NodeId, SocketAddr),

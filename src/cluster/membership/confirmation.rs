@@ -21,6 +21,7 @@ use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, blocking, deadline_in, log};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_store::StoreError;
 
 use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
@@ -103,6 +104,7 @@ impl Membership {
 
     /// Completes the work of the witness before a shutdown.
     #[doc(hidden)]
+    #[boxed]
     pub async fn flush_witness(&self) {
         if let Some(peer) = self.witness().and_then(|it| it.peer_to_notify(it.own_votes())) {
             self.exchange_commits(peer).await;
@@ -121,6 +123,7 @@ impl Membership {
     }
 
     /// Compares commit numbers with `peer`, and returns whether it responded.
+    #[boxed]
     pub(super) async fn exchange_commits(&self, peer: NodeId) -> bool {
         let query = self.commit_query(peer);
         let request = MembershipRequest::Clock { about: self.identity().node, commits: query };

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Entropy, blocking};
 use quorate_base::types::{ClusterId, DiskId, NodeId};
+use quorate_macros::boxed;
 use quorate_store::{Create, Disk, StoreError};
 
 use super::bootstrap::Membership;
@@ -174,6 +175,7 @@ impl Membership {
     /// # Errors
     /// Returns an error if the write fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn bar_earlier_releases(&self) -> Result<(), StoreError> {
         if self.identity().format == NEWEST_FORMAT {
             return Ok(());

@@ -20,6 +20,7 @@ use quorate_base::codec::{EncodeError, decode_format, encode_format, encode_mess
 use quorate_base::env::{blocking, deadline_in, log, metrics};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 
 use super::bootstrap::{
     Membership, MembershipReply, MembershipRequest, POLL_INTERVAL, REQUEST_TIMEOUT,
@@ -75,6 +76,7 @@ impl Membership {
     ///
     /// # Errors
     /// Returns an error if the layout cannot be installed locally.
+    #[boxed]
     pub async fn follow(&self, layout: Arc<Layout>) -> Result<(), BootstrapError> {
         let before = self.holder.current();
         if let Some(base) = before.clone().filter(|base| base.version() < layout.version()) {
@@ -101,6 +103,7 @@ impl Membership {
 
     /// Runs a loop that fetches the layout whenever a peer has a later version. A member that
     /// missed a layout catches up in this way.
+    #[boxed]
     pub async fn follow_layout(self: Arc<Self>) {
         let (mut changes, mut reported_versions) =
             (self.env.gossip.changes(), self.holder.watch_highest_known());

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, UnixMillis};
 use quorate_base::types::{ClusterId, NodeId};
+use quorate_macros::boxed;
 use quorate_network::net::Transport;
 use quorate_store::{MetaStore, StoreError};
 
@@ -129,6 +130,7 @@ fn find_by_name<'a>(
 ///
 /// # Errors
 /// Returns an error message if the request fails or is rejected.
+#[boxed]
 pub async fn query_former_member(
     transport: &dyn Transport,
     peer: NodeId,

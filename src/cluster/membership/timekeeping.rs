@@ -10,6 +10,7 @@ use prometheus::IntGauge;
 
 use quorate_base::env::{Clock, Monotonic, UnixMillis, blocking, log, metrics};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 use super::bootstrap::Membership;
@@ -90,6 +91,7 @@ impl Membership {
     /// # Errors
     /// Returns an error if the time cannot be stored. It still applies until the node restarts.
     #[doc(hidden)]
+    #[boxed]
     pub async fn accept_system_clock(&self) -> Result<(), StoreError> {
         let Some(keeper) = self.timekeeper.get() else { return Ok(()) };
         keeper.clock.accept_system_clock();

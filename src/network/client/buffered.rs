@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_base::env::{Clock, deadline_in, timeout_at};
+use quorate_macros::boxed;
 
 use super::ClientRequest;
 use super::endpoint::Endpoint;
@@ -51,6 +52,7 @@ impl BufferedOutbound {
     /// # Errors
     /// Returns an error if the request is invalid, or if no complete response arrives within the
     /// limits. A response with any status is `Ok`.
+    #[boxed]
     pub async fn send(
         &self,
         endpoint: &Endpoint,

@@ -40,6 +40,7 @@ use rustls::pki_types::pem::PemObject as _;
 use tokio::io::AsyncReadExt as _;
 
 use quorate_base::env::{Clock, Monotonic, timeout_at};
+use quorate_macros::boxed;
 
 use super::connection::{connector, transport_error};
 use super::pinning::config_trusting;
@@ -168,6 +169,7 @@ where
 ///
 /// # Errors
 /// Returns [`TransportError::CutShort`] if the transfer fails or exceeds `limit` bytes.
+#[boxed]
 pub async fn read_body(mut body: OutboundBody, limit: usize) -> Result<Bytes, TransportError> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -295,7 +297,7 @@ impl HyperOutbound {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Outbound for HyperOutbound {
     fn is_proxied(&self) -> bool {
         self.proxy.is_some()

@@ -1,5 +1,7 @@
 //! Buffered HTTP responses, and the errors for requests that get no response.
 
+use quorate_macros::boxed;
+
 use std::error::Error;
 use std::time::Duration;
 
@@ -55,6 +57,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// Returns [`TransportError::CutShort`] if the body is cut off or too long.
+    #[boxed]
     pub async fn of(response: Response<Incoming>) -> Result<Self, TransportError> {
         let (parts, body) = response.into_parts();
         let body = Limited::new(body, MAX_BODY_BYTES).collect().await;

@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 use quorate_base::env::{Clock, TaskHandle, Tasks, log, metrics, timeout_at};
+use quorate_macros::boxed;
 
 use super::bulk::BulkState;
 use super::connection::Connection;
@@ -229,6 +230,7 @@ impl Server {
 
     /// Stops accepting requests, waits up to `grace` for in-flight requests to finish, and then
     /// closes the remaining connections.
+    #[boxed]
     pub async fn stop(self, grace: Duration) {
         self.stopping.cancel();
         self.open.close();

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Semaphore;
+
+use quorate_macros::boxed;
 
 use super::connection::{LANE_BYTES_MAX, PeerConnection};
 use super::endpoint::ConnectionClass;
@@ -29,7 +30,7 @@ struct TestHandler {
     gate: Semaphore,
 }
 
-#[async_trait]
+#[boxed]
 impl Handler for TestHandler {
     async fn call(
         &self,

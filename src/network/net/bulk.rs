@@ -6,10 +6,11 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{ReadError, WriteError};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use quorate_macros::boxed;
 
 use super::connection::PeerConnection;
 use super::frame::Header;
@@ -154,7 +155,7 @@ impl Sender {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BulkSender for Sender {
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
         self.send_all(&[piece]).await
@@ -209,7 +210,7 @@ struct Receiver {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-#[async_trait]
+#[boxed]
 impl BulkReceiver for Receiver {
     async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
         self.piece().await.map_err(|error| match &error {

@@ -26,6 +26,8 @@ use bytes::{Bytes, BytesMut};
 use prometheus::IntCounter;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use quorate_macros::boxed;
+
 use super::bulk::PIECE_BYTES_MAX;
 use super::stream::oversized_length;
 use super::transport::{
@@ -55,6 +57,7 @@ static LARGE_CALLS: LazyLock<IntCounter> = LazyLock::new(|| {
 ///
 /// # Errors
 /// Returns the same errors as [`Transport::call`].
+#[boxed]
 pub async fn call_large(
     transport: &dyn Transport,
     clock: &dyn Clock,
@@ -76,6 +79,7 @@ pub async fn call_large(
 ///
 /// # Errors
 /// Returns the same errors as [`Transport::call`].
+#[boxed]
 pub async fn call_in_bulk(
     transport: &dyn Transport,
     clock: &dyn Clock,
@@ -207,6 +211,7 @@ fn decode_lengths(lengths: &[u8]) -> Option<(usize, usize)> {
 }
 
 /// Sends a message in pieces and finishes the stream.
+#[boxed]
 async fn send(sender: &mut dyn BulkSender, message: &Message) -> Result<(), PeerError> {
     for part in [&message.body, &message.attachment] {
         let mut rest = part.clone();
@@ -219,6 +224,7 @@ async fn send(sender: &mut dyn BulkSender, message: &Message) -> Result<(), Peer
 }
 
 /// Reassembles a message and checks it against the declared `lengths`.
+#[boxed]
 async fn receive(
     receiver: &mut dyn BulkReceiver,
     peer: NodeId,
@@ -248,11 +254,12 @@ mod tests {
     use std::collections::VecDeque;
     use std::sync::Arc;
 
-    use async_trait::async_trait;
     use bytes::Bytes;
     use futures_util::FutureExt;
     use parking_lot::Mutex;
     use proptest::prelude::*;
+
+    use quorate_macros::boxed;
 
     use super::{
         LARGE_CALL_BYTES_MAX, decode_lengths, encode_lengths, inline_response, receive, send,
@@ -266,7 +273,7 @@ mod tests {
     #[derive(Clone, Default)]
     struct MemoryStream(Arc<Mutex<VecDeque<Bytes>>>);
 
-    #[async_trait]
+    #[boxed]
     impl BulkSender for MemoryStream {
         async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
             assert!(piece.len() <= PIECE_BYTES_MAX);
@@ -279,7 +286,7 @@ mod tests {
         }
     }
 
-    #[async_trait]
+    #[boxed]
     impl BulkReceiver for MemoryStream {
         async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
             Ok(self.0.lock().pop_front())

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quinn::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use quorate_macros::boxed;
 
 use super::bulk::outbound_stream;
 use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
@@ -115,6 +116,7 @@ impl QuicTransport {
     }
 
     /// Closes all connections and waits up to `timeout` for the peers to be notified.
+    #[boxed]
     pub async fn close(&self, timeout: Duration) {
         self.manager.endpoint.close(code::CLOSED, b"the node stops");
         let deadline = self.manager.clock.monotonic() + timeout;
@@ -254,7 +256,7 @@ const fn class_for_permit(permit: Option<&OwnedSemaphorePermit>) -> ConnectionCl
     if permit.is_some() { ConnectionClass::Control } else { ConnectionClass::Bulk }
 }
 
-#[async_trait]
+#[boxed]
 impl Transport for QuicTransport {
     async fn call(
         &self,

@@ -1,7 +1,8 @@
 //! The wrapper that adds the waits of a bulk transfer to the timeline of a traced request.
 
-use async_trait::async_trait;
 use bytes::Bytes;
+
+use quorate_macros::boxed;
 
 use super::transport::{BulkReceiver, BulkSender, BulkStream, PeerError};
 use quorate_base::env::timeline::{self, Resource};
@@ -18,7 +19,7 @@ pub(super) fn timed(stream: BulkStream, peer: Resource) -> BulkStream {
     BulkStream { sender: Box::new(sender), receiver: Box::new(receiver) }
 }
 
-#[async_trait]
+#[boxed]
 impl<T: BulkSender + ?Sized> BulkSender for Timed<T> {
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
         let _wait = timeline::wait(self.1);
@@ -36,7 +37,7 @@ impl<T: BulkSender + ?Sized> BulkSender for Timed<T> {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl<T: BulkReceiver + ?Sized> BulkReceiver for Timed<T> {
     async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
         let _wait = timeline::wait(self.1);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use async_trait::async_trait;
+use quorate_macros::boxed;
 
 use crate::cluster::peer_readiness::PeerReadiness;
 use crate::process::reloader::Reloader;
@@ -158,7 +158,7 @@ fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
 
-#[async_trait]
+#[boxed]
 impl Health for AdminBackend {
     fn is_ready(&self) -> bool {
         self.unready().is_none()
@@ -173,7 +173,7 @@ impl Health for AdminBackend {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl ClusterControl for AdminBackend {
     async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError> {
         self.init_cluster(request).await

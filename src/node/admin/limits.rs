@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-
 use quorate_admin::admin_api::{
     AdminError, BucketInfo, RateLimitControl, SetBucketRequest, SetKeyRequest,
 };
+use quorate_macros::boxed;
 use quorate_registry::settings::{Quota, RateLimits, RateLimitsChange, SettingsChange};
 use quorate_registry::{BucketRecord, Credential, EntryKey, OwnerId, RegistryError};
 
@@ -47,7 +46,7 @@ impl AdminBackend {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl RateLimitControl for AdminBackend {
     fn account_limits(&self, owner_id: &str) -> RateLimits {
         self.node.registry().rate_limits_of(&OwnerId(owner_id.to_owned()))

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, join3};
 
+use quorate_macros::boxed;
+
 use crate::cluster::quorum::ability;
 use crate::process::drain::is_draining;
 use crate::start::Node;
@@ -58,7 +60,7 @@ impl AdminBackend {
             nodes.extend(selected.map_err(|it| self.topology_error(it).next("quorate node list"))?);
         }
         request.ignored_buckets.iter().try_for_each(|name| self.bucket_record(name).map(drop))?;
-        let report = Box::pin(self.node.ok_to_stop(&nodes, &request.ignored_buckets)).await;
+        let report = self.node.ok_to_stop(&nodes, &request.ignored_buckets).await;
         report.map_err(|error| AdminError::new(ErrorKind::Unavailable, error.to_string()))
     }
 
@@ -83,6 +85,7 @@ impl Node {
     /// # Errors
     /// Returns an error if the cluster is not initialized, or if local storage fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn ok_to_stop(
         &self,
         nodes: &BTreeSet<NodeId>,

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-
 use quorate_admin::admin_api::{
     AdminError, DeleteQuery, ErrorKind, TargetControl, TargetInfo, TargetTest, TargetUse,
 };
 use quorate_base::types::counted;
 use quorate_catalog::BacklogReport;
+use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, Purpose};
 use quorate_registry::{BucketRecord, RegistryError, Target, TargetError};
 use quorate_sync::bucket_replication::describe_rejections;
@@ -94,7 +93,7 @@ fn still_in_use(name: &str, uses: &[TargetUse]) -> AdminError {
     ))
 }
 
-#[async_trait]
+#[boxed]
 impl TargetControl for AdminBackend {
     async fn describe_targets(
         &self,
@@ -147,7 +146,7 @@ impl TargetControl for AdminBackend {
         for bucket in &buckets {
             self.unsubscribe(bucket, name).await?;
         }
-        let removed = Box::pin(self.node.registry().remove_target(name)).await;
+        let removed = self.node.registry().remove_target(name).await;
         removed.map_err(|error| self.target_error(error))
     }
 

@@ -15,8 +15,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use async_trait::async_trait;
 use bytes::Bytes;
+
+use quorate_macros::boxed;
 
 use crate::config::Audit;
 use quorate_access::audit::{Sink, SinkError};
@@ -144,7 +145,7 @@ impl FileSink {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Sink for FileSink {
     fn label(&self) -> &'static str {
         "file"

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::Full;
+
+use quorate_macros::boxed;
 
 use crate::config::Audit;
 use quorate_access::audit::{Sink, SinkError};
@@ -61,7 +62,7 @@ impl WebhookSink {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Sink for WebhookSink {
     fn label(&self) -> &'static str {
         "webhook"

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
@@ -20,6 +19,7 @@ use lapin::uri::{AMQPScheme, AMQPUri};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use parking_lot::Mutex;
 
+use quorate_macros::boxed;
 use quorate_registry::{Target, TargetUrl};
 use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
@@ -130,7 +130,7 @@ impl Producer {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Publisher for Producer {
     async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
         let result = self.start_or_resume(message).await;

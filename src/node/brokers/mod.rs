@@ -12,10 +12,9 @@ mod nats;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-
 use quorate_base::env::Clock;
 use quorate_catalog::Catalog;
+use quorate_macros::boxed;
 use quorate_network::client::outbound::tls_config;
 use quorate_registry::{Protocol, Target};
 use quorate_sync::events::{BrokerConnector, PublishError, Publisher};
@@ -29,7 +28,7 @@ pub(super) struct Brokers {
     pub(super) catalog: Catalog,
 }
 
-#[async_trait]
+#[boxed]
 impl BrokerConnector for Brokers {
     async fn connect(&self, target: &Target) -> Result<Arc<dyn Publisher>, PublishError> {
         match target.url.protocol() {

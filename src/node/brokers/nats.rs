@@ -13,11 +13,11 @@ use async_nats::connection::State;
 use async_nats::{
     Client, ConnectOptions, Event, HeaderMap, RequestErrorKind, StatusCode, Subscriber,
 };
-use async_trait::async_trait;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 
 use quorate_base::env::{Clock, deadline_in, timeout_at};
+use quorate_macros::boxed;
 use quorate_registry::Target;
 use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
@@ -264,7 +264,7 @@ async fn find_stream(client: &Client, subject: &str) -> Result<bool, PublishErro
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Publisher for Producer {
     async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
         if self.client.connection_state() != State::Connected {

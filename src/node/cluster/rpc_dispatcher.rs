@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Weak};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
@@ -14,6 +13,7 @@ use quorate_cluster::membership::{MEMBERSHIP_SERVICE, Membership};
 use quorate_cluster::tables::{
     COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE,
 };
+use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
     inline_response,
@@ -70,7 +70,7 @@ impl RpcDispatcher {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Handler for RpcDispatcher {
     fn call<'a, 'f>(
         &'a self,

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use quorate_base::env::{Entropy, Tasks};
+use quorate_macros::boxed;
 
 use crate::EmptyDirectory;
 use crate::config::{
@@ -53,6 +54,7 @@ pub struct ServeOptions {
 /// # Errors
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
+#[boxed]
 pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
     let serving = Box::pin(crate::serve(crate::ServeOptions {
         config: options.config.into(),

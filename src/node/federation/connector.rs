@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use async_trait::async_trait;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
+
+use quorate_macros::boxed;
 
 use crate::config::HostPort;
 use quorate_access::identity_providers::ldap::{LdapConnector, LdapStream};
@@ -31,7 +32,7 @@ impl TcpConnector {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl LdapConnector for TcpConnector {
     async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
         Ok(lookup_host((self.address.host.as_str(), self.address.port)).await?.collect())

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri};
+
+use quorate_macros::boxed;
 
 use crate::config::OidcIssuer;
 use crate::start::NodeEnvironment;
@@ -71,7 +72,7 @@ impl HttpFetcher {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Fetcher for HttpFetcher {
     async fn get(&self, url: &str) -> Result<(StatusCode, Bytes), FetchError> {
         let mut headers = vec![("user-agent", "quorate".to_owned())];

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_admin::admin_api::{LinkFault, LinkState, LinksReport, MissingResponse, NodeLinks};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 
 use super::published_faults;
 use super::service::LinkQuery;
@@ -34,6 +35,7 @@ impl Node {
 
     /// Returns the peer matrix.
     #[doc(hidden)]
+    #[boxed]
     pub async fn links_report(&self) -> LinksReport {
         let nodes = self.queried_nodes();
         let queries = nodes.iter().map(|(_, node)| self.query_links::<Row>(*node, LinkQuery::Row));

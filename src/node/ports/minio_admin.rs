@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_admin::minio_admin::{
     ClusterSummary, ClusterView, MinioAdminConfig, MinioAdminFrontend, NodeSummary,
@@ -11,6 +9,7 @@ use quorate_admin::minio_admin::{
 use quorate_base::env::Clock;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 
 use crate::config::Config;
 use crate::start::Node;
@@ -38,7 +37,7 @@ struct NodeView {
     default_level: Level,
 }
 
-#[async_trait]
+#[boxed]
 impl ClusterView for NodeView {
     async fn trace(&self, query: &TraceQuery) -> Result<TraceReport, String> {
         if self.node.watch_hub.is_closed() {

@@ -14,6 +14,7 @@ use quorate_admin::minio_admin::MinioAdminFrontend;
 use quorate_api::kv::{KvConfig, KvFrontend};
 use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
 use quorate_base::env::Clock;
+use quorate_macros::boxed;
 use quorate_network::client::outbound::boxed_body;
 use quorate_network::http::Limits;
 use quorate_sync::sites::Sites;
@@ -110,6 +111,7 @@ impl S3Port {
     }
 
     /// Handles one request with the frontend that recognizes it.
+    #[boxed]
     pub(crate) async fn handle(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
         if Sites::is_call(&request) {
             return boxed_future(|| self.sites.serve(request.map(boxed_body))).await.map(Body::new);

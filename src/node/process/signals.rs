@@ -1,5 +1,7 @@
 //! The handlers of SIGTERM and SIGINT.
 
+use quorate_macros::boxed;
+
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -21,6 +23,7 @@ impl StopSignals {
     }
 
     /// Waits for the next signal.
+    #[boxed]
     pub async fn received(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}

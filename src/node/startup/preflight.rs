@@ -14,6 +14,7 @@ use rustix::fs::{Access, access};
 use rustix::process::geteuid;
 
 use quorate_base::types::with_causes;
+use quorate_macros::boxed;
 use quorate_network::http::Tls;
 
 use super::minio_volume;
@@ -34,6 +35,7 @@ enum PreflightMode {
 
 /// Returns the reasons why a node with this configuration would fail to start on this machine as
 /// the current user.
+#[boxed]
 pub async fn preflight(config: &Config) -> Vec<Fault> {
     let mut faults = minio_volume::faults(&config.node);
     faults.extend(directory_fault(&config.node.data_dir));

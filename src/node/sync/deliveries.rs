@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
-
 use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest, EntryDelivery};
+use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
 use quorate_sync::sites::Placements;
@@ -26,7 +25,7 @@ impl Deliveries {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Deliveries {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let delivery = self.of(request.subscription.purpose())?;

@@ -48,7 +48,7 @@ impl Node {
                     continue;
                 }
                 Some(_) => Box::pin(registry.update_target(name, edit)).await,
-                None => Box::pin(registry.add_target(wanted.clone())).await,
+                None => registry.add_target(wanted.clone()).await,
             };
             match result {
                 Ok(_) => log::info!(name, "stored a webhook from the MINIO_NOTIFY variables"),

@@ -8,12 +8,12 @@ use http::{Request, Response};
 
 use quorate_api::kv::KvFrontend;
 use quorate_api::s3::S3Frontend;
+use quorate_macros::boxed;
 use quorate_sync::sites::{ClientApi, Placements, SiteRequest};
 
 use crate::ports::listeners::http_limits;
 use crate::process::reloader::Reloader;
 use crate::start::Node;
-use quorate_base::types::boxed_future;
 
 impl Node {
     /// Returns the data plane of sites. The first call lets it answer the queries of other sites.
@@ -74,9 +74,10 @@ impl SiteFrontends {
     }
 
     /// Handles a key-value request.
+    #[boxed]
     pub(crate) async fn handle_kv(&self, request: Request<Body>) -> Response<Body> {
         match self.placements.is_active() {
-            true => boxed_future(|| self.kv.route_between_sites(&self.placements, request)).await,
+            true => self.kv.route_between_sites(&self.placements, request).await,
             false => self.kv.handle(request).await,
         }
     }

@@ -5,13 +5,14 @@ use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::FutureExt as _;
 use http::{Method, StatusCode, Uri};
 use prometheus::{IntCounterVec, IntGauge};
 use serde_json::{Value, json};
+
+use quorate_macros::boxed;
 
 use crate::config::{Secret, Vault};
 use crate::start::Node;
@@ -136,6 +137,7 @@ impl VaultServer {
     }
 
     /// Sends one request: a POST if there is a body, otherwise a GET.
+    #[boxed]
     async fn send(&self, token: &str, path: &str, body: Option<&Value>) -> Result<Value, KmsError> {
         let request = ClientRequest {
             method: if body.is_some() { Method::POST } else { Method::GET },
@@ -293,7 +295,7 @@ impl VaultClient {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl KeyManagementService for VaultClient {
     async fn encrypt(&self, name: &KeyName, plaintext: &[u8]) -> Result<String, KmsError> {
         let result = self.try_encrypt(name, plaintext).await;

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::error::RegistryError;
 use crate::ldap_names::normalize_dn;
 use crate::records::OwnerId;
@@ -113,6 +115,7 @@ impl Registry {
     /// Returns [`IamError::ValidationError`] for an invalid name, and otherwise the errors of
     /// [`Registry::change_account`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn revoke_person(&self, owner: &OwnerId, name: &str) -> Result<(), IamError> {
         if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {
             let reason = format!("The name of a person must have 1 to {NAME_BYTES_MAX} bytes.");

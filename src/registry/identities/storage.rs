@@ -25,6 +25,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::bucket_settings::NEWER_ACTIONS;
 use crate::cache::RegistryCache;
 use crate::entries::EntryKey;
@@ -205,7 +207,7 @@ impl Registry {
         let (id, context) = (row_id(owner), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
-            Box::pin(self.complete_account_log(&id)).await?;
+            self.complete_account_log(&id).await?;
             let existing = self.cache.credential_row(&id);
             let (text, result) = match self.edited_text(owner, existing.as_ref(), &mut change) {
                 // Clients take "no such key" for a completed revocation, so it must not come from
@@ -216,7 +218,7 @@ impl Registry {
                 }
                 edited => edited?,
             };
-            match Box::pin(self.store_account(owner, existing.as_ref(), &text)).await {
+            match self.store_account(owner, existing.as_ref(), &text).await {
                 Ok(()) => return Ok(result),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                     let pause = Duration::from_millis(context.entropy.below(10 * attempt));
@@ -230,6 +232,7 @@ impl Registry {
         Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into())
     }
 
+    #[boxed]
     async fn store_account(
         &self,
         owner: &OwnerId,

@@ -19,6 +19,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::error::RegistryError;
 use crate::identities::Secret;
 use crate::records::BucketRecord;
@@ -366,6 +368,7 @@ impl Registry {
     /// # Errors
     /// Returns [`TargetError::Invalid`], [`TargetError::Exists`], or [`TargetError::Registry`] if
     /// the metadata voters have no quorum or a member must be upgraded first.
+    #[boxed]
     pub async fn add_target(&self, target: Target) -> Result<Target, TargetError> {
         self.check_target(&target)?;
         let now = self.coordinator.context().clock.wall();
@@ -413,6 +416,7 @@ impl Registry {
     /// # Errors
     /// Returns [`TargetError::NoSuchTarget`], or [`TargetError::Registry`] if the metadata voters
     /// have no quorum.
+    #[boxed]
     pub async fn remove_target(&self, name: &str) -> Result<(), TargetError> {
         match self.remove_document(&document_name(name)).await? {
             true => Ok(()),

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_macros::boxed;
+
 use super::headroom::free_bytes;
 use super::index::decode_runs;
 use super::log::{Inner, SegmentLog};
@@ -199,6 +201,7 @@ impl SegmentLog {
     /// # Errors
     /// Returns an error if the free space cannot be measured.
     #[doc(hidden)]
+    #[boxed]
     pub async fn compaction_backlog(&self) -> Result<CompactionBacklog, StoreError> {
         let (inner, percent) =
             (Arc::clone(&self.inner), CompactionLimits::default().dead_percent_min);
@@ -219,6 +222,7 @@ impl SegmentLog {
         Ok(backlog)
     }
 
+    #[boxed]
     async fn compaction_step(
         &self,
         limits: CompactionLimits,

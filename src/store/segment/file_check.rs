@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use super::SegmentNumber;
 use super::log::{Inner, SegmentLog};
 use super::request::Work;
@@ -17,6 +19,7 @@ impl SegmentLog {
     /// # Errors
     /// Returns an error if the directory cannot be read.
     #[doc(hidden)]
+    #[boxed]
     pub async fn unlisted_segments(&self) -> Result<Vec<u32>, StoreError> {
         let log = self.clone();
         let list = move || {
@@ -35,6 +38,7 @@ impl SegmentLog {
     /// # Errors
     /// Returns an error if too many files are open, or if a new segment cannot be started.
     #[doc(hidden)]
+    #[boxed]
     pub async fn check_files(&self, segments: Vec<u32>) -> Result<(), StoreError> {
         let inner = Arc::clone(&self.inner);
         let check = move || {

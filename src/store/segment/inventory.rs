@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use quorate_macros::boxed;
+
 use super::FragmentKey;
 use super::index::{extent_key, parse_extent_key, sealed_runs};
 use super::locations::Location;
@@ -58,6 +60,7 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns an error if the index cannot be read.
+    #[boxed]
     pub async fn held(
         &self,
         after: Option<(ExtentId, u8)>,
@@ -76,6 +79,7 @@ impl SegmentLog {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if the whole extent is unreadable, or another error if a
     /// chunk read could not be attempted.
+    #[boxed]
     pub async fn verify(
         &self,
         extent: ExtentId,

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
+use quorate_macros::boxed;
+
 use super::compaction::CompactionState;
 use super::deferred::DeferredChunks;
 use super::files::SegmentFiles;
@@ -100,6 +102,7 @@ impl SegmentLog {
     }
 
     /// Behaves like [`SegmentLog::open`] for one of several logs that share a metadata store.
+    #[boxed]
     pub(super) async fn open_in_group(
         disk: Arc<dyn Disk>,
         meta: Arc<dyn MetaStore>,
@@ -205,6 +208,7 @@ impl SegmentLog {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if `payload` does not match `crc`, and
     /// [`StoreError::Stopped`] if the log has stopped.
+    #[boxed]
     pub async fn append(
         &self,
         extent: ExtentId,
@@ -228,6 +232,7 @@ impl SegmentLog {
     /// Returns [`StoreError::Full`] if the disk is full or only reserved space is left,
     /// [`StoreError::Stopped`] after a failed sync, and [`StoreError::Io`] if chunks are missing.
     /// The extent is then abandoned.
+    #[boxed]
     pub async fn seal(
         &self,
         extent: ExtentId,
@@ -249,6 +254,7 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns the errors of [`SegmentLog::append`] and [`SegmentLog::seal`].
+    #[boxed]
     pub async fn put_whole(
         &self,
         extent: ExtentId,
@@ -325,6 +331,7 @@ impl SegmentLog {
     /// # Errors
     /// The outer error means that the extent lookup failed. An inner error applies to one chunk:
     /// [`StoreError::Damaged`], or [`StoreError::TooManyFiles`] if its segment could not be opened.
+    #[boxed]
     pub async fn read_many(
         &self,
         extent: ExtentId,

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use super::log::{Inner, SegmentLog};
 use super::scan::ScanDepth;
 use super::survey::Survey;
@@ -39,6 +41,7 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns an error if an index row is unreadable, or if too many files are open.
+    #[boxed]
     pub async fn scrub(&self, segments: Vec<u32>) -> Result<ScrubReport, StoreError> {
         let inner = Arc::clone(&self.inner);
         let scrub = move || {

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use quorate_base::env::Clock;
 use quorate_catalog::{
     BodyError, BodyMd5, BodySource, Checksum, ChecksumHasher, OriginObject, VerifiedBody,
 };
+use quorate_macros::boxed;
 use quorate_network::client::outbound::OutboundBody;
 
 /// The rate that the origin must sustain, in bytes per second. Without it, an origin that trickles
@@ -162,7 +162,7 @@ impl OriginBody {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for OriginBody {
     fn length(&self) -> Option<u64> {
         self.parts.last().copied()

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::{deadline_in, log, timeout_at};
 use quorate_catalog::{ImportState, import_of};
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_network::client::s3::{ListQuery, S3Request};
 use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, RegistryError};
@@ -69,6 +70,7 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if the target is not a readable S3 bucket.
+    #[boxed]
     pub async fn check_origin(&self, target: &str) -> Result<Vec<String>, ImportError> {
         let origin = self.connect(&*self.target(target)?)?;
         origin.0.list_objects(ListQuery { max_keys: Some(1), ..ListQuery::default() }).await?;
@@ -88,6 +90,7 @@ impl Importer {
     /// # Errors
     /// Returns an error if the bucket or the target is unsuitable, if the bucket is being imported
     /// from another target, or if too many members are down.
+    #[boxed]
     pub async fn start(
         &self,
         bucket: &BucketRecord,
@@ -140,6 +143,7 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if the bucket's import was cancelled or the registry is unavailable.
+    #[boxed]
     pub async fn finish(&self, bucket: &BucketRecord) -> Result<ImportStatus, ImportError> {
         if let Some(status) = self.status(bucket).filter(|it| it.state == ImportPhase::Finished) {
             return Ok(status);
@@ -164,6 +168,7 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if the bucket is not being imported.
+    #[boxed]
     pub async fn loss(&self, bucket: &BucketRecord) -> Result<ImportLoss, ImportError> {
         running_import(bucket)?;
         let (mut loss, clock) = (ImportLoss::default(), &**self.clock());
@@ -204,6 +209,7 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if the bucket is not being imported or too many members are down.
+    #[boxed]
     pub async fn cancel(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
         running_import(bucket)?;
         let (generation, now) = (self.new_generation(), self.clock().wall());
@@ -219,7 +225,7 @@ impl Importer {
     /// Removes the subscription that `bucket` has, but not that of a later import.
     pub(super) async fn unsubscribe(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
         let id = running_import(bucket)?.id;
-        if let Err(error) = Box::pin(self.catalog.uploads().abort_import_uploads(bucket)).await {
+        if let Err(error) = self.catalog.uploads().abort_import_uploads(bucket).await {
             log::warn!(bucket = %bucket.name, %error, "failed to abort the uploads of an import");
         }
         let remove = |settings: &mut BucketSettings| {

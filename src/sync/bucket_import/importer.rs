@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use http::{HeaderMap, HeaderValue, header};
 use parking_lot::Mutex;
 use quorate_base::env::mutation::has_bug;
+use quorate_macros::boxed;
 use tokio::sync::oneshot;
 
 use quorate_base::env::{Clock, is_bulk, log};
@@ -286,7 +286,7 @@ fn for_client<T>(bucket: &BucketRecord, result: Result<T, ImportError>) -> Resul
     })
 }
 
-#[async_trait]
+#[boxed]
 impl Origin for Importer {
     async fn describe(
         &self,

@@ -228,7 +228,7 @@ impl Backfill {
         for name in checkpoints {
             if !needed.contains(&name) {
                 // A failure leaves the checkpoint for the next step.
-                drop(Box::pin(registry.remove_document(&name)).await);
+                drop(registry.remove_document(&name).await);
             }
         }
         // The scans use at most half of the time, which leaves capacity for clients.
@@ -369,7 +369,7 @@ impl Scan {
             after_version: self.next.1,
             max: PAGE_VERSIONS,
         };
-        let page = Box::pin(catalog.list_versions(bucket, &request)).await?;
+        let page = catalog.list_versions(bucket, &request).await?;
         let mut histories: Vec<History> = self.unfinished.take().into_iter().collect();
         for entry in page.entries {
             let VersionEntry::Version(version) = entry else { continue };

@@ -165,8 +165,7 @@ impl EntryCoverage<'_> {
     async fn queue_page(self, from: &[u8], level: Level) -> Result<Option<Vec<u8>>, CatalogError> {
         let Self { catalog, bucket, subscription } = self;
         let range = (common_prefix(subscription), Bytes::copy_from_slice(from));
-        let (count, next) =
-            Box::pin(catalog.kv().queue_entries(bucket, subscription, range, level)).await?;
+        let (count, next) = catalog.kv().queue_entries(bucket, subscription, range, level).await?;
         BACKFILL_QUEUED.inc_by(count);
         Ok(next.map(Vec::from))
     }

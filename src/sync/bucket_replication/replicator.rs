@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
@@ -17,6 +16,7 @@ use quorate_catalog::{
     Catalog, Delivery, DeliveryError, DeliveryRequest, DigestScope, EntryDelivery, ObjectRecord,
     ReplicationStatus,
 };
+use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Client;
 use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
@@ -209,7 +209,7 @@ pub(super) fn is_readable_by_owner(bucket: &BucketRecord, record: &ObjectRecord)
         || record.settings.acl.as_ref().is_some_and(grants)
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Replicator {
     async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
         let (catalog, bucket, subscription) = (&self.catalog, request.bucket, request.subscription);

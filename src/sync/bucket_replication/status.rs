@@ -11,6 +11,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::counted;
 use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
+use quorate_macros::boxed;
 use quorate_registry::settings::{KvMode, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -56,6 +57,7 @@ impl Replicator {
     /// # Errors
     /// Returns an error if the bucket does not exist or the cluster has no layout yet.
     #[doc(hidden)]
+    #[boxed]
     pub async fn report(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
         let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
         let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).boxed().await?;
@@ -185,6 +187,7 @@ impl Replicator {
     /// # Errors
     /// Returns an error if the bucket does not replicate to the target or cannot be changed.
     #[doc(hidden)]
+    #[boxed]
     pub async fn start_resync(
         &self,
         bucket: &str,

@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, Method, header};
 
 use quorate_base::env::{deadline_in, timeout_at};
+use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 use quorate_registry::Target;
 use quorate_registry::settings::Purpose;
@@ -55,6 +56,7 @@ impl Replicator {
     /// # Errors
     /// Returns the cause of the failure, which only operators may see.
     #[doc(hidden)]
+    #[boxed]
     pub async fn test_uploads(&self, target: &Target) -> Result<(), String> {
         let (name, clock) = (&target.name, &*self.catalog.coordinator().context().clock);
         let (mut source, mut is_origin) = (None, false);

@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::FutureExt;
 use http::Method;
 use prometheus::IntGaugeVec;
@@ -20,6 +19,7 @@ use serde_json::json;
 
 use quorate_base::env::{Entropy, NextStep, Step, Tasks, Worker, deadline_in, metrics, timeout_at};
 use quorate_catalog::{BacklogLimit, Catalog, Delivery, DeliveryError, DeliveryRequest};
+use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Request;
 use quorate_network::signature::dates;
@@ -115,6 +115,7 @@ impl Notifier {
     ///
     /// # Errors
     /// Returns the cause of the failure, which only operators may see.
+    #[boxed]
     pub async fn test(&self, target: &Arc<Target>) -> Result<(), String> {
         if target.s3.is_some() {
             return self.list_remote(target).await;
@@ -141,7 +142,7 @@ impl Notifier {
         let Connections { clock, http, .. } = &self.state.connections;
         let client = s3_client(target, http, clock).map_err(|error| error.to_string())?;
         let request = S3Request::bucket(Method::GET).query("list-type", "2").query("max-keys", "1");
-        let listing = Box::pin(client.document(request, "ListBucketResult"));
+        let listing = client.document(request, "ListBucketResult");
         match timeout_at(&**clock, deadline_in(&**clock, SEND_TIMEOUT), listing).await {
             Some(result) => result.map(drop).map_err(|error| error.to_string()),
             None => Err(format!("the endpoint did not respond within {SEND_TIMEOUT:?}")),
@@ -181,7 +182,7 @@ impl Notifier {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Notifier {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let DeliveryRequest { bucket, subscription, key, change, .. } = request;

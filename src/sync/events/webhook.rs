@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Request, header};
 
 use quorate_base::env::{Clock, deadline_in, timeout_at};
+use quorate_macros::boxed;
 use quorate_network::client::outbound::{Connector, Outbound, full_body, read_body};
 use quorate_registry::Target;
 
@@ -61,7 +61,7 @@ fn authorization(target: &Target) -> Option<String> {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Publisher for Webhook {
     async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
         let mut request = Request::post(self.url.as_str())

@@ -25,6 +25,7 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, metrics, timeout_at};
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{
     BodyError, OutboundBody, StallTimeout, boxed_body, full_body, read_body,
@@ -176,6 +177,7 @@ impl Sites {
     ///
     /// # Errors
     /// Returns [`SiteError::Unreachable`] if no response headers arrive.
+    #[boxed]
     pub async fn send(
         &self,
         site: &str,
@@ -287,7 +289,7 @@ impl Sites {
         let mut result = Err(peer.unreachable(Outcome::None, "it has no endpoint".to_owned()));
         let mut wrong_key = None;
         for endpoint in self.endpoints(peer.site) {
-            let call = Box::pin(self.call_endpoint((peer, endpoint), route, &message, timeout));
+            let call = self.call_endpoint((peer, endpoint), route, &message, timeout);
             result = timeout_at(self.clock(), deadline, call).await.unwrap_or_else(|| {
                 Err(peer.transport_error(endpoint, &TransportError::TooLate(timeout)))
             });
@@ -312,6 +314,7 @@ impl Sites {
     }
 
     /// Sends a call to one endpoint, and returns the decrypted response.
+    #[boxed]
     async fn call_endpoint(
         &self,
         (peer, endpoint): (Peer<'_>, &str),
@@ -361,6 +364,7 @@ impl Sites {
     }
 
     /// Handles a call from another site.
+    #[boxed]
     pub async fn serve(&self, request: Request<OutboundBody>) -> Response<OutboundBody> {
         let (status, reason) = match self.registry().unready_locally() {
             Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason),

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, UnixMillis, log};
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 use quorate_registry::RESTORE_DOCUMENT;
 
 use super::channel::Peer;
@@ -208,6 +209,7 @@ impl Sites {
     }
 
     /// Fails unless this node may exchange data with `site`.
+    #[boxed]
     pub(super) async fn require_checked(
         &self,
         own: &Membership,

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, log};
 use quorate_cluster::membership::Feature;
+use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, Placement};
 use quorate_registry::{Entry, EntryDigest, MEMBERSHIP_DOCUMENT, RowVersion};
 
@@ -106,6 +107,7 @@ impl Sites {
     ///
     /// # Errors
     /// Returns [`SiteError::Refused`] if this cluster is already a site.
+    #[boxed]
     pub async fn invite(&self) -> Result<(String, UnixMillis), SiteError> {
         self.require_separate()?;
         let key = SiteKey::generate(self.entropy());
@@ -148,6 +150,7 @@ impl Sites {
     /// # Errors
     /// Returns [`SiteError::Refused`] if the registries conflict, and [`SiteError::Unreachable`] if
     /// the sites cannot reach each other.
+    #[boxed]
     pub async fn add(&self, mut request: AddSite) -> Result<(), SiteError> {
         request.site = self.validate(request.site)?;
         if self.is_active() {
@@ -217,7 +220,7 @@ impl Sites {
         .await?;
         let registry = self.registry().local_site();
         for (base, entry) in additions {
-            Box::pin(registry.swap_entry(&entry.key(), base, Some(&entry))).await?;
+            registry.swap_entry(&entry.key(), base, Some(&entry)).await?;
         }
         let own = self.membership()?;
         let peer = Peer { site: &site, sender: &own.local, key: &key };

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log};
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 use quorate_registry::settings::BucketSettings;
 use quorate_registry::{
     BucketName, BucketRecord, DecidingSite, DeletingSite, Entry, EntryDigest, EntryKey,
@@ -119,7 +119,7 @@ impl Sites {
     /// principal that restarts after a forced promotion then steps down before it decides anything.
     pub(super) async fn current_membership(&self) -> Result<Arc<Membership>, SiteError> {
         if !self.state.has_polled.load(Ordering::Acquire) {
-            Box::pin(self.poll()).await;
+            self.poll().await;
         }
         self.require_current()?;
         self.membership()
@@ -270,7 +270,7 @@ impl Sites {
 
     /// Checks that this site has neither objects nor undelivered changes in a bucket.
     async fn require_empty(&self, bucket: &BucketRecord) -> Result<(), SiteError> {
-        let delivered = Box::pin(self.catalog().await_deliveries(bucket)).await;
+        let delivered = self.catalog().await_deliveries(bucket).await;
         match Box::pin(self.registry().is_bucket_empty(bucket)).await {
             Ok(false) if delivered.is_ok() => Err(RegistryError::BucketNotEmpty.into()),
             // An interrupted deletion has its own emptiness check.
@@ -307,7 +307,7 @@ impl SitesState {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl SiteLink for SitesState {
     async fn commit(
         &self,

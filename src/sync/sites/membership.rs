@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
+use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, Placement, PlacementChange, Purpose};
 use quorate_registry::{
     BucketRecord, EntryKey, MEMBERSHIP_DOCUMENT, RESTORE_DOCUMENT, RegistryError,
@@ -75,7 +76,7 @@ impl Sites {
             sites.unguard(request)?;
             // The sender has just found out which sites respond, but this site may not have.
             if sites.local() != Some(sender) {
-                Box::pin(sites.poll()).await;
+                sites.poll().await;
             }
             Box::pin(sites.take_over()).await
         });
@@ -94,13 +95,13 @@ impl Sites {
         route: &str,
         request: impl Serialize + Send + Sync,
     ) -> Result<(), SiteError> {
-        Box::pin(self.poll()).await;
+        self.poll().await;
         let list = Arc::clone(&self.membership()?.list);
         let request = ((list.term, list.revision), request);
         let result =
             self.call(site.unwrap_or(&list.principal), route, &request, CHANGE_TIMEOUT).await;
         if site.unwrap_or(&list.principal) != self.local().unwrap_or_default() {
-            Box::pin(self.poll()).await;
+            self.poll().await;
         }
         result
     }
@@ -134,6 +135,7 @@ impl Sites {
     /// # Errors
     /// Returns [`SiteError::Refused`] if the site is the home of a bucket or the principal of other
     /// sites, and [`SiteError::Dangerous`] if `removal` does not allow what would be given up.
+    #[boxed]
     pub async fn remove(&self, name: &str, removal: Removal) -> Result<(), SiteError> {
         let own = self.membership()?;
         self.call_guarded(None, REMOVE_ROUTE, (name, removal)).await?;
@@ -282,9 +284,7 @@ impl Sites {
             let key = EntryKey::Bucket(bucket.name.clone());
             let deleted = match placement.home == own.local {
                 true => Err(RegistryError::BucketNotEmpty),
-                false => {
-                    Box::pin(registry.swap_entry(&key, registry.entry(&key).version, None)).await
-                }
+                false => registry.swap_entry(&key, registry.entry(&key).version, None).await,
             };
             match deleted {
                 Err(RegistryError::BucketNotEmpty) => {
@@ -295,7 +295,7 @@ impl Sites {
         }
         Box::pin(registry.stop_sharing_sessions()).await?;
         for document in [FORMER_KEYS_DOCUMENT, RESTORE_DOCUMENT, MEMBERSHIP_DOCUMENT] {
-            Box::pin(registry.remove_document(document)).await?;
+            registry.remove_document(document).await?;
         }
         *self.state.sync.lock() = <_>::default();
         log::info!(site = own.local, "left the group of sites");
@@ -395,6 +395,7 @@ impl Sites {
     ///
     /// # Errors
     /// Returns an error if the metadata voters have no quorum.
+    #[boxed]
     pub async fn acknowledge_lost_changes(&self) -> Result<(), SiteError> {
         self.change_membership(|stored| {
             stored.lost_changes.clear();

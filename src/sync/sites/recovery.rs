@@ -172,7 +172,7 @@ impl Sites {
             }
             self.settle_history(witnesses.lost_until).await?;
         }
-        Box::pin(self.registry().remove_document(RESTORE_DOCUMENT)).await?;
+        self.registry().remove_document(RESTORE_DOCUMENT).await?;
         log::info!("caught up with the other sites after a restore");
         Ok(())
     }
@@ -284,7 +284,7 @@ impl Sites {
         };
         let (registry, mut cursor) = (self.registry().local_site(), PurgeCursor::default());
         let bucket = Box::pin(registry.change_settings_fenced(bucket, disown)).await?;
-        while !Box::pin(self.catalog().purge_page(&bucket, &mut cursor)).await.map_err(failure)? {}
+        while !self.catalog().purge_page(&bucket, &mut cursor).await.map_err(failure)? {}
         Ok(())
     }
 
@@ -308,7 +308,7 @@ impl Sites {
                 after_version,
                 max: PAGE_VERSIONS,
             };
-            let page = Box::pin(self.catalog().list_versions(bucket, &request)).await?;
+            let page = self.catalog().list_versions(bucket, &request).await?;
             if page.entries.iter().any(is_needed) {
                 return Ok(true);
             }
@@ -351,7 +351,7 @@ impl Sites {
                     Box::pin(self.change_bucket_settings(&bucket.name, &[], add)).await?;
                 }
             }
-            Box::pin(registry.remove_document(&document)).await?;
+            registry.remove_document(&document).await?;
         }
         Ok(())
     }
@@ -366,7 +366,7 @@ impl Sites {
                 own.local, site.name
             )));
         }
-        Box::pin(self.registry().remove_document(RESTORE_DOCUMENT)).await?;
+        self.registry().remove_document(RESTORE_DOCUMENT).await?;
         Ok(())
     }
 }

@@ -149,7 +149,7 @@ impl Sites {
                 self.remember_key(&list.key).await?;
                 drop(self.offer_list(&own, principal, &list).await);
             }
-            Box::pin(self.poll()).await;
+            self.poll().await;
         }
         Err(SiteError::Refused(
             "the site was removed, but the principal has not confirmed a new site key; check \

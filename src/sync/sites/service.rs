@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Clock, Entropy, Monotonic};
 use quorate_catalog::Catalog;
+use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
 use quorate_registry::{MEMBERSHIP_DOCUMENT, Registry, RegistryError, SiteLink};
 
@@ -191,6 +192,7 @@ impl Sites {
     }
 
     /// Runs the handler of `route` in its own task, so that a disconnect cannot interrupt a change.
+    #[boxed]
     pub(super) async fn dispatch(
         &self,
         route: &str,

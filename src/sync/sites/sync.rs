@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
+use quorate_macros::boxed;
 use quorate_registry::settings::Placement;
 use quorate_registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
 
@@ -187,7 +188,7 @@ impl Sites {
         }
         let registry = self.registry();
         if registry.site_hold().is_some() {
-            Box::pin(self.poll()).await;
+            self.poll().await;
         }
         if registry.is_restored_site() && registry.is_change_coordinator() {
             let result = Box::pin(self.recover()).await;
@@ -224,6 +225,7 @@ impl Sites {
     }
 
     /// Exchanges the site list with every other site, and records which sites responded.
+    #[boxed]
     pub async fn poll(&self) {
         let Ok(own) = self.membership() else { return };
         let exchanges: Vec<_> = own.others().map(|site| self.exchange_status(&own, site)).collect();

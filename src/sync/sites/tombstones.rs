@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
+use quorate_macros::boxed;
 use quorate_registry::{DeletedCredentials, Entry, EntryDigest, OnConflict, RestorePlan};
 
 use super::error::SiteError;
@@ -51,6 +52,7 @@ impl Sites {
     /// Returns [`SiteError::Refused`] if the import would write a credential and the deletions of
     /// a site are unknown. Also fails if the principal is unreachable or a registry is unavailable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn plan_import(
         &self,
         entries: Vec<Entry>,
@@ -104,7 +106,7 @@ impl Sites {
             return Ok(());
         };
         let digest = deleted.digest();
-        if Box::pin(self.registry().store_deleted_credentials(deleted, writes_max)).await? {
+        if self.registry().store_deleted_credentials(deleted, writes_max).await? {
             self.state.sync.lock().tombstones_stored = digest;
         }
         Ok(())

@@ -6,12 +6,12 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use prometheus::IntCounterVec;
 use serde::Deserialize;
 
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
+use quorate_macros::boxed;
 use quorate_network::client::outbound::{Connector, Outbound};
 use quorate_network::client::s3::SignerSource;
 use quorate_network::client::{Credentials, Signer, TransportError};
@@ -175,7 +175,7 @@ impl RefreshedCredentials {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl SignerSource for RefreshedCredentials {
     async fn signer(&self) -> Result<Arc<Signer>, TransportError> {
         let mut state = self.state.lock().await;

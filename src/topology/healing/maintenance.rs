@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use quorate_macros::boxed;
+
 use crate::plan::with_rebalance_change;
 use crate::proposal::TopologyError;
 use crate::service::Topology;
@@ -80,6 +82,7 @@ impl Topology {
     /// # Errors
     /// Returns the errors of [`Topology::set_maintenance`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn set_maintenance_of(
         &self,
         selector: MemberSelector<'_>,

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use quorate_base::env::{Clock, Entropy, Tasks};
 use quorate_base::types::Key;
@@ -23,6 +22,7 @@ use quorate_catalog::{
     NewObject, ObjectSettings, Requester, VersionEntry, VersionId, WriteCondition, WriteContext,
 };
 use quorate_cluster::tables::{Level, Outcome};
+use quorate_macros::boxed;
 use quorate_node::Node;
 use quorate_registry::settings::{EventKind, NotificationRule, Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, Versioning};
@@ -81,7 +81,7 @@ struct Targets {
     entropy: Arc<dyn Entropy>,
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Targets {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let target = &request.subscription.target;
@@ -155,7 +155,7 @@ impl Client {
                 // The deletion of a missing key has no event, so the key must exist.
                 let condition = if deletes.is_some() { WriteCondition::Always } else { exists };
                 let request = DeletionRequest { version: deletes, condition, ..<_>::default() };
-                ("delete", Box::pin(catalog.delete_object(bucket, &key, request)).await.map(drop))
+                ("delete", catalog.delete_object(bucket, &key, request).await.map(drop))
             }
             3 => {
                 let keep = Arc::new(|settings: &ObjectSettings| Ok(settings.clone()));
@@ -208,7 +208,7 @@ impl Client {
         let (bucket, mut contents) = (self.bucket()?, Contents::new());
         let mut request = ListVersions { max: 1_000, ..ListVersions::default() };
         loop {
-            let page = Box::pin(self.node.catalog.list_versions(&bucket, &request)).await?;
+            let page = self.node.catalog.list_versions(&bucket, &request).await?;
             for entry in page.entries {
                 let VersionEntry::Version(version) = entry else { continue };
                 if let Some((_, id)) = version.head.headers.first() {

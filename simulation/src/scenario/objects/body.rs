@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_base::env::{Clock, Entropy};
 use quorate_catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
+use quorate_macros::boxed;
 
 use super::history::WriteId;
 use crate::entropy::mix;
@@ -70,7 +70,7 @@ impl SimBody {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for SimBody {
     fn length(&self) -> Option<u64> {
         u64::try_from(self.length).ok()

@@ -43,7 +43,7 @@ pub(super) async fn read_data(
 ) -> anyhow::Result<Vec<u8>> {
     let node = site.node()?;
     let bucket = node.registry().bucket(bucket).context("the bucket is missing")?;
-    let mut reader = Box::pin(node.catalog.get_object(&bucket, key, version)).await?;
+    let mut reader = node.catalog.get_object(&bucket, key, version).await?;
     node.catalog.open_key(&bucket, key, &mut reader.head.encryption, None).await?;
     Ok(reader.read(0..reader.head.size).try_collect::<Vec<_>>().await?.concat())
 }
@@ -53,7 +53,7 @@ pub(super) async fn list_versions(site: &Site, bucket: &str) -> anyhow::Result<V
     let bucket = node.registry().bucket(bucket).context("the bucket is missing")?;
     let mut request = ListVersions { max: 1_000, ..ListVersions::default() };
     loop {
-        let page = Box::pin(node.catalog.list_versions(&bucket, &request)).await?;
+        let page = node.catalog.list_versions(&bucket, &request).await?;
         for entry in page.entries {
             let VersionEntry::Version(listed) = entry else { continue };
             versions.push(*listed);

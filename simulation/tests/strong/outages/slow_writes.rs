@@ -35,7 +35,7 @@ async fn assert_slows_down<T>(
             );
             return;
         }
-        Box::pin(node.registry().set_versioning(&harness.bucket, versioning)).await.unwrap();
+        node.registry().set_versioning(&harness.bucket, versioning).await.unwrap();
         harness.cluster.world().time().sleep(Duration::from_millis(40)).await;
     }
     panic!("the write ignores its deadline");

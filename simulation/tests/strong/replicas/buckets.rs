@@ -118,7 +118,7 @@ fn sender_cannot_set_an_owner_or_delete_a_locked_version() {
             Ok(ObjectLock { hold: Some(LegalHold::On), ..lock })
         });
         let (catalog, copy, name) = (sites.catalog(), sites.bucket(1), key("k"));
-        let held = Box::pin(catalog.change_lock(&copy, &name, None, hold)).await.unwrap();
+        let held = catalog.change_lock(&copy, &name, None, hold).await.unwrap();
         sites.at(0).delete("k", Some(version)).await.unwrap();
         sites.sleep(3).await;
 

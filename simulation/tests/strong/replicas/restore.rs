@@ -32,7 +32,7 @@ fn restored_rule_does_not_overwrite_the_backup() {
 
         let plan =
             catalog.registry().plan_restore(vec![exported.entry.unwrap()], OnConflict::Overwrite);
-        Box::pin(catalog.registry().restore(&plan)).await.unwrap();
+        catalog.registry().restore(&plan).await.unwrap();
         sites.at(0).put("k", "inexact copy").await.unwrap();
         sites.sleep(3).await;
 
@@ -80,7 +80,7 @@ fn kms_key_survives_a_backup_under_another_key() {
         }
         sites.subscribe(0, vec![1], rules()).await;
         let (source, requested) = (sites.bucket(0), NewEncryption::Named(Some(name)));
-        let encryption = Box::pin(catalog.new_encryption(&source, &object_key, &requested)).await;
+        let encryption = catalog.new_encryption(&source, &object_key, &requested).await;
         let object =
             NewObject { encryption: Some(Box::new(encryption.unwrap())), ..<_>::default() };
         sites.at(0).put_with("k", "secret", object).await.unwrap();

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -18,6 +17,7 @@ use quorate_catalog::{
     WriteCondition,
 };
 use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, KvMode, Purpose, SubscriptionRules, Tags};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
@@ -98,7 +98,7 @@ struct Transport {
     purpose: Purpose,
 }
 
-#[async_trait]
+#[boxed]
 impl ExactTransport for Transport {
     async fn exchange(&self, request: ExactRequest) -> Result<Bytes, ExactError> {
         let (sites, route, token) = (&self.sites, self.route, request.token);
@@ -144,12 +144,12 @@ struct Sender {
     peers: Mutex<BTreeMap<(usize, usize), Arc<ExactPeer>>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Sender {
     async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
         let (subscription, from) = (request.subscription, site_of(request.bucket.name.as_str()));
         let peer = self.sites.peer((from, site_of(&subscription.target)), subscription.purpose());
-        match Box::pin(send_entry(&self.catalog, &peer, request)).await? {
+        match send_entry(&self.catalog, &peer, request).await? {
             SentEntry::Delivered => {}
             SentEntry::Lost(lost) => {
                 let value = String::from_utf8(lost.value.unwrap_or_default().into()).unwrap();
@@ -165,7 +165,7 @@ impl Delivery for Sender {
         let route = (from, site_of(&subscription.target));
         let connect = || Arc::new(self.sites.peer(route, subscription.purpose()));
         let peer = Arc::clone(self.peers.lock().entry(route).or_insert_with(connect));
-        let sent = Box::pin(send_change(&self.catalog, &peer, request)).await;
+        let sent = send_change(&self.catalog, &peer, request).await;
         if sent.inspect_err(|it| self.sites.errors.lock().push(it.clone()))? == Sent::Conflict {
             self.sites.conflicts.lock().push((from, request.key.to_string()));
         }
@@ -334,7 +334,7 @@ impl Sites {
     pub(super) async fn set_versioning(&self, sites: &[usize], versioning: Versioning) {
         for site in sites {
             let (catalog, bucket) = (self.catalog(), self.bucket(*site));
-            Box::pin(catalog.registry().set_versioning(&bucket, versioning)).await.unwrap();
+            catalog.registry().set_versioning(&bucket, versioning).await.unwrap();
         }
     }
 
@@ -467,7 +467,7 @@ impl Client {
     ) -> Result<(), CatalogError> {
         let (bucket, key) = (bucket_in(&self.catalog, self.site)?, key(name));
         let request = DeletionRequest { version, ..DeletionRequest::default() };
-        Box::pin(self.catalog.delete_object(&bucket, &key, request)).await.map(drop)
+        self.catalog.delete_object(&bucket, &key, request).await.map(drop)
     }
 
     pub(super) async fn tag(
@@ -481,9 +481,7 @@ impl Client {
         let change = Arc::new(move |it: &ObjectSettings| {
             Ok(ObjectSettings { tags: tags.clone(), ..it.clone() })
         });
-        Box::pin(self.catalog.change_object_settings(&bucket, &key, version, change))
-            .await
-            .map(drop)
+        self.catalog.change_object_settings(&bucket, &key, version, change).await.map(drop)
     }
 
     /// Returns the data of a version without its padding, or `None` if there is no such object.
@@ -493,7 +491,7 @@ impl Client {
         version: Option<VersionId>,
     ) -> Result<Option<String>, CatalogError> {
         let (bucket, key) = (bucket_in(&self.catalog, self.site)?, key(name));
-        let mut reader = match Box::pin(self.catalog.get_object(&bucket, &key, version)).await {
+        let mut reader = match self.catalog.get_object(&bucket, &key, version).await {
             Err(
                 CatalogError::NoSuchKey
                 | CatalogError::NoSuchVersion
@@ -515,7 +513,7 @@ impl Client {
         let bucket = bucket_in(&self.catalog, self.site)?;
         let prefix = Bytes::from(prefix.to_owned());
         let request = ListVersions { prefix, max: 1000, ..ListVersions::default() };
-        let page = Box::pin(self.catalog.list_versions(&bucket, &request)).await?;
+        let page = self.catalog.list_versions(&bucket, &request).await?;
         let version = |entry| match entry {
             VersionEntry::Version(version) => Some(*version),
             VersionEntry::CommonPrefix(_) => None,

@@ -13,6 +13,8 @@ use std::net::SocketAddr;
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use quorate_macros::boxed;
+
 use super::ber::{
     self, BOOLEAN, ENUMERATED, INTEGER, OCTET_STRING, Reader, SEQUENCE, SET, constructed, element,
     integer, string,
@@ -183,6 +185,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    #[boxed]
     pub(super) async fn open(
         connector: &dyn LdapConnector,
         address: SocketAddr,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_macros::boxed;
 use quorate_registry::ldap_names::{may_contain, split_dn_list};
 
 use super::connection::{Connection, Entry, LdapError, NO_ATTRIBUTE};
@@ -43,6 +44,7 @@ impl Search {
     }
 }
 
+#[boxed]
 async fn is_known_base(connection: &mut Connection, base: &str) -> Result<bool, LdapError> {
     let search = (base, filter::encode("(cn=quorate-base-check)", NO_VALUES)?);
     match connection.search("the check of a base DN", search, NO_ATTRIBUTE, GROUPS_MAX).await {

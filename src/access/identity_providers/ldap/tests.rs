@@ -5,8 +5,9 @@ use std::io::{self, Cursor};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures_util::FutureExt as _;
+
+use quorate_macros::boxed;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::OsClock;
@@ -34,7 +35,7 @@ pub(super) fn entry(id: u16, dn: &str) -> Vec<u8> {
 /// The responses at each address of the server. An address without responses hangs.
 struct Replay(Vec<Vec<u8>>);
 
-#[async_trait]
+#[boxed]
 impl LdapConnector for Replay {
     async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
         Ok((0_u16..)

@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
+use quorate_macros::boxed;
+
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Entropy, log};
 use quorate_network::client::encode_component;
@@ -92,6 +94,7 @@ impl CodeFlow {
     }
 
     /// Starts a sign-in. The issuer checks that `redirect_uri` is registered for the client.
+    #[boxed]
     pub async fn begin(
         &self,
         redirect_uri: &str,
@@ -188,6 +191,7 @@ impl CodeFlow {
     }
 
     /// Completes a sign-in, and returns the user's claims from the ID token and from UserInfo.
+    #[boxed]
     pub(in crate::identity_providers) async fn finish(
         &self,
         callback: &Callback,

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -13,6 +12,8 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
+
+use quorate_macros::boxed;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Clock as _, OsClock, OsEntropy};
@@ -75,7 +76,7 @@ struct Server {
     requests: Mutex<Vec<String>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Fetcher for Server {
     async fn get(&self, url: &str) -> Result<(StatusCode, Bytes), FetchError> {
         self.requests.lock().push(url.to_owned());

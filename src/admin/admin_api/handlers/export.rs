@@ -43,7 +43,7 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     let entries = entries.map_err(export_error)?;
     // A dry run revives nothing, so it also works while the principal is unreachable.
     let plan = match control.sites().filter(|_| !dry_run) {
-        Some(sites) => Box::pin(sites.plan_import(entries, on_conflict)).await?,
+        Some(sites) => sites.plan_import(entries, on_conflict).await?,
         None => registry.plan_restore(entries, on_conflict),
     };
     let conflicts: Vec<&str> = plan.conflicts().collect();
@@ -59,7 +59,7 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
         return Err(AdminError::new(ErrorKind::Dangerous, message).next(next));
     }
     if !dry_run {
-        Box::pin(registry.restore(&plan)).await.map_err(|error| registry_error(&error))?;
+        registry.restore(&plan).await.map_err(|error| registry_error(&error))?;
     }
     Ok(RestoreReport { dry_run, entries: plan.entries })
 }

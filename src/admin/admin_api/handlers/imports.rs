@@ -101,7 +101,7 @@ async fn start(
             let next = format!("quorate bucket import {name} --from {from} --again");
             return Err(AdminError::new(ErrorKind::Dangerous, message).next(next));
         }
-        _ => Box::pin(importer.check_origin(&from)).await?,
+        _ => importer.check_origin(&from).await?,
     };
     let created = registry.bucket(&name).is_none();
     if created {

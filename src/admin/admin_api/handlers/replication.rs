@@ -46,7 +46,7 @@ async fn report(
 ) -> ApiResult<ReplicationReport> {
     let replicator = replicator(control)?;
     respond(match control.placements() {
-        Some(placements) => Box::pin(placements.replication_report(replicator, bucket)).await,
+        Some(placements) => placements.replication_report(replicator, bucket).await,
         None => replicator.report(bucket).await,
     })
 }

@@ -57,7 +57,7 @@ pub(super) fn sites_of(control: &dyn ClusterControl) -> Result<Sites, AdminError
 
 async fn list(Call { control, .. }: Call) -> ApiResult<SitesReport> {
     let sites = sites_of(&*control)?;
-    Box::pin(sites.poll()).await;
+    sites.poll().await;
     Ok(sites.report())
 }
 
@@ -67,7 +67,7 @@ async fn add(Call { control, input, .. }: Call<0, AddSite>) -> ApiResult<SitesRe
         local.endpoints = control.s3_endpoints();
     }
     Box::pin(sites.add(request)).await?;
-    Box::pin(sites.poll()).await;
+    sites.poll().await;
     Ok(sites.report())
 }
 

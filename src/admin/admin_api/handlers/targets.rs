@@ -222,7 +222,7 @@ async fn add(Call { control, input, .. }: Call<0, TargetChange>) -> ApiResult<Ta
     let mut target = Target::new(name, url);
     request.apply(&mut target).map_err(failed)?;
     let (registry, _) = control.identity_registry()?;
-    let target = Box::pin(registry.add_target(target)).await.map_err(failed)?;
+    let target = registry.add_target(target).await.map_err(failed)?;
     describe(&*control, Arc::new(target)).await
 }
 

@@ -3,12 +3,13 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec};
 use tokio::sync::Notify;
+
+use quorate_macros::boxed;
 
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -164,6 +165,7 @@ impl AccessLog {
 
     /// Writes the batches that are due or at least `age` old. Returns the time of the next retry,
     /// and the last error.
+    #[boxed]
     async fn deliver(&self, age: Duration) -> (Option<Monotonic>, Result<(), String>) {
         let mut retries = self.retries.lock().await;
         let AccessLogConfig { region, clock, entropy, .. } = &self.config;
@@ -279,7 +281,7 @@ impl MemoryBody {
     const PIECE_BYTES: usize = 256 << 10;
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for MemoryBody {
     fn length(&self) -> Option<u64> {
         Some(self.bytes.len() as u64)

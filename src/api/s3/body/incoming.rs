@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,6 +11,8 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
 use ring::digest;
+
+use quorate_macros::boxed;
 
 use super::chunked::{Decoder, Step, TrailerPolicy};
 use super::digests::{self, Digests};
@@ -270,7 +271,7 @@ impl IncomingBody {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for IncomingBody {
     fn length(&self) -> Option<u64> {
         self.declared.length

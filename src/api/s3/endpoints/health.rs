@@ -65,7 +65,8 @@ pub(crate) async fn respond(check: HealthCheck, request: &Request, node: &dyn He
 
 #[cfg(test)]
 mod tests {
-    use async_trait::async_trait;
+
+    use quorate_macros::boxed;
 
     use super::{Health, requested_check, respond};
     use crate::s3::request::Request;
@@ -73,7 +74,7 @@ mod tests {
     /// A fake node. The fields are the node's readiness and the cluster's health.
     struct Node(bool, bool);
 
-    #[async_trait]
+    #[boxed]
     impl Health for Node {
         fn is_ready(&self) -> bool {
             self.0

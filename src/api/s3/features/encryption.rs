@@ -12,7 +12,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::cipher::WrappingKey;
 use quorate_base::codec::Md5;
-use quorate_base::types::{Key, boxed_future};
+use quorate_base::types::Key;
 use quorate_catalog::{
     Encryption, EncryptionError, KmsAttributes, KmsError, MasterKeyRef, NewEncryption,
 };
@@ -199,8 +199,7 @@ pub(crate) async fn for_copy(
         check_customer_keys_allowed(call)?;
     }
     let bucket = call.bucket()?;
-    let mut encryption =
-        boxed_future(|| call.catalog().new_encryption(bucket, key, &requested)).await?;
+    let mut encryption = call.catalog().new_encryption(bucket, key, &requested).await?;
     if matches!(requested, NewEncryption::Named(_)) {
         encryption = encryption.with_kms_attributes(attributes)?;
     }
@@ -350,8 +349,7 @@ pub(crate) async fn unwrap_key(
     }
     let customer_key = customer_key.parse(&call.request)?;
     let bucket = permit.bucket_for_lookup();
-    Ok(boxed_future(|| call.catalog().open_key(bucket, key, encryption, customer_key.as_ref()))
-        .await?)
+    Ok(call.catalog().open_key(bucket, key, encryption, customer_key.as_ref()).await?)
 }
 
 /// Returns the request headers that select this encryption, excluding any customer-provided key.

@@ -4,10 +4,11 @@
 use std::fmt;
 use std::ops::Range;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use tokio::sync::oneshot;
+
+use quorate_macros::boxed;
 
 use crate::s3::body::Digests;
 use crate::s3::call::Call;
@@ -172,7 +173,7 @@ pub(super) async fn run_copy<T: Send + 'static>(
         .map_err(|_| CatalogError::Unavailable { outcome: Outcome::Unknown, reason: reason() })?
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for CopyBody {
     fn length(&self) -> Option<u64> {
         Some(self.length)

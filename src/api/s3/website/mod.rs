@@ -18,6 +18,7 @@ use http::{HeaderValue, Method, Response, StatusCode, header};
 
 use quorate_access::audit::{self, Api};
 use quorate_access::rate_limit::is_throttled;
+use quorate_macros::boxed;
 use quorate_network::http::Caller as Peer;
 use quorate_network::signature;
 use quorate_registry::settings::{RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
@@ -70,6 +71,7 @@ impl WebsiteFrontend {
     }
 
     /// Handles one request. This method never fails, because errors are returned as HTML pages.
+    #[boxed]
     pub async fn handle(self, request: http::Request<Body>) -> Response<Body> {
         let (parts, _) = request.into_parts();
         let mut reply = self.respond(&parts).await.unwrap_or_else(pages::error);

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use quorate_macros::boxed;
+
 use super::clock::{Clock, Monotonic};
 use backlog::Trend;
 pub use backlog::{Backlog, BacklogReport, BacklogStatus};
@@ -108,6 +110,7 @@ impl Pacer {
     }
 
     /// Waits for the current [`Pacer::write_delay`].
+    #[boxed]
     pub async fn delay_write(&self) {
         let delay = self.write_delay();
         if !delay.is_zero() {

@@ -1,11 +1,12 @@
 //! The ETag and the checksums of an object after an append. They are computed from the stored values
 //! and the new data, without reading the existing data.
 
-use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum, checksum_combine};
+
+use quorate_macros::boxed;
 
 use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 use crate::body::{BodyError, BodySource, VerifiedBody};
@@ -108,7 +109,7 @@ fn extend(before: ObjectCrc, appended: ChecksumHasher, length: u64) -> Checksum 
     Checksum { algorithm, kind: ChecksumKind::FullObject, value }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for ChecksummedBody<'_> {
     fn length(&self) -> Option<u64> {
         self.body.length()

@@ -33,6 +33,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::body::BodySource;
 use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::error::CatalogError;
@@ -162,6 +164,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`AppendError::Unsupported`] if the bucket is versioned or not `strong`. Returns an
     /// unavailability error if too few replicas respond or if a member runs an older release.
+    #[boxed]
     pub async fn append_target(
         &self,
         bucket: &BucketRecord,
@@ -240,6 +243,7 @@ impl Catalog {
     /// - [`CatalogError::NoSuchKey`] if the object was deleted during the append, and
     ///   [`CatalogError::Overtaken`] if it was replaced by an object of the same size.
     /// - The errors of [`Catalog::put_object`].
+    #[boxed]
     pub async fn append_object(
         &self,
         bucket: &BucketRecord,

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
+use quorate_macros::boxed;
+
 use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::{
@@ -68,6 +70,7 @@ impl Coordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`], which states whether the write may have taken
     /// effect.
+    #[boxed]
     pub async fn write(
         &self,
         row: &RowKey,
@@ -117,6 +120,7 @@ impl Coordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if too few replicas respond. The row is never
     /// reported as absent in that case.
+    #[boxed]
     pub async fn read(
         &self,
         row: &RowKey,
@@ -153,6 +157,7 @@ impl Coordinator {
 
     /// Reads a row through a Paxos round. The returned value is stored on a majority of the
     /// replicas.
+    #[boxed]
     async fn read_with_paxos(
         &self,
         row: &RowKey,
@@ -204,6 +209,7 @@ impl Coordinator {
     /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
     /// from an older release.
     #[doc(hidden)]
+    #[boxed]
     pub async fn scan_range(
         &self,
         query: &ScanQuery,
@@ -219,6 +225,7 @@ impl Coordinator {
     /// Works like [`Coordinator::scan`], but returns only the rows in `scan_range` if one is given.
     /// The scan range must belong to the query's only slice.
     #[doc(hidden)]
+    #[boxed]
     pub async fn scan_within(
         &self,
         query: &ScanQuery,
@@ -233,6 +240,7 @@ impl Coordinator {
     /// Works like [`Coordinator::scan_within`] for a query without a delimiter, but may omit the rows
     /// that the table's write hook does not select.
     #[doc(hidden)]
+    #[boxed]
     pub async fn scan_indexed(
         &self,
         query: &ScanQuery,

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
@@ -33,6 +35,7 @@ impl Coordinator {
     /// Returns [`ReplicationError::Unavailable`], which states whether the operation may have taken
     /// effect. Returns the replicas' reason instead if they rejected the operation and nothing was
     /// changed.
+    #[boxed]
     pub async fn resolve(
         &self,
         row: &RowKey,

@@ -23,6 +23,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+use quorate_macros::boxed;
+
 use crate::membership::Liveness;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
@@ -202,6 +204,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the request cannot be decoded or the response cannot be encoded.
+    #[boxed]
     pub async fn serve_turn(&self, request: Message) -> Result<Message, HandlerError> {
         let request = decode_message(&request.body);
         let request = request.map_err(|error| HandlerError::Refused(error.to_string()))?;

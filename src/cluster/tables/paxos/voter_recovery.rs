@@ -16,6 +16,8 @@
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
+use quorate_macros::boxed;
+
 use super::Coordinator;
 use crate::tables::replica::error::{Outcome, ReplicationError};
 use crate::tables::replica::message::{ReplicaReply, ReplicaRequest};
@@ -31,6 +33,7 @@ impl Coordinator {
     /// Returns [`ReplicationError::Unavailable`] if a member does not respond. The caller should
     /// retry.
     #[doc(hidden)]
+    #[boxed]
     pub async fn begin_voter_config(&self) -> Result<VoterConfigNumber, ReplicationError> {
         let known = self.send_to_members(VoterConfigRequest::Query).await?;
         let VoterConfigNumber(highest) = known.into_iter().max().unwrap_or(VoterConfigNumber(1));

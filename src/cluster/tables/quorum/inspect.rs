@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::ReplicationError;
@@ -25,6 +27,7 @@ impl QuorumCoordinator {
     /// Verifies `row` on its replicas, and returns `None` if no copy is corrupt. Sends no request
     /// unless a replica reports corrupt rows.
     #[doc(hidden)]
+    #[boxed]
     pub async fn copies_if_corrupt(&self, row: &RowKey, n: usize) -> Option<RowCopies> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All).ok()?;
         let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
@@ -54,6 +57,7 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
+    #[boxed]
     pub async fn holdings(
         &self,
         row: &RowKey,

@@ -51,6 +51,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
+use quorate_macros::boxed;
+
 use crate::membership::{Feature, LayoutHolder, Liveness};
 use quorate_base::codec::encode_message;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
@@ -240,6 +242,7 @@ impl QuorumCoordinator {
     /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
     /// time.
     #[doc(hidden)]
+    #[boxed]
     pub async fn hint_stats_of(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
         match self.call_replica(peer, &ReplicaRequest::HintStats, Bytes::new()).await {
             Ok((ReplicaReply::HintStats { owners }, _)) => Some(owners.into_iter().collect()),
@@ -376,9 +379,7 @@ impl QuorumCoordinator {
         let (service, deadline) = ((peer, REPLICA_SERVICE), self.deadline());
         let response = match route {
             CallRoute::BySize => call_large(transport, clock, service, message, deadline).await,
-            CallRoute::Bulk => {
-                Box::pin(call_in_bulk(transport, clock, service, message, deadline)).await
-            }
+            CallRoute::Bulk => call_in_bulk(transport, clock, service, message, deadline).await,
         }?;
         self.last_responses.record(peer, self.context.clock.monotonic());
         let reply = self.decode_response(peer, testimony, &response.body)?;

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::digest::Digest;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::{ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey};
@@ -83,6 +85,7 @@ impl QuorumCoordinator {
     /// Returns [`ReplicationError::Unavailable`] if too few replicas respond. The row is never
     /// reported as absent in that case. Returns [`ReplicationError::Contested`] if only a Paxos
     /// round can determine the current value.
+    #[boxed]
     pub(in crate::tables) async fn read(
         &self,
         row: &RowKey,
@@ -158,6 +161,7 @@ impl QuorumCoordinator {
 
     /// Returns the local record of `row` if this node is a replica that counts toward quorums. The
     /// record may be stale, so it is only a guess at the current value.
+    #[boxed]
     pub async fn own_copy(&self, row: &RowKey, n: usize) -> Option<RowContents> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong).ok()?;
         if !plan.is_owner(self.context.node) || !self.replica.voter_state().is_trusted() {

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::{Outcome, ReplicationError};
 use crate::tables::replica::hooks::WritePurpose;
 use crate::tables::replica::message::{QuorumStatus, ReplicaReply, ReplicaRequest, WireRowKey};
@@ -122,6 +124,7 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] with the peer's reason.
+    #[boxed]
     pub async fn replicate(
         &self,
         peer: NodeId,

@@ -12,6 +12,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
+use quorate_macros::boxed;
+
 use crate::membership::Feature;
 use crate::tables::replica::message::{
     BatchAction, BatchResult, BatchRow, ReplicaReply, ReplicaRequest, WireRowKey,
@@ -110,6 +112,7 @@ impl RowBatch<'_> {
     }
 
     /// Returns the results of all targets of each row, or no result if one of them failed.
+    #[boxed]
     async fn gather(&mut self, action: BatchAction) -> Vec<Vec<BatchResult>> {
         let (coordinator, mut calls) = (self.coordinator, self.send(action));
         let (started, mut times) = (coordinator.context.clock.monotonic(), Vec::new());
@@ -161,6 +164,7 @@ impl RowBatch<'_> {
 
     /// Writes one record to each row, and returns whether a majority of the replicas has it. No
     /// record may be able to lose a merge, because it is not assigned a second version.
+    #[boxed]
     pub async fn write(&mut self, records: Vec<Bytes>) -> Vec<bool> {
         let (coordinator, begun) = (self.coordinator, self.coordinator.context.now());
         for (row, record) in self.rows.iter_mut().zip(records) {

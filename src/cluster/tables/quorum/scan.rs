@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
+use quorate_macros::boxed;
+
 use crate::tables::quorum::level::ServiceLevel;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::ReplicationError;
@@ -122,6 +124,7 @@ impl QuorumCoordinator {
     }
 
     /// Scans one page of the rows before the sort key `until`.
+    #[boxed]
     pub(in crate::tables) async fn scan_until(
         &self,
         query: &ScanQuery,

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::{Outcome, ReplicationError};
 use crate::tables::replica::message::ReadDetail;
 use crate::tables::replica::row_key::RowKey;
@@ -26,6 +28,7 @@ impl QuorumCoordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if only unreachable nodes may have the record.
     #[doc(hidden)]
+    #[boxed]
     pub async fn search(
         &self,
         row: &RowKey,

@@ -9,6 +9,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message};
 use quorate_store::StoreError;
 
@@ -57,6 +58,7 @@ impl QuorumCoordinator {
 
     /// Handles a request to the local replica from a peer or from this node. The larger futures are
     /// boxed, so that a read does not allocate and copy their state.
+    #[boxed]
     pub(super) async fn handle_request(
         &self,
         request: ReplicaRequest,
@@ -409,6 +411,7 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the message cannot be decoded.
+    #[boxed]
     pub async fn serve_coordinate(
         &self,
         peer: NodeId,

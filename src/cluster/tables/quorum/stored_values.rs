@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::{ReadDetail, WireRowKey};
 use crate::tables::replica::row_format::{RowFlags, record_in};
@@ -31,6 +33,7 @@ impl QuorumCoordinator {
     /// # Errors
     /// Returns an error if storage fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn stored_values(
         &self,
         shards: Vec<Bytes>,
@@ -63,6 +66,7 @@ impl QuorumCoordinator {
     /// # Errors
     /// Returns an error if too few replicas respond.
     #[doc(hidden)]
+    #[boxed]
     pub async fn are_deleted(
         &self,
         values: StoredValues,

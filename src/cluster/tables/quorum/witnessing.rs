@@ -4,6 +4,7 @@
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, PeerError};
 
 use super::QuorumCoordinator;
@@ -60,6 +61,7 @@ impl QuorumCoordinator {
     /// # Errors
     /// Returns [`HandlerError`] if the message cannot be decoded.
     #[doc(hidden)]
+    #[boxed]
     pub async fn serve_replica_of(
         &self,
         peer: NodeId,

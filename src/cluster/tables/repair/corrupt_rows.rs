@@ -26,6 +26,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
+use quorate_macros::boxed;
+
 use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
@@ -122,6 +124,7 @@ impl Coordinator {
     /// # Errors
     /// Returns an error if the row is still unreadable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn refill_inline(
         &self,
         row: &RowKey,

@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
+use quorate_macros::boxed;
+
 use crate::membership::LayoutHolder;
 use quorate_base::reconfiguration::replica_counts;
 use quorate_base::ring::{
@@ -128,6 +130,7 @@ impl CatchUpState {
     ///
     /// # Errors
     /// Returns an error if the write fails.
+    #[boxed]
     pub async fn note_return(&self, version: LayoutVersion) -> Result<(), StoreError> {
         if self.rejoin_version.load(Ordering::Acquire) > 0 {
             return Ok(());
@@ -162,6 +165,7 @@ impl CatchUpState {
     ///
     /// # Errors
     /// Returns an error if the write fails, in which case the replica does not count yet.
+    #[boxed]
     pub async fn note(&self, partition: Partition, since: Epoch) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         batch.put(Family::Local, key(partition), since.0.to_le_bytes().to_vec());

@@ -13,6 +13,7 @@ use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
+use quorate_macros::boxed;
 use quorate_store::{Batch, CorruptRead, Family, Rows};
 
 use super::error::ReplicationError;
@@ -161,6 +162,7 @@ impl Replica {
     /// # Errors
     /// Returns an error if the commit fails. The next call retries it.
     #[doc(hidden)]
+    #[boxed]
     pub async fn store_damage(&self) -> Result<(), ReplicationError> {
         let mut stored = self.damage.stored.lock().await;
         let rows = self.damage.rows.all();

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::ring::ScanRange;
+use quorate_macros::boxed;
 use quorate_store::{KeyRange, StoreError, Visit, next_prefix};
 
 use super::local::Replica;
@@ -28,6 +29,7 @@ impl Replica {
     /// # Errors
     /// Returns an error if the rows cannot be read.
     #[doc(hidden)]
+    #[boxed]
     pub async fn last_keys(
         &self,
         table: TableId,

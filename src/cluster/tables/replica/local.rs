@@ -18,6 +18,7 @@ use quorate_base::causality::{HybridTime, Stamp};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Pacer, probe};
 use quorate_base::ring::Partition;
+use quorate_macros::boxed;
 use quorate_store::{Batch, Family, RowUpdate, Rows, StoreError};
 
 use super::activity::Activity;
@@ -287,6 +288,7 @@ impl Replica {
     /// # Errors
     /// Returns an error if a guard rejects the record, the inline bytes do not match it, or storage
     /// fails.
+    #[boxed]
     pub async fn write(&self, write: RowWrite<'_>) -> Result<WriteResult, ReplicationError> {
         let schema = Arc::clone(self.schema(write.row.table)?);
         let info = schema.record_info(write.record)?;
@@ -502,6 +504,7 @@ impl Replica {
     ///
     /// # Errors
     /// Returns the errors of [`Replica::write`].
+    #[boxed]
     pub async fn refresh(
         &self,
         row: &RowKey,

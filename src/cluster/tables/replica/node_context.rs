@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use quorate_macros::boxed;
+
 use crate::membership::{ClusterClock, ConfirmedTime, PeerClocks, TimeFault};
 use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
 use quorate_base::env::mutation::has_bug;
@@ -249,6 +251,7 @@ impl NodeContext {
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the time is unknown or disputed.
     #[doc(hidden)]
+    #[boxed]
     pub async fn period_start(&self) -> Result<UnixMillis, ReplicationError> {
         let deadline = deadline_in(&*self.clock, TIME_CHECK_TIMEOUT);
         while self.time.is_starting() || self.may_have_been_suspended() {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
+use quorate_macros::boxed;
 use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
 
 use super::error::ReplicationError;
@@ -33,6 +34,7 @@ impl Replica {
     ///
     /// # Errors
     /// Returns the errors of [`Replica::read`].
+    #[boxed]
     pub async fn fetch(
         self: &Arc<Self>,
         row: &RowKey,
@@ -204,6 +206,7 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if storage fails or a row is corrupt.
+    #[boxed]
     pub(crate) async fn scan(
         &self,
         locations: Vec<SliceLocation>,

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use parking_lot::RwLock;
 
+use quorate_macros::boxed;
+
 use crate::membership::DataDirectoryState;
 use quorate_base::ring::{Descent, Partition};
 use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
@@ -75,6 +77,7 @@ impl RebuildTracker {
     ///
     /// # Errors
     /// Returns an error if the marker cannot be stored, in which case the partition does not count.
+    #[boxed]
     pub async fn note(&self, partition: Partition) -> Result<(), StoreError> {
         if self.has(partition) {
             return Ok(());
@@ -111,6 +114,7 @@ impl RebuildTracker {
     ///
     /// # Errors
     /// Returns an error if the markers cannot be removed. Leftover markers are harmless.
+    #[boxed]
     pub async fn end(&self) -> Result<(), StoreError> {
         let Some(rebuilt) = self.partitions.write().take() else { return Ok(()) };
         let mut batch = Batch::new();

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::ring::Partition;
+use quorate_macros::boxed;
 use quorate_store::{Batch, KeyRange, RowUpdate, Visit, next_prefix};
 
 use super::digest::digest_of;
@@ -104,6 +105,7 @@ impl Replica {
     /// # Errors
     /// Returns an error if storage fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn local_page(
         &self,
         table: TableId,
@@ -140,6 +142,7 @@ impl Replica {
     /// Returns an error if storage fails, a record is corrupt, or the table's write hook rejects
     /// the change.
     #[doc(hidden)]
+    #[boxed]
     pub async fn revise(&self, revision: &Revision) -> Result<bool, ReplicationError> {
         let (row, partition) = (revision.row.clone().key(), Partition(revision.partition));
         let (schema, key) = (self.schema(row.table)?, row.stored(partition));

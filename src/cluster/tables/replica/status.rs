@@ -7,6 +7,8 @@
 
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use crate::membership::{DataDirectoryState, LayoutHolder};
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{PartitionVoteState, VoteMemory};
@@ -57,6 +59,7 @@ impl LocalStatus {
     ///
     /// # Errors
     /// Returns an error if the status cannot be read or stored.
+    #[boxed]
     pub async fn open(
         rows: &Rows,
         context: &Arc<NodeContext>,

@@ -58,6 +58,7 @@ use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Descent, Partition};
+use quorate_macros::boxed;
 use quorate_store::{Batch, Family, KeyRange, OfflineMeta, Rows, StoreError, Visit};
 
 use super::error::ReplicationError;
@@ -173,6 +174,7 @@ impl Watermarks {
     /// # Errors
     /// Returns an error if the time cannot be stored.
     #[doc(hidden)]
+    #[boxed]
     pub async fn record_rejoin(&self) -> Result<(), ReplicationError> {
         let HybridTime(now) = self.context.now();
         let mut batch = Batch::new();
@@ -210,6 +212,7 @@ impl Watermarks {
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if this node's clock is behind the fence, or an
     /// error if storage fails.
+    #[boxed]
     pub async fn raise_fence(
         &self,
         partition: Partition,
@@ -249,6 +252,7 @@ impl Watermarks {
     ///
     /// # Errors
     /// Returns an error if storage fails.
+    #[boxed]
     pub async fn forget_purged(&self, partition: Partition) -> Result<(), ReplicationError> {
         let _guard = self.update_lock.lock().await;
         match self.of(partition) {
@@ -281,6 +285,7 @@ impl Watermarks {
         Ok(())
     }
 
+    #[boxed]
     async fn raise(
         &self,
         partition: Partition,

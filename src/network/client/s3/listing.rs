@@ -7,6 +7,8 @@ use http::Method;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use quorate_macros::boxed;
+
 use crate::signature::percent;
 use quorate_base::env::UnixMillis;
 
@@ -83,6 +85,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails or the listing is invalid.
+    #[boxed]
     pub async fn list_objects(&self, query: ListQuery<'_>) -> Result<ObjectPage, RemoteError> {
         let request = S3Request::bucket(Method::GET)
             .query("list-type", "2")
@@ -104,6 +107,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails or the listing is invalid.
+    #[boxed]
     pub async fn list_versions(
         &self,
         prefix: &str,

@@ -31,6 +31,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, h
 
 use quorate_base::codec::Md5;
 use quorate_base::env::Clock;
+use quorate_macros::boxed;
 
 use super::outbound::{Outbound, OutboundBody, StallTimeout, empty_body, full_body, read_body};
 use super::{Credentials, Endpoint, Signer, TransportError, target};
@@ -250,6 +251,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request is invalid or no response headers arrive.
+    #[boxed]
     pub async fn send_unchecked(
         &self,
         request: S3Request,
@@ -271,6 +273,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns [`RemoteError::Rejected`] for any other status.
+    #[boxed]
     pub async fn send(&self, request: S3Request) -> Result<Response<OutboundBody>, RemoteError> {
         let response = self.send_unchecked(request).await?;
         match response.status().is_success() {
@@ -288,6 +291,7 @@ impl S3Client {
         Ok(self.exchange(request).await?.headers)
     }
 
+    #[boxed]
     async fn exchange(&self, request: S3Request) -> Result<Parts, RemoteError> {
         let is_write = matches!(request.method, Method::PUT | Method::DELETE);
         let (parts, body) = self.send(request).await?.into_parts();
@@ -309,6 +313,7 @@ impl S3Client {
     /// # Errors
     /// Returns an error unless the status is 2xx and the body is such a document. An error document
     /// in a 200 response, which S3 uses for late failures, counts as status 500.
+    #[boxed]
     pub async fn document(
         &self,
         request: S3Request,
@@ -330,6 +335,7 @@ impl S3Client {
         RemoteError::rejected(status, XmlElement::parse(&body).ok().as_ref())
     }
 
+    #[boxed]
     async fn read(&self, body: OutboundBody, limit: usize) -> Result<Bytes, TransportError> {
         let deadline = self.clock.monotonic() + DOCUMENT_TIMEOUT;
         let bytes =

@@ -7,6 +7,8 @@ use std::time::Duration;
 use http::{HeaderMap, Method, Response, StatusCode};
 use quick_xml::escape::escape;
 
+use quorate_macros::boxed;
+
 use crate::client::outbound::OutboundBody;
 use crate::signature::dates;
 use quorate_base::env::UnixMillis;
@@ -123,6 +125,7 @@ impl S3Client {
     /// # Errors
     /// Returns an error unless the status is 2xx, or if the endpoint only serves decompressed data.
     #[doc(hidden)]
+    #[boxed]
     pub async fn read_stored(
         &self,
         request: S3Request,
@@ -162,6 +165,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error for any other failure.
+    #[boxed]
     pub async fn head_object(
         &self,
         key: &str,
@@ -181,6 +185,7 @@ impl S3Client {
     /// # Errors
     /// Returns an error if the request fails, if the bucket is missing, or if the endpoint returns
     /// another range than the requested one.
+    #[boxed]
     pub async fn get_object(
         &self,
         key: &str,
@@ -229,6 +234,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails.
+    #[boxed]
     pub async fn delete_object(
         &self,
         key: &str,
@@ -265,6 +271,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails.
+    #[boxed]
     pub async fn upload_part(
         &self,
         key: &str,
@@ -286,6 +293,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if a request fails. The code is `NoSuchUpload` if the upload has ended.
+    #[boxed]
     pub async fn list_parts(
         &self,
         key: &str,
@@ -320,6 +328,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails.
+    #[boxed]
     pub async fn complete_upload(
         &self,
         key: &str,
@@ -349,6 +358,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails.
+    #[boxed]
     pub async fn abort_upload(&self, key: &str, upload_id: &str) -> Result<(), RemoteError> {
         match self.execute(S3Request::new(Method::DELETE, key).query("uploadId", upload_id)).await {
             Err(error) if error.code() != "NoSuchUpload" => Err(error),
@@ -360,6 +370,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails.
+    #[boxed]
     pub async fn get_tags(
         &self,
         key: &str,
@@ -381,6 +392,7 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails.
+    #[boxed]
     pub async fn put_tags(
         &self,
         key: &str,

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use http::{HeaderMap, Request, Response};
 use parking_lot::Mutex;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
+
+use quorate_macros::boxed;
 
 use crate::client::outbound::{Outbound, OutboundBody, full_body};
 use crate::client::{Credentials, Endpoint, TransportError, encode_component};
@@ -21,7 +22,7 @@ struct Scripted {
     uris: Mutex<Vec<String>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Outbound for Scripted {
     async fn send(
         &self,

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join;
@@ -13,6 +12,8 @@ use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
+
+use quorate_macros::boxed;
 
 use super::writer::STALL_TIMEOUT;
 use super::{accept, listen};
@@ -34,7 +35,7 @@ const LOOPBACK: SocketAddr =
 /// Handler that echoes calls and passes transfers to the test.
 struct EchoHandler(mpsc::Sender<BulkStream>);
 
-#[async_trait]
+#[boxed]
 impl Handler for EchoHandler {
     async fn call(
         &self,

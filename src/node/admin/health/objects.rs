@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join;
 
+use quorate_macros::boxed;
+
 use crate::admin::status::urgency;
 use crate::start::Node;
 use quorate_admin::admin_api::{
@@ -59,6 +61,7 @@ impl Outage {
 
 impl Node {
     /// Returns the cluster status that `quorate status` shows.
+    #[boxed]
     pub async fn status(&self, default_level: Level) -> ClusterStatus {
         let clock = &*self.environment().clock;
         let gather = Box::pin(join(self.repair_health(), self.survey_replicas()));

@@ -10,10 +10,10 @@ mod partition;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use twox_hash::XxHash64;
 
 use quorate_base::env::{Clock, deadline_in};
+use quorate_macros::boxed;
 use quorate_registry::Target;
 use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
@@ -54,7 +54,7 @@ impl Producer {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Publisher for Producer {
     async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
         let hash = XxHash64::oneshot(0, message.key.as_bytes());

@@ -9,6 +9,8 @@
 //!   registry exchange delivers the slot, as if it had missed the row. If it has restarted
 //!   meanwhile, it rejects the identities until then.
 
+use quorate_macros::boxed;
+
 use crate::cache::RegistryCache;
 use crate::error::RegistryError;
 use crate::records::OwnerId;
@@ -103,6 +105,7 @@ impl Registry {
 
     /// Fetches the rows that this node lacks to read the account in the row `id`. Does nothing for
     /// any other row.
+    #[boxed]
     pub(crate) async fn complete_account_log(&self, id: &str) -> Result<(), RegistryError> {
         let Some(owner) = owner_of_row(id) else { return Ok(()) };
         let unresolved = || {

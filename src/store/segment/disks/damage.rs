@@ -1,5 +1,7 @@
 //! The interface through which repair finds the extents of suspect segments.
 
+use quorate_macros::boxed;
+
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::{Family, KeyRange, Visit};
@@ -38,6 +40,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the index cannot be read.
+    #[boxed]
     pub async fn suspect_segments_of(
         &self,
         extent: ExtentId,
@@ -62,6 +65,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the index cannot be read.
+    #[boxed]
     pub async fn extents_in(
         &self,
         suspects: &SuspectSegments,
@@ -102,6 +106,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns [`StoreError::Stopping`] during shutdown.
+    #[boxed]
     pub async fn clear_suspects(&self, checked: SuspectSegments) -> Result<(), StoreError> {
         self.blocking(move |disks| {
             disks.inner.log_group.suspects.remove(&checked);

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use quorate_macros::boxed;
+
 use super::Disks;
 use super::discovery::{LABEL_FILE, PROBE_FILE, read_label, remove_segments};
 use super::roster::{self, Entry, Role};
@@ -89,6 +91,7 @@ impl Disks {
     /// Ordinary writes do not detect these failures, because writes to an open file succeed even
     /// after the file is removed or its disk is unmounted. This call does not return if the disk
     /// hangs.
+    #[boxed]
     pub async fn probe(&self, disk: DiskId) {
         let Ok(log) = self.online_log(disk) else { return };
         let work = move |disks: &Self| {
@@ -139,6 +142,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
+    #[boxed]
     pub async fn note_unflagged(&self, disks: usize) -> Result<(), StoreError> {
         let has_unflagged = disks > 0;
         if self.meta().get(Family::Local, UNFLAGGED_KEY)?.is_some() == has_unflagged {
@@ -171,6 +175,7 @@ impl Disks {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if a chunk is corrupt, or any error of a seal. The extent
     /// then stays on its current disk.
+    #[boxed]
     pub async fn relocate(
         &self,
         extent: ExtentId,
@@ -218,6 +223,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
+    #[boxed]
     pub async fn settle(&self, disk: DiskId) -> Result<(), StoreError> {
         let before = self.with_slot(disk, |slot| slot.extents_left).flatten().unwrap_or(u64::MAX);
         let remaining = match self.extents_on(disk) {

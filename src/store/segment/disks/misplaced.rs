@@ -17,6 +17,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
@@ -151,6 +153,7 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     #[doc(hidden)]
+    #[boxed]
     pub async fn misplaced(
         &self,
         medium: Medium,
@@ -180,6 +183,7 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn update_misplaced(
         &self,
         now: UnixMillis,

@@ -50,6 +50,8 @@ pub use drain::{DrainingDisk, has_unflagged_missing_extents};
 pub use operations::DiskChangeError;
 pub use slot::{DiskCondition, DiskDetails};
 
+use quorate_macros::boxed;
+
 use super::files::SegmentFiles;
 use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
@@ -158,6 +160,7 @@ impl Disks {
     /// # Errors
     /// Returns an error if the data directory or the metadata store fails, or if two directories
     /// hold the same disk.
+    #[boxed]
     pub async fn open(dependencies: DisksDependencies) -> Result<Self, StoreError> {
         let dependencies = Arc::new(dependencies);
         let roster = roster::read(&*dependencies.meta)?;
@@ -260,6 +263,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be synced.
+    #[boxed]
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
         self.blocking(|disks| {
             let saved = disks.index().trackers().iter().try_for_each(|usage| usage.save());

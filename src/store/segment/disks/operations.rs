@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quorate_macros::boxed;
+
 use super::Disks;
 use super::discovery::{
     DirectoryContents, DiscoveredDisk, examine, initialize_disk, read_label, remove_segments,
@@ -66,6 +68,7 @@ impl Disks {
     /// # Errors
     /// Returns [`DiskChangeError::NoSuchDisk`], or [`DiskChangeError::NoRoom`] if the disk is
     /// online and its data does not fit on the other disks.
+    #[boxed]
     pub async fn retire(&self, name: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
         let slot = self.find_slot(name)?;
@@ -91,6 +94,7 @@ impl Disks {
     ///
     /// # Errors
     /// Returns [`DiskChangeError::NoSuchDisk`] or [`DiskChangeError::NotRetiring`].
+    #[boxed]
     pub async fn keep(&self, name: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
         let slot = self.find_slot(name)?;
@@ -106,6 +110,7 @@ impl Disks {
     /// # Errors
     /// Returns a [`DiskChangeError`] if the directory is not configured, or if it is neither empty
     /// nor a retired disk.
+    #[boxed]
     pub async fn replace(&self, folder: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
         let (dependencies, name) = (&self.inner.dependencies, folder.to_owned());

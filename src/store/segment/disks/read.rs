@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use quorate_macros::boxed;
+
 use super::Disks;
 use super::roster::Role;
 use super::slot::Slot;
@@ -78,6 +80,7 @@ impl Disks {
     }
 
     /// Returns the location of an extent, and moves to a blocking thread if its row is not cached.
+    #[boxed]
     async fn locate(&self, key: FragmentKey) -> Result<Option<Location>, StoreError> {
         if !self.is_index_converted() {
             // A seek has no cached form, and a handoff for every read would cost more than it saves.
@@ -170,6 +173,7 @@ impl Disks {
 
     /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
     /// instead of waiting.
+    #[boxed]
     async fn acquire_read_permit(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
         let limit = if self.are_several() { CONCURRENT_READS_MAX } else { SINGLE_DISK_READS_MAX };
         let all = || Arc::new(Semaphore::new(limit));
@@ -185,6 +189,7 @@ impl Disks {
     /// # Errors
     /// Returns the errors of [`SegmentLog::verify`], and [`StoreError::Damaged`] if the extent's
     /// disk is offline.
+    #[boxed]
     pub async fn verify(
         &self,
         extent: ExtentId,

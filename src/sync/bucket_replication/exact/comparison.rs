@@ -24,6 +24,7 @@ use quorate_catalog::{
     Catalog, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
     VersionCoordinate, VersionDigest, VersionId, VersionStatus,
 };
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Subscription, SubscriptionRules};
 
@@ -98,6 +99,7 @@ pub struct Comparison {
 ///
 /// # Errors
 /// Returns an error if either side cannot be read.
+#[boxed]
 pub async fn compare(
     catalog: &Catalog,
     bucket: &BucketRecord,
@@ -163,7 +165,7 @@ pub(crate) async fn compare_available(
     match obstacle {
         None if has_bug("entries-not-compared") => {}
         None => comparer.compare_into(&mut tally).await?,
-        Some(_) if Box::pin(catalog.kv().has_entries_for(bucket, subscription)).await? => {}
+        Some(_) if catalog.kv().has_entries_for(bucket, subscription).await? => {}
         Some(_) => obstacle = None,
     }
     tally.result.differences.sort_by(|one, other| one.key.cmp(&other.key));
@@ -241,7 +243,7 @@ impl Comparer<'_> {
         let (catalog, bucket) = (self.catalog, self.bucket);
         let request = match (side, self.subject) {
             (Side::Local, Subject::Objects) => {
-                return Ok(Box::pin(catalog.scan_digests(bucket, query)).await?);
+                return Ok(catalog.scan_digests(bucket, query).await?);
             }
             (Side::Local, Subject::Entries) => {
                 return Ok(catalog.scan_entry_digests(bucket, query).await?);
@@ -341,11 +343,9 @@ impl Comparer<'_> {
     ) -> Result<Vec<VersionStatus>, ExactError> {
         let (bucket, ids) = (self.bucket, [self.subscription.id]);
         if self.subject == Subject::Entries {
-            return Ok(
-                Box::pin(self.catalog.entry_statuses(bucket, &self.scope, versions, &ids)).await?
-            );
+            return Ok(self.catalog.entry_statuses(bucket, &self.scope, versions, &ids).await?);
         }
-        Ok(Box::pin(self.catalog.version_statuses(bucket, &self.scope, versions, &ids)).await?)
+        Ok(self.catalog.version_statuses(bucket, &self.scope, versions, &ids).await?)
     }
 
     async fn remote_statuses(
@@ -429,7 +429,7 @@ impl Comparer<'_> {
             };
             if self.options.repair && self.peer.can_withdraw() && hiding.contains(&suspect) {
                 let id = self.subscription.id;
-                Box::pin(self.catalog.queue_withdrawal(self.bucket, &suspect, id)).await?;
+                self.catalog.queue_withdrawal(self.bucket, &suspect, id).await?;
             }
             let is_replicated = kind == DifferenceKind::Extra
                 || (kind == DifferenceKind::Different

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use quorate_catalog::{
     Catalog, DigestScope, EntryDelivery, LostEntry, OutgoingEntry, ReplicaOutcome,
 };
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::messages::{Reply, Request};
@@ -66,6 +67,7 @@ pub(crate) async fn probe_entries(
 ///
 /// # Errors
 /// Returns an error if the peer has not acknowledged the entry.
+#[boxed]
 pub async fn send_entry(
     catalog: &Catalog,
     peer: &ExactPeer,

@@ -8,7 +8,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use ring::digest::{SHA256, digest};
@@ -17,6 +16,7 @@ use quorate_base::codec::{EncodeError, decode_message, encode_message};
 use quorate_catalog::{
     BodyError, BodyMd5, BodySource, ByteStream, ChecksumAlgorithm, ChecksumHasher, VerifiedBody,
 };
+use quorate_macros::boxed;
 
 use super::messages::{Request, Response};
 
@@ -216,7 +216,7 @@ impl FrameReader {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for FrameReader {
     fn length(&self) -> Option<u64> {
         Some(self.length)

@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
+
+use quorate_macros::boxed;
 
 use crate::bucket_replication::backfill::common_prefix;
 use crate::bucket_replication::replicator::is_readable_by_owner;
@@ -125,7 +126,7 @@ impl LocalTransport {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl ExactTransport for LocalTransport {
     async fn exchange(&self, request: ExactRequest) -> Result<Bytes, ExactError> {
         let ExactRequest { token, key, body, .. } = request;

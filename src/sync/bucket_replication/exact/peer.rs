@@ -11,6 +11,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::Monotonic;
 use quorate_base::types::Key;
 use quorate_catalog::{ByteStream, Catalog, CatalogError, DeliveryError};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
 
@@ -192,6 +193,7 @@ impl ExactPeer {
         self.removals.lock().clone()
     }
 
+    #[boxed]
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
         let now = catalog.coordinator().context().clock.monotonic();
         let cached = *self.session.lock();

@@ -15,6 +15,7 @@ use quorate_catalog::{
     ReadCheck, ReceivedEntry, ReplicaData, ReplicaError, ReplicaOutcome, ReplicaReceiver,
     ReplicaSender,
 };
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::ChangeSource;
 
@@ -64,6 +65,7 @@ pub struct SenderAccess<'a> {
 
 /// Handles one request from an authenticated sender. The caller must have checked that the sender
 /// may make requests of the token's kind in `bucket`. A failure is reported in the response.
+#[boxed]
 pub async fn receive(
     catalog: &Catalog,
     bucket: &BucketRecord,
@@ -79,6 +81,7 @@ pub async fn receive(
 }
 
 /// Works like [`receive`], which allows requests about key-value entries only from sites.
+#[boxed]
 pub async fn receive_with_entries(
     catalog: &Catalog,
     bucket: &BucketRecord,
@@ -95,6 +98,7 @@ pub async fn receive_with_entries(
 }
 
 /// Works like [`receive_with_entries`], which lets only sites read objects.
+#[boxed]
 pub async fn receive_with_access(
     catalog: &Catalog,
     bucket: &BucketRecord,
@@ -191,9 +195,7 @@ async fn handle(
             let (source, _permit) = (entry_source(sender, &key)?, catalog.kv().reserve_body()?);
             let state = read_entry(body).await?;
             let entry = ReceivedEntry { source, ticket, is_deletion, is_encrypted, state };
-            Reply::Applied(outcome_of(
-                Box::pin(catalog.kv().apply_entry(bucket, &key, entry)).await?,
-            )?)
+            Reply::Applied(outcome_of(catalog.kv().apply_entry(bucket, &key, entry).await?)?)
         }
         Request::DigestEntries(query) => {
             Box::pin(receiver.serve_entry_digests(&query)).await?.into()
@@ -210,24 +212,24 @@ async fn handle(
         }
         Request::Apply { change, ticket, data } => {
             let data = data_at(data, body);
-            Reply::Applied(Box::pin(receiver.apply_change(*change, ticket, data)).await?)
+            Reply::Applied(receiver.apply_change(*change, ticket, data).await?)
         }
         Request::Stage { change, chunk_bytes } => {
             Reply::Staged(Box::pin(receiver.stage(*change, chunk_bytes)).await?)
         }
         Request::Chunk { key, upload, number, .. } => {
-            Box::pin(receiver.put_chunk(&key, (upload, number), body)).await?;
+            receiver.put_chunk(&key, (upload, number), body).await?;
             Reply::Done
         }
         Request::Discard { key, upload } => {
-            Box::pin(receiver.discard_staged(&key, upload)).await?;
+            receiver.discard_staged(&key, upload).await?;
             Reply::Done
         }
         Request::Digest(query) => Box::pin(receiver.serve_digests(&query)).await?.into(),
         Request::Inspect { scope, versions, omits_withdrawn } => {
             let mut statuses = Box::pin(receiver.serve_statuses(&scope, &versions)).await?;
             if omits_withdrawn {
-                Box::pin(receiver.omit_withdrawn(&versions, &mut statuses)).await?;
+                receiver.omit_withdrawn(&versions, &mut statuses).await?;
             }
             Reply::Inspected(statuses)
         }
@@ -253,15 +255,15 @@ async fn handle_data(
             Reply::Checked(Box::pin(receiver.serve_data_check(&query)).await?)
         }
         DataRequest::Fetch { body, offset } => {
-            let piece = Box::pin(receiver.serve_body_piece(&body, offset, may_read)).await?;
+            let piece = receiver.serve_body_piece(&body, offset, may_read).await?;
             piece.map_or(Reply::NoData, |data| Reply::Piece { crc: Crc32c::of(&data), data })
         }
         DataRequest::Stage { body, chunk_bytes } => {
-            let staged = Box::pin(receiver.stage_healing(&body, chunk_bytes)).await?;
+            let staged = receiver.stage_healing(&body, chunk_bytes).await?;
             staged.map_or(Reply::Done, Reply::Staged)
         }
         DataRequest::Heal { body, data } => {
-            Box::pin(receiver.heal_body(&body, data_at(data, frame))).await?;
+            receiver.heal_body(&body, data_at(data, frame)).await?;
             // The data of a version that needed no healing has not been read.
             frame.discard(body.length).await;
             Reply::Done

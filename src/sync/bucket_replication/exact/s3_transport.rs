@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Response};
+
+use quorate_macros::boxed;
 
 use crate::bucket_replication::plain::is_invalid_request;
 use quorate_base::env::mutation::has_bug;
@@ -61,7 +62,7 @@ impl S3Transport {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl ExactTransport for S3Transport {
     async fn exchange(&self, request: ExactRequest) -> Result<Bytes, ExactError> {
         let ExactRequest { token, key, length, body } = request;

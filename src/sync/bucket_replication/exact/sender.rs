@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use quorate_macros::boxed;
+
 use crate::bucket_replication::metrics::WITHDRAWALS;
 use quorate_base::causality::HybridTime;
 use quorate_base::types::UploadId;
@@ -40,6 +42,7 @@ pub enum Sent {
 ///
 /// # Errors
 /// Returns an error if the peer has not acknowledged the change.
+#[boxed]
 pub async fn send_change(
     catalog: &Catalog,
     peer: &ExactPeer,
@@ -102,7 +105,7 @@ impl Sender<'_> {
     /// Obtains a ticket, and then reads the state to send. The order matters.
     async fn read(&self) -> Result<(HybridTime, Option<OutgoingReplica>), ExactError> {
         let ticket = self.peer.ticket(self.catalog, self.request.bucket).await?;
-        Ok((ticket, Box::pin(self.catalog.read_replica(self.request)).await?))
+        Ok((ticket, self.catalog.read_replica(self.request).await?))
     }
 
     async fn apply(

@@ -81,7 +81,7 @@ pub(super) async fn lacks_data(client: &S3Client, key: &str) -> bool {
     if has_bug("plain-replica-not-read") {
         return false;
     }
-    let mut body = match Box::pin(client.get_object(key, None, HeaderMap::new())).await {
+    let mut body = match client.get_object(key, None, HeaderMap::new()).await {
         Ok(Some((_, body))) => body,
         Ok(None) | Err(_) => return true,
     };

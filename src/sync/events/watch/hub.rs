@@ -13,6 +13,7 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Clock, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::Coordinator;
+use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, ServiceId};
 
 use super::change::{Change, Feed, KeySelector, Topic};
@@ -154,6 +155,7 @@ impl WatchHub {
     ///
     /// # Errors
     /// Returns a [`WatchError`] if the node has too many subscribers or is shutting down.
+    #[boxed]
     pub async fn subscribe(
         &self,
         topics: Vec<Topic>,

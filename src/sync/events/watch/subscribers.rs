@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
 
 use quorate_base::env::Monotonic;
+use quorate_macros::boxed;
 
 use super::change::{Change, KeySelector, Topic};
 
@@ -79,6 +80,7 @@ impl Mailbox {
     }
 
     /// Waits for the next notice. Cancelling the call loses no notice.
+    #[boxed]
     pub(super) async fn next(&self) -> Notice {
         loop {
             match self.pop() {

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::Purpose;
 
@@ -36,6 +37,7 @@ impl Placements {
     /// # Errors
     /// Returns the errors of [`Replicator::report`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn replication_report(
         &self,
         replicator: &Replicator,
@@ -47,7 +49,7 @@ impl Placements {
                 && it.settings.subscriptions.of(Purpose::Replication).next().is_some()
                 && !has_bug("caught-up-ignores-sites")
         });
-        let (reports, mut unreceived) = (Box::pin(self.reports()).await, BTreeMap::new());
+        let (reports, mut unreceived) = (self.reports().await, BTreeMap::new());
         for batch in buckets.chunks(CONCURRENT_BUCKETS) {
             let queries: Vec<_> =
                 batch.iter().map(|it| Box::pin(self.unreceived(it, &reports))).collect();

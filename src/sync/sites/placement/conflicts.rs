@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -21,6 +20,7 @@ use quorate_catalog::{
     VerifiedBody, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::settings::Tags;
 use quorate_registry::{BucketRecord, CreateBucket, InvalidBucketName, OwnerId, RegistryError};
 
@@ -148,7 +148,7 @@ struct SavedBody {
     md5: Md5,
 }
 
-#[async_trait]
+#[boxed]
 impl BodySource for SavedBody {
     fn length(&self) -> Option<u64> {
         Some(self.length)
@@ -252,15 +252,11 @@ impl Placements {
         let saved =
             saved_key(bucket.as_str(), (change.time.0, change.sequencer), ConflictKind::Put, key);
         let (store, saved) = self.saved_location(saved).await?;
-        let replica =
-            Box::pin(self.catalog.read_replica(request)).await?.ok_or(CatalogError::NoSuchKey)?;
+        let replica = self.catalog.read_replica(request).await?.ok_or(CatalogError::NoSuchKey)?;
         let length = replica.change.data_length();
         let mut body = SavedBody { bytes: replica.read(0..length), length, md5: Md5::default() };
-        let stored = Box::pin(self.catalog.save_ciphertext(
-            (&store, saved),
-            replica.change.clone(),
-            &mut body,
-        ));
+        let stored =
+            self.catalog.save_ciphertext((&store, saved), replica.change.clone(), &mut body);
         stored.await.map_err(|error| PlacementError::unavailable(error.to_string()))?;
         log::warn!(%bucket, key, "conflicting write was set aside");
         Ok(())
@@ -341,7 +337,7 @@ impl Placements {
     async fn saved_objects(&self, max: usize) -> Result<Vec<ObjectRecord>, PlacementError> {
         let Some(store) = self.conflict_bucket() else { return Ok(Vec::new()) };
         let request = ListObjects { max, ..ListObjects::default() };
-        let page = Box::pin(self.catalog.list_objects(&store, &request)).await?;
+        let page = self.catalog.list_objects(&store, &request).await?;
         let objects = page.entries.into_iter().filter_map(|entry| match entry {
             ListEntry::Object(object) => Some(object),
             ListEntry::CommonPrefix(_) => None,
@@ -370,7 +366,7 @@ impl Placements {
             };
             if action == ConflictAction::Delete {
                 let deletion = DeletionRequest::default();
-                Box::pin(self.catalog.delete_object(&store, &object.key, deletion)).await?;
+                self.catalog.delete_object(&store, &object.key, deletion).await?;
             }
             report.conflicts.push(Conflict {
                 site: site.clone(),
@@ -390,6 +386,7 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the cluster is not a site.
+    #[boxed]
     pub async fn conflicts(
         &self,
         action: ConflictAction,

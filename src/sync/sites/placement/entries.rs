@@ -4,6 +4,7 @@ use futures_util::{StreamExt as _, stream};
 
 use quorate_base::env::UnixMillis;
 use quorate_catalog::{DeliveryError, EntryDelivery, LostEntry};
+use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
 
 use crate::bucket_replication::exact::{SentEntry, send_entry};
@@ -18,7 +19,7 @@ impl Placements {
         request: &EntryDelivery<'_>,
     ) -> Result<(), DeliveryError> {
         let peer = self.peer(request.bucket, &request.subscription.target);
-        match Box::pin(send_entry(&self.catalog, &peer, request)).await? {
+        match send_entry(&self.catalog, &peer, request).await? {
             SentEntry::Delivered => Ok(()),
             SentEntry::LeftOut(obstacle) => Err(DeliveryError::Retry(obstacle.to_string())),
             SentEntry::Lost(lost) => self.set_entry_aside(request, lost).await,
@@ -39,8 +40,7 @@ impl Placements {
         if !request.has_value_from_before(UnixMillis(u64::MAX)) {
             self.check_deletion(request.bucket, request.subscription)?;
         }
-        request.stale_until =
-            Box::pin(self.stale_for(request.bucket, request.subscription)).await?;
+        request.stale_until = self.stale_for(request.bucket, request.subscription).await?;
         let Some(until) = request.stale_until.filter(|it| request.has_value_from_before(*it))
         else {
             return Ok(Some(request));
@@ -56,6 +56,7 @@ impl Placements {
         Ok(request.has_sibling_from_after(until).then_some(request))
     }
 
+    #[boxed]
     async fn set_entry_aside(
         &self,
         request: &EntryDelivery<'_>,

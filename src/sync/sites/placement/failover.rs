@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
+use quorate_macros::boxed;
 use quorate_registry::settings::{Placement, PlacementChange};
 
 use super::jobs::{Phase, Progress};
@@ -76,6 +77,7 @@ impl Placements {
     /// # Errors
     /// Returns an error if the request is invalid or a step fails. Repeating the request then fails
     /// over the remaining buckets.
+    #[boxed]
     pub async fn fail_over(
         self: &Arc<Self>,
         request: FailoverRequest,

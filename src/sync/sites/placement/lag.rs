@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, Purpose};
 
@@ -106,7 +107,7 @@ impl Placements {
         if buckets.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let watermarks = Box::pin(self.catalog.delivery_watermarks()).await?;
+        let watermarks = self.catalog.delivery_watermarks().await?;
         let describe = |bucket: &Arc<BucketRecord>| {
             let view = HomeView::of(bucket, bucket.settings.placement.as_deref()?);
             let sites = bucket.settings.subscriptions.of(Purpose::Site);
@@ -118,6 +119,7 @@ impl Placements {
     }
 
     /// Requests new reports from the sites that are not known to be silent, and returns all reports.
+    #[boxed]
     pub(super) async fn reports(&self) -> Reports {
         let Some(local) = self.sites.local() else { return Reports::default() };
         let sites = self.site_names();

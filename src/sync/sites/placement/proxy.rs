@@ -22,6 +22,8 @@ use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use quorate_macros::boxed;
+
 use crate::sites::SiteError;
 use quorate_access::audit;
 use quorate_base::codec::{decode_message, encode_message};
@@ -225,6 +227,7 @@ impl Placements {
     ///
     /// # Errors
     /// Returns [`PlacementError::Unavailable`] if no response arrives.
+    #[boxed]
     pub async fn forward(
         &self,
         site: &str,
@@ -297,6 +300,7 @@ impl Placements {
     }
 
     /// Authenticates a request that [`Placements::recognizes`], and answers or restores it.
+    #[boxed]
     pub async fn accept(&self, mut request: Request<Body>) -> SiteRequest {
         let reject = |status, reason| SiteRequest::Answered(rejection(status, reason));
         let sender = match self.sites.verify(request.method(), request.uri(), request.headers()) {

@@ -171,7 +171,7 @@ impl Placements {
         let page = ListUploads { max: ABORTED_UPLOADS_MAX, ..ListUploads::default() };
         let uploads = Box::pin(self.catalog.uploads().list(bucket, &page)).await?.uploads;
         for upload in &uploads {
-            match Box::pin(self.catalog.uploads().abort(bucket, &upload.key, upload.upload)).await {
+            match self.catalog.uploads().abort(bucket, &upload.key, upload.upload).await {
                 Ok(_) | Err(CatalogError::NoSuchUpload) => {}
                 Err(error) => return Err(error.into()),
             }

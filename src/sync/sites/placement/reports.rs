@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::types::counted;
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::settings::{Placement, PlacementChange, PlacementMode};
 use quorate_registry::{BucketRecord, Versioning};
 
@@ -229,6 +230,7 @@ impl Placements {
     /// Returns [`PlacementError::Refused`] if the bucket cannot have the requested placement, and
     /// [`PlacementError::Unavailable`] if the copies would change while the home is unavailable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn configure_placement(
         &self,
         name: &str,

@@ -8,6 +8,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{Catalog, CatalogError, DeliveryError, DeliveryRequest, VersionId};
+use quorate_macros::boxed;
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -42,7 +43,7 @@ async fn find(
 ) -> Result<Option<Found>, PlacementError> {
     // The write may be from before versioning was enabled.
     let version = version.or(bucket.is_versioned().then_some(VersionId::Null));
-    match Box::pin(catalog.get_object(bucket, key, version)).await {
+    match catalog.get_object(bucket, key, version).await {
         Ok(reader) => {
             let (head, now) =
                 (&reader.head, catalog.coordinator().context().confirmed_time().get());
@@ -71,6 +72,7 @@ impl Placements {
     /// # Errors
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
     #[doc(hidden)]
+    #[boxed]
     pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
         let DeliveryRequest { bucket, subscription, change, .. } = request;
         // This fails until a starting node has found out which sites respond.
@@ -121,6 +123,7 @@ impl Placements {
     /// # Errors
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
     #[doc(hidden)]
+    #[boxed]
     pub async fn stale_for(
         &self,
         bucket: &BucketRecord,

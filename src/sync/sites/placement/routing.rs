@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, PlacementMode, SiteAccess};
 
@@ -55,6 +56,7 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the request cannot be routed at present. It has had no effect.
+    #[boxed]
     pub async fn route(&self, request: &RoutedRequest) -> Result<Option<String>, PlacementError> {
         // The frontend reports why a node that is not ready serves no requests.
         if self.catalog.registry().unready().is_some() {
@@ -101,6 +103,7 @@ impl Placements {
 
     /// Sends the result of a forwarded write to the active site that forwarded it, so that the
     /// client can read its own write there. The dispatcher delivers the change if this fails.
+    #[boxed]
     pub async fn echo_write(&self, request: &RoutedRequest) {
         let (RequestClass::HomeWrite(Some(key)), Some(from)) = (&request.class, &request.forwarded)
         else {

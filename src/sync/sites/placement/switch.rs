@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, UnixMillis, deadline_in, log, timeout_at};
+use quorate_macros::boxed;
 use quorate_registry::settings::{
     Freeze, Placement, PlacementChange, PlacementConflict, PlacementMode, SiteAccess,
 };
@@ -72,6 +73,7 @@ impl Placements {
     /// Returns an error if the operation failed. The bucket is then no longer frozen, unless the
     /// principal site is unreachable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn switch_home(
         self: &Arc<Self>,
         name: &str,
@@ -102,6 +104,7 @@ impl Placements {
     /// # Errors
     /// Returns an error if the principal site is unreachable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn abort_switch(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
         if let Some(freeze) = self.placed(name)?.1.frozen {
             self.change(name, &PlacementChange::Thaw(freeze), &[]).await?;

@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use super::lag::HomeView;
 use crate::bucket_replication::exact::{
     CompareOptions, DataOptions, DataReport, DifferenceKind, OLDER_RELEASE, compare,
@@ -125,6 +127,7 @@ impl Placements {
     /// # Errors
     /// Returns an error if the bucket has no complete copy, or a site is unreachable.
     #[doc(hidden)]
+    #[boxed]
     pub async fn verify_copies(
         self: &Arc<Self>,
         name: &str,

@@ -28,7 +28,7 @@ impl GrayRound<'_> {
 
     pub(super) async fn stop_report(&self, stopping: NodeId) -> anyhow::Result<StopReport> {
         let node = self.cluster.node(self.healthy[0]).context("a healthy node is down")?;
-        Ok(Box::pin(node.ok_to_stop(&[stopping].into(), &[])).await?)
+        Ok(node.ok_to_stop(&[stopping].into(), &[]).await?)
     }
 
     /// Waits for a finding that has `topic` in its code and names the victim. The registry must

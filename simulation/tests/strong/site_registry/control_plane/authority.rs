@@ -117,7 +117,7 @@ fn returning_site_keeps_its_revocations_and_spares_new_keys() {
         toggle_key(east, "SECOND").await?;
         let registry = east.node()?.registry().clone();
         let leaked = registry.credential("ROTATED").unwrap();
-        let rotated = Box::pin(registry.rotate_secret(&leaked)).await?;
+        let rotated = registry.rotate_secret(&leaked).await?;
         promote(west).await?;
         toggle_key(west, "NEW").await?;
 
@@ -164,12 +164,12 @@ fn import_revives_no_secret_that_the_site_never_had() {
         isolate(all, west);
         east.create_key(REVOKED_KEY).await?;
         let registry = east.node()?.registry().clone();
-        Box::pin(registry.rotate_secret(&registry.credential("ROTATED").unwrap())).await?;
+        registry.rotate_secret(&registry.credential("ROTATED").unwrap()).await?;
         let (mut export, mut revoked) = (Vec::new(), Vec::new());
         for id in [REVOKED_KEY, "ROTATED"] {
             export.extend(registry.entry(&EntryKey::Credential(id.to_owned())).entry);
             revoked.push((id, registry.credential(id).unwrap()));
-            Box::pin(registry.delete_credential(id)).await?;
+            registry.delete_credential(id).await?;
         }
         sleep(all, 10).await;
         settle(all).await?;
@@ -179,7 +179,7 @@ fn import_revives_no_secret_that_the_site_never_had() {
 
         let registry = west.node()?.registry().clone();
         let plan = registry.plan_restore(export, OnConflict::Refuse);
-        Box::pin(registry.restore(&plan)).await?;
+        registry.restore(&plan).await?;
 
         for (id, old) in revoked {
             let new = registry.credential(id).unwrap();
@@ -194,8 +194,8 @@ fn import_revives_no_secret_that_the_site_never_had() {
 
 async fn import(site: &Site, entry: &Entry) -> Result<()> {
     let (node, entries) = (site.node()?, vec![entry.clone()]);
-    let plan = Box::pin(node.sites().plan_import(entries, OnConflict::Refuse)).await?;
-    Box::pin(node.registry().restore(&plan)).await?;
+    let plan = node.sites().plan_import(entries, OnConflict::Refuse).await?;
+    node.registry().restore(&plan).await?;
     Ok(())
 }
 
@@ -419,7 +419,7 @@ fn removed_principal_spares_the_backup() {
             delete(east, key).await?;
         }
         let late = DeliveryRequest { bucket, subscription, key, change, version_row: None };
-        let screened = Box::pin(node.placements().withholds(late)).await;
+        let screened = node.placements().withholds(late).await;
         assert!(screened.is_err(), "the backup loses an object to a late put: {screened:?}");
         all.internet.heal();
         all.internet.cut("east", "west");
@@ -605,7 +605,7 @@ fn stale_site_does_not_take_a_removal_for_needless() {
                     SettingsChange::Lifecycle(Vec::new(), <_>::default()),
                 ))
             };
-        let delete_key = || Box::pin(registry.delete_credential(REVOKED_KEY));
+        let delete_key = || registry.delete_credential(REVOKED_KEY);
         let delete_service_key =
             || Box::pin(registry.change_account(&bucket.owner, |edit| edit.delete_key("SERVICE")));
 

@@ -18,6 +18,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::replica_set::ReplicaSet;
 use quorate_base::ring::{Layout, Partition};
@@ -68,6 +70,7 @@ impl Repair {
     /// # Errors
     /// Returns the errors of [`Repair::inventory`].
     #[doc(hidden)]
+    #[boxed]
     pub async fn backlog(
         &self,
         nodes: &BTreeSet<NodeId>,

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
 use quorate_base::env::mutation::has_bug;
@@ -24,6 +26,7 @@ impl Repair {
     ///
     /// # Errors
     /// Returns an error if local storage fails.
+    #[boxed]
     pub async fn merge_owners(
         &self,
         layout: &Layout,
@@ -100,6 +103,7 @@ impl Repair {
     ///
     /// # Errors
     /// Returns an error if the peer does not respond or local storage fails.
+    #[boxed]
     pub async fn take_promises(
         &self,
         partition: Partition,

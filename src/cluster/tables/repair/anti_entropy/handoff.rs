@@ -20,6 +20,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use quorate_base::causality::HybridTime;
+use quorate_macros::boxed;
 use serde_bytes::ByteBuf;
 
 use crate::tables::replica::error::ReplicationError;
@@ -57,6 +58,7 @@ impl Repair {
     /// # Errors
     /// Returns an error if a replica does not respond or local storage fails.
     #[doc(hidden)]
+    #[boxed]
     pub async fn hand_off(&self, partition: Partition) -> Result<usize, ReplicationError> {
         let (scope, me) = (self.scope(partition)?, self.me());
         let trees = self.read_trees(&scope).await?;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use serde_bytes::{ByteArray, ByteBuf};
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::digest::digest_of;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
@@ -81,6 +83,7 @@ impl Repair {
     ///
     /// # Errors
     /// Returns an error if the peer does not respond or storage fails.
+    #[boxed]
     pub async fn meet(
         &self,
         partition: Partition,

@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
 use crate::tables::replica::message::{HandoffRow, QuorumStatus, ReadDetail, WireRowKey};
@@ -86,6 +88,7 @@ impl Repair {
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the message cannot be decoded.
+    #[boxed]
     pub async fn serve(
         self: &Arc<Self>,
         peer: NodeId,

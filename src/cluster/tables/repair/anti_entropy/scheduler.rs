@@ -10,6 +10,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::replica_set::ReplicaSet;
 use quorate_base::causality::HybridTime;
@@ -303,6 +305,7 @@ impl Repair {
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`, or an error if local storage
     /// fails.
+    #[boxed]
     pub async fn inventory(&self, command: OperatorCommand) -> Result<Inventory, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let command = self.clamp_command_time(command);
@@ -366,6 +369,7 @@ impl Repair {
     ///
     /// # Errors
     /// Returns the errors of [`Repair::inventory`].
+    #[boxed]
     pub async fn is_proven_since(&self, time: HybridTime) -> Result<bool, ReplicationError> {
         let report = self.inventory(OperatorCommand::Tell).await?;
         let is_verified = |partition: &PartitionRedundancy| {

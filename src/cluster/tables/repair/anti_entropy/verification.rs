@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, encode_format};
@@ -152,6 +154,7 @@ impl VerificationStore {
     }
 
     /// Stores a verification durably, unless a later one is already known.
+    #[boxed]
     pub(super) async fn record(
         &self,
         partition: Partition,

@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use quorate_macros::boxed;
+
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hint::{HintKey, HintRow};
 use quorate_base::causality::HybridTime;
@@ -16,6 +18,7 @@ impl Hints {
     ///
     /// # Errors
     /// Returns an error if storage fails or a hint is corrupt.
+    #[boxed]
     pub async fn oldest(
         &self,
         partition: Partition,

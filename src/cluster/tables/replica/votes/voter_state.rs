@@ -25,6 +25,8 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use quorate_macros::boxed;
+
 use crate::membership::Witness;
 use crate::tables::replica::error::ReplicationError;
 use quorate_base::codec::{Format, decode_format, encode_format};
@@ -84,6 +86,7 @@ impl VoterState {
     ///
     /// # Errors
     /// Returns an error if the state cannot be read or stored.
+    #[boxed]
     pub async fn open(rows: Rows, memory: VoteMemory) -> Result<Self, ReplicationError> {
         let stored = rows.get(Family::Local, KEY)?;
         let stored = stored.map(|stored| decode_format::<VoterRow>(&stored)).transpose()?;
@@ -236,6 +239,7 @@ impl VoterState {
     ///
     /// # Errors
     /// Returns an error if the state cannot be stored.
+    #[boxed]
     pub async fn follow(&self, number: VoterConfigNumber) -> Result<(), ReplicationError> {
         if number <= self.voting() {
             return Ok(());
@@ -253,6 +257,7 @@ impl VoterState {
     ///
     /// # Errors
     /// Returns an error if the state cannot be stored.
+    #[boxed]
     pub async fn regain(&self, number: VoterConfigNumber) -> Result<(), ReplicationError> {
         self.change(|current| match current.voting == number {
             true => VoterRow { memory: VoteMemory::Whole, ..current },
@@ -297,6 +302,7 @@ impl VoterState {
         Ok(self.rows.barrier().await?)
     }
 
+    #[boxed]
     async fn store(&self, voter: VoterRow) -> Result<(), ReplicationError> {
         let stored =
             encode_format(&voter).map_err(|error| ReplicationError::Damaged(error.to_string()))?;

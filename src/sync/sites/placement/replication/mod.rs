@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use parking_lot::Mutex;
+
+use quorate_macros::boxed;
 
 use crate::bucket_replication::exact::{
     ExactError, ExactPeer, ExactRequest, ExactTransport, RESPONSE_BYTES_MAX, ReplicaSender,
@@ -72,7 +73,7 @@ fn is_private(endpoint: &str) -> bool {
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-#[async_trait]
+#[boxed]
 impl ExactTransport for SiteTransport {
     async fn exchange(&self, request: ExactRequest) -> Result<Bytes, ExactError> {
         let bucket = self.sites.registry().bucket_by_id(self.bucket);
@@ -217,7 +218,7 @@ impl Placements {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Delivery for Placements {
     async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
         Box::pin(self.send_entry_to_site(request)).await
@@ -227,7 +228,7 @@ impl Delivery for Placements {
         let site = &request.subscription.target;
         let peer = self.peer(request.bucket, site);
         // Discarding a change would make the sites diverge, so no failure is permanent.
-        let sent = Box::pin(send_change(&self.catalog, &peer, request)).await;
+        let sent = send_change(&self.catalog, &peer, request).await;
         let sent = sent.map_err(|error| DeliveryError::Retry(error.to_string()))?;
         // Every conflict is saved, whichever site reports it. The placement in `request` may name
         // the wrong home, because this site can learn of its own failover during the delivery.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::{UnixMillis, deadline_in};
 use quorate_base::types::Key;
 use quorate_catalog::{CatalogError, Delivery, DeliveryError, DeliveryRequest};
+use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
 
 use crate::sites::placement::Placements;
@@ -67,6 +68,7 @@ impl Placements {
     /// # Errors
     /// Returns the error of `delivery`, or [`DeliveryError::Retry`] if the sender must go first.
     #[doc(hidden)]
+    #[boxed]
     pub async fn deliver_after_sender(
         &self,
         delivery: &dyn Delivery,
