@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use quorate_base::codec::{decode_format, decode_message, encode_format, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, Monotonic, Tasks, blocking, deadline_in};
 use quorate_base::ring::{Capacity, Layout, LayoutVersion, Member, PartitionCount};
 use quorate_base::types::{ClusterId, NodeId, Zone};
@@ -513,7 +512,7 @@ pub fn member_of(peer: &PeerState) -> Member {
         capacity: Capacity(fact(facts::CAPACITY).parse().unwrap_or(0)),
         tags: Vec::new(),
     };
-    match peer.facts.get(facts::SERVER).filter(|_| !has_bug("placement-ignores-servers")) {
+    match peer.facts.get(facts::SERVER) {
         Some(server) => member.with_server(server),
         None => member,
     }

@@ -18,7 +18,6 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, blocking, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
@@ -117,9 +116,7 @@ impl Membership {
     /// Asks every member whether this node was rolled back, without waiting for gossip to find it.
     #[doc(hidden)]
     pub async fn ask_all_members(&self) {
-        if !has_bug("majority-confirms-directory") {
-            join_all(self.unheard_members().into_iter().map(|it| self.exchange_commits(it))).await;
-        }
+        join_all(self.unheard_members().into_iter().map(|it| self.exchange_commits(it))).await;
     }
 
     /// Compares commit numbers with `peer`, and returns whether it responded.
@@ -146,8 +143,7 @@ impl Membership {
     ) -> Option<Box<CommitReport>> {
         let witness = self.witness()?;
         let testimony = witness.receive_request(peer, query.testimony);
-        let is_relayed = query.wants_others && !has_bug("witnessed-commits-not-relayed");
-        let mut others = if is_relayed { witness.all() } else { Vec::new() };
+        let mut others = if query.wants_others { witness.all() } else { Vec::new() };
         let layout = self.holder().current();
         others.retain(|(node, _)| {
             *node != peer && layout.as_ref().is_none_or(|it| it.member(*node).is_some())
@@ -248,7 +244,7 @@ impl Membership {
         let wait = waits.chain(self.may_be_clone().then_some(ORIGINAL_WAIT)).max();
         let now = self.env.clock.monotonic();
         let waited = now.since(*self.confirmation.lock().majority_since.get_or_insert(now));
-        if waited < wait.unwrap_or_default() && !has_bug("majority-confirms-directory") {
+        if waited < wait.unwrap_or_default() {
             return false;
         }
         if let Some(witness) = self.witness() {

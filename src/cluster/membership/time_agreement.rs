@@ -126,7 +126,7 @@ impl Estimate {
         }
         let step = if self.is_sole { SOLE_STEP_MAX_MS } else { TOLERANCE_MS };
         let is_plausible = (-step..=step.max(self.downtime_max)).contains(&(system - self.origin));
-        match is_plausible || (self.is_sole && has_bug("sole-node-trusts-jump")) {
+        match is_plausible {
             true => self.set(system, if self.is_sole { Basis::Agreed } else { Basis::Assumed }),
             false => self.basis = Basis::Unknown,
         }

@@ -22,7 +22,6 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 use quorate_store::{
     Batch, CommitHistory, CommitId, Durability, Family, KeyRange, MetaStore, StoreError, Visit,
@@ -82,7 +81,7 @@ impl Witness {
     pub fn open(meta: Arc<dyn MetaStore>, history: CommitHistory) -> Result<Self, StoreError> {
         let mut state = State::default();
         meta.scan(Family::Local, &KeyRange::prefix(PREFIX), &mut |key, row| {
-            if let Some(id) = key.last_chunk().filter(|_| !has_bug("witness-forgets-at-restart")) {
+            if let Some(id) = key.last_chunk() {
                 state.peers.insert(NodeId::from_bytes(*id), CommitId::decode_all(row).collect());
             }
             Visit::Next
@@ -197,9 +196,6 @@ impl Witness {
 
     /// Records a vote or write for this node as the coordinator, which no message acknowledges.
     pub(crate) fn note_own_vote(&self) {
-        if has_bug("own-vote-not-witnessed") {
-            return;
-        }
         let number = self.history.latest().number;
         let mut state = self.state.lock();
         state.voted = state.voted.max(number);

@@ -217,7 +217,6 @@ impl ProposerDriver {
         self.newer_config > Some(self.proposer.voter_config().number())
             && !self.is_declined()
             && self.coordinator.context.clock.monotonic() < deadline
-            && !has_bug("new-voters-end-write")
     }
 
     /// Continues in the newer voter configuration, which may prove that the write took effect (R10).
@@ -238,7 +237,7 @@ impl ProposerDriver {
             return Ok(None);
         }
         probe::sometimes("a Paxos operation continues on a new replica set");
-        self.was_reassigned = !has_bug("late-replica-ends-write");
+        self.was_reassigned = true;
         Ok(Some(self.continue_with(plan)))
     }
 

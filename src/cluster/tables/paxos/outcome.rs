@@ -9,7 +9,6 @@ use crate::tables::quorum::level::{Level, ServiceLevel};
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::votes::value::Value;
 use quorate_base::consensus::Outcome;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::types::NodeId;
 
@@ -68,10 +67,9 @@ impl ProposerDriver {
         let has_majority = voters >= self.plan.writes();
         let lost_race =
             self.was_preempted && has_majority && !is_declined && self.newer_config.is_none();
-        let may_repeat = lost_race && !has_bug("lost-race-blames-failed-replica");
         // Requests that are still unanswered have left no reason, but they are not a race either.
         let has_no_other_cause = self.reasons.is_empty() && (has_majority || !self.is_cut_off());
-        if outcome == Certainty::None && (has_no_other_cause || may_repeat) {
+        if outcome == Certainty::None && (has_no_other_cause || lost_race) {
             return ReplicationError::Overtaken;
         }
         self.reasons.append(&mut self.coordinator.abstentions(&self.plan.owners).1);

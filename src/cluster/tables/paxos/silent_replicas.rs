@@ -14,7 +14,6 @@ use crate::tables::replica::votes::value::Value;
 use quorate_base::consensus::{
     AcceptorRejection, AcceptorResponse, RejectionReason, RetryMode, Step,
 };
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in};
 use quorate_base::types::{FailureCause, NodeId};
 
@@ -59,9 +58,7 @@ impl ProposerDriver {
             && self.plan.is_owner(coordinator.context.node)
             && !coordinator.replica.observers.is_recent(&self.row)
             && !coordinator.expects_races();
-        !can_rely_on_r13
-            && (1..=spare).contains(&self.silent_replicas().count())
-            && !has_bug("blind-write-despite-silence")
+        !can_rely_on_r13 && (1..=spare).contains(&self.silent_replicas().count())
     }
 
     /// Returns whether a write should prepare again, because `response` shows a value with the time of
@@ -72,7 +69,6 @@ impl ProposerDriver {
             && response.request == self.request_number
             && response.accepted_ballot().is_some_and(|it| it.time == self.last_ballot_time)
             && self.silent_replicas().next().is_some()
-            && !has_bug("tied-ballot-kept")
     }
 
     /// Informs the proposer if `response` is a promise to which R13 applies.
@@ -80,7 +76,6 @@ impl ProposerDriver {
         if response.request == self.request_number
             && response.accepted_ballot().is_some()
             && response.unobserved.as_deref().is_some_and(|it| Some(*it) == self.blind_ballot)
-            && !has_bug("unobserved-write-stays-unknown")
         {
             self.proposer.record_unobserved(response.from);
         }
@@ -123,7 +118,7 @@ impl ProposerDriver {
             VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => false,
         };
         let is_current = response.request == self.request_number;
-        if can_vote_again && is_current && !has_bug("round-waits-for-silent-replica") {
+        if can_vote_again && is_current {
             let timeout = self.coordinator.write_timeout(&self.plan.owners);
             self.until = self.until.min(deadline_in(&*self.coordinator.context.clock, timeout));
         }

@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 
 use quorate_base::consensus::majority;
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 
 use super::QuorumCoordinator;
@@ -171,8 +170,7 @@ impl QuorumCoordinator {
             replicas.iter().map(|node| nodes.get(node)?[kind as usize].timeout(now)).collect()
         };
         timeouts.sort_unstable();
-        let measured = timeouts.into_iter().skip(majority(replicas.len()) - 1).flatten().next();
-        let measured = measured.filter(|_| !has_bug("timeouts-ignore-round-trips"))?;
+        let measured = timeouts.into_iter().skip(majority(replicas.len()) - 1).flatten().next()?;
         Some(measured.min(self.timeouts.answer / TIMEOUT_MAX_DIVISOR))
     }
 
@@ -233,7 +231,7 @@ impl QuorumCoordinator {
                 false => kinds.iter().any(|state| state.is_lagging(now)),
             })
         };
-        if candidates.iter().any(is_lagging) && !has_bug("lagging-replica-asked-first") {
+        if candidates.iter().any(is_lagging) {
             let is_live_replica = |node: &&NodeId| plan.is_owner(**node) && self.is_live(**node);
             let live = candidates.iter().take_while(is_live_replica).count();
             candidates[..live].sort_by_key(is_lagging);

@@ -20,7 +20,6 @@ use crate::tables::replica::message::{
 use crate::tables::replica::scan_codec::{ScanItem, SliceRows, decode_slices};
 use crate::tables::replica::table::TableId;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::ring::Epoch;
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
@@ -113,7 +112,7 @@ impl PageScan<'_> {
             self.coordinator.record_lag(node, RequestKind::Scan);
         }
         let differing: usize = responses.values().map(|it| it.differences(None)).sum();
-        if differing > DIFFERENCES_MAX && !has_bug("listing-reads-each-missed-key") {
+        if differing > DIFFERENCES_MAX {
             for (call, indexes) in self.tiebreakers(slices, &responses) {
                 requests.push(self.send(slices, call, indexes, limit));
             }

@@ -357,7 +357,7 @@ impl QuorumCoordinator {
         purpose: WritePurpose,
     ) -> Result<(Partition, Option<Epoch>), ReplicaReply> {
         let is_decision = row.table.is_full_copy() && purpose == WritePurpose::Repair;
-        if is_decision && !has_bug("decision-needs-voter-epoch") {
+        if is_decision {
             return Ok((row.partition(&*self.layout_or_refusal()?), None));
         }
         Ok((self.locate(epoch, row)?.0, Some(Epoch(epoch))))

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
 use quorate_macros::boxed;
 use quorate_store::{Batch, CorruptRead, Family, Rows};
@@ -72,7 +71,7 @@ impl RowDamage {
     pub(super) fn load(rows: &Rows) -> Self {
         let (damage, value) = (Self::default(), rows.get(Family::Local, KEY).ok().flatten());
         match value.as_deref().map(decode_format::<StoredDamage>) {
-            Some(Ok(stored)) if !has_bug("restart-forgets-corrupt-rows") => {
+            Some(Ok(stored)) => {
                 for (row, partition) in stored.rows {
                     damage.rows.enqueue(&row.key(), partition);
                 }
@@ -80,7 +79,7 @@ impl RowDamage {
                 *damage.reads.lock() = stored.reads;
             }
             Some(Err(error)) => log::warn!(%error, "ignored an unreadable list of corrupt rows"),
-            _ => {}
+            None => {}
         }
         Self { stored: value.into(), ..damage }
     }
@@ -146,9 +145,6 @@ impl Replica {
         layout: &Layout,
         missing: &mut BTreeMap<Partition, u64>,
     ) {
-        if has_bug("corrupt-rows-unreported") {
-            return;
-        }
         for (row, near) in self.damage.rows.all() {
             missing.entry(row.partition_near(layout, near)).and_modify(|rows| *rows += 1);
         }

@@ -173,7 +173,7 @@ impl NodeContext {
         let last = hybrid.last().millis();
         let is_far_ahead = |of: u64| Duration::from_millis(last.saturating_sub(of)) > HLC_LEAD_MAX;
         let is_plausible = || matches!(self.time.confirmed(), Ok(_) | Err(TimeFault::Unconfirmed));
-        if is_far_ahead(wall) && is_plausible() && !has_bug("hlc-stays-ahead") {
+        if is_far_ahead(wall) && is_plausible() {
             // The caller may have been stopped since it read the time.
             let now = HybridTime::from_millis(self.clock.wall().0);
             let is_above_fences = self.highest_fence.lock().is_some_and(|fence| fence < now);
@@ -272,7 +272,7 @@ impl NodeContext {
         let peer_millis = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
         let lead = Duration::from_millis(peer_millis.saturating_sub(self.clock.wall().0));
         let is_behind_peer = lead > CLOCK_DRIFT_MAX && self.time.has_unchecked_timestamp();
-        (is_behind_peer || self.time.has_unchecked_jump()) && !has_bug("suspension-unnoticed")
+        is_behind_peer || self.time.has_unchecked_jump()
     }
 
     /// Checks that this node knows the time well enough to timestamp writes.

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{Actor, Dot, HybridTime, Stamp, VersionVector};
 use quorate_base::codec::{MapField, decode_message, map_fields};
 use quorate_base::consensus::{Ballot, Lineage};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 
 /// The maximum number of actors in a record's version vector. Beyond it, the actors from the oldest
@@ -79,7 +78,7 @@ impl Version {
         let is_displaced = self.dot.counter == 0
             && requested != HybridTime::default()
             && assigned.written().millis().saturating_sub(requested.millis()) > DATE_LEAD_MAX_MS;
-        (is_displaced && !has_bug("overwrite-keeps-future-date")).then_some(requested)
+        is_displaced.then_some(requested)
     }
 
     /// Returns the version for a value written with `ballot`. `lineage` lists the operations that

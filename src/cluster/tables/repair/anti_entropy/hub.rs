@@ -25,7 +25,6 @@ use bytes::Bytes;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 
@@ -117,7 +116,7 @@ impl Repair {
         let mut collected = self.exchange_with_each(scope, spokes, results).await;
         let is_unchanged = before.is_some_and(|before| self.is_current(partition, &before))
             && self.purge_watermarks(partition) == watermarks;
-        if is_unchanged || has_bug("hub-skips-second-pass") {
+        if is_unchanged {
             return collected;
         }
         // The last spoke has already received the rows of all others.

@@ -14,7 +14,6 @@ use crate::tables::replica::row_format::RowFlags;
 use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Epoch;
 use quorate_base::types::{ExponentialBackoff, NodeId};
 use quorate_store::{MetaStore, StoreError};
@@ -139,9 +138,7 @@ impl Hints {
             // The extent's data may be intact, so it stays. Object health reports missing data.
             return replica.retire_hint(&hint_key, digest_of(&record), None).await;
         }
-        if !has_bug("corrupt-hint-discarded-silently") {
-            replica.record_discarded(row).await?;
-        }
+        replica.record_discarded(row).await?;
         self.delete_delivered_hint(&HintDelivery { hint_key, hint, record, inline: Bytes::new() })
             .await
     }
