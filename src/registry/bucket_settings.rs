@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, TableId};
@@ -140,9 +139,7 @@ impl Registry {
         let (name, id) = (bucket.name.clone(), bucket.id);
         // An unversioned write sorts below every version, even an earlier one. No site may therefore
         // keep accepting such writes, as it would after a failover that this site has not seen.
-        let link = self
-            .site_link()?
-            .filter(|_| !bucket.is_versioned() && !has_bug("versioning-without-copies"));
+        let link = self.site_link()?.filter(|_| !bucket.is_versioned());
         if let Some(link) = &link {
             link.await_copies(bucket).await?;
         }

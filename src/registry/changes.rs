@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::LayoutVersion;
 use quorate_base::types::{BucketId, NodeId};
@@ -128,7 +127,6 @@ impl RegistryRequest {
         match self {
             Self::CreateCredential { given: Some((id, _)), .. } => {
                 *id == id_of(&KeyName::default_key(), 1)
-                    && !has_bug("default-key-needs-coordinator")
             }
             _ => false,
         }
@@ -137,7 +135,6 @@ impl RegistryRequest {
     /// Returns whether a duplicate of this request fails instead of taking effect again.
     fn applies_at_most_once(&self) -> bool {
         matches!(self, Self::CreateBucket(_) | Self::DeleteBucket { .. })
-            && !has_bug("restarted-coordinator-fails-change")
     }
 
     /// Returns the table and sort key of the row that this request changes, or `None` if it may

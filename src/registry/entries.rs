@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Record};
 use quorate_macros::boxed;
@@ -373,8 +372,7 @@ impl Registry {
     pub(super) fn dated<R: PortableRow>(&self, expected: Option<&R>, next: &R) -> R {
         let is_dated = self.has_sites()
             && next.entry_key().is_global()
-            && self.coordinator.supports(Feature::DatedEntries)
-            && !has_bug("local-change-renews-entry");
+            && self.coordinator.supports(Feature::DatedEntries);
         let digest = |row: &R| StoredEntry::of(Some(row), &self.cache).digest;
         let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));
         next.with_entry_changed(unchanged.map(R::entry_changed))

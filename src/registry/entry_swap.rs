@@ -9,7 +9,6 @@
 use std::sync::Arc;
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::{Level, Record};
 use quorate_macros::boxed;
 
@@ -226,9 +225,7 @@ impl Registry {
 /// site has deleted its copy without this site's knowledge.
 fn restart_backfills(before: &BucketSettings, after: &mut BucketSettings, now: UnixMillis) {
     let (Some(old), Some(new)) = (&before.placement, &after.placement) else { return };
-    for site in
-        new.filling.difference(&old.filling).filter(|_| !has_bug("emptied-copy-not-refilled"))
-    {
+    for site in new.filling.difference(&old.filling) {
         let id = before.subscriptions.find(Purpose::Site, site).map(|it| it.id);
         if let Some(subscription) = id.and_then(|id| after.subscriptions.get_mut(id)) {
             subscription.covers_since = now;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_macros::boxed;
 
 use super::settings::{
@@ -101,7 +100,6 @@ fn replace_rules(
     wanted: &BTreeMap<String, Vec<ReplicationRule>>,
     now: UnixMillis,
 ) {
-    let start = if has_bug("rule-dated-before-fence") { now } else { ReplicationRule::NOT_YET };
     let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
     for (target, rules) in wanted {
         let existing = settings.subscriptions.find(Purpose::Replication, target);
@@ -109,7 +107,8 @@ fn replace_rules(
         let mut rules = rules.clone();
         for rule in rules.iter_mut().filter(|rule| rule.enabled) {
             let covering: Vec<_> = former.iter().filter(|old| old.covers(rule)).collect();
-            rule.since = covering.iter().map(|old| old.since).min().unwrap_or(start);
+            let earliest = covering.iter().map(|old| old.since).min();
+            rule.since = earliest.unwrap_or(ReplicationRule::NOT_YET);
             rule.resynced = covering.iter().any(|old| old.resynced);
             if !covering.iter().any(|old| old.backfills() || !rule.backfills()) {
                 widened.extend(existing.map(|subscription| subscription.id));

@@ -11,7 +11,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
@@ -137,7 +136,7 @@ fn disable_new_replication(stored: &StoredEntry, entry: &mut Entry) -> bool {
     let (mut wanted, mut has_changed) = (Vec::new(), false);
     for subscription in bucket.settings.subscriptions.of(Purpose::Replication) {
         let mut rules = subscription.replication_rules().to_vec();
-        if !is_active(&subscription.target) && !has_bug("restore-replicates-to-backup") {
+        if !is_active(&subscription.target) {
             for rule in &mut rules {
                 has_changed |= std::mem::take(&mut rule.enabled);
             }

@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 
@@ -132,7 +131,7 @@ impl Registry {
     #[doc(hidden)]
     #[boxed]
     pub async fn refresh_entry(&self, key: &EntryKey) -> Result<(), RegistryError> {
-        if !key.is_global() || has_bug("stale-site-skips-change") {
+        if !key.is_global() {
             return Ok(());
         }
         let Some(link) = self.site_link()? else { return Ok(()) };

@@ -92,7 +92,7 @@ impl Registry {
             };
             self.coordinator.context().tasks.spawn("catalogue change", work.boxed()).detach();
         }
-        mark != Some(false) || has_bug("sloppy-value-without-mark")
+        mark != Some(false)
     }
 
     /// Works like [`Registry::admit_sloppy_values`], but waits briefly for the mark.

@@ -21,7 +21,6 @@ use crate::named_keys::is_named_key_id;
 use crate::rows::CredentialRow;
 use crate::service::Registry;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 
 use super::account::{AccessKey, Account, DeletedKey, Identity};
@@ -46,9 +45,7 @@ impl Account {
     /// Returns whether a key or an identity of this account, which was last revoked at the revision
     /// `latest`, lacks the revocation at `revision`.
     fn lacks_revocation(&self, latest: u64, revision: u64) -> bool {
-        let is_skipped = self.has_skipped(revision);
-        revision > latest
-            || (revision < latest && is_skipped && !has_bug("later-revocation-enables"))
+        revision > latest || (revision < latest && self.has_skipped(revision))
     }
 }
 
@@ -119,8 +116,7 @@ fn with_revocations(theirs: &Account, ours: &Account, changed: UnixMillis) -> Op
 
 impl Registry {
     pub(super) fn with_next_revision(&self, account: &Account) -> Account {
-        let link = self.cache.sites().link().filter(|_| !has_bug("revisions-ignore-promotion"));
-        let term = link.map_or(0, |link| link.takeover_term());
+        let term = self.cache.sites().link().map_or(0, |link| link.takeover_term());
         let skipped = account.revision.saturating_add(1)..term.saturating_mul(REVISIONS_PER_TERM);
         let mut next = Account { revision: skipped.start.max(skipped.end), ..account.clone() };
         if !skipped.is_empty() && self.coordinator.supports(Feature::SkippedAccountRevisions) {
@@ -132,10 +128,7 @@ impl Registry {
 
     /// Records in `next` the keys that only its predecessor `old` has.
     pub(super) fn record_deleted_keys(&self, old: &Account, next: &mut Account) {
-        let is_recorded = self.has_sites()
-            && self.coordinator.supports(Feature::SkippedAccountRevisions)
-            && !has_bug("key-deletion-unrecorded");
-        if !is_recorded {
+        if !self.has_sites() || !self.coordinator.supports(Feature::SkippedAccountRevisions) {
             return;
         }
         for id in old.keys.keys().filter(|id| !next.keys.contains_key(*id)) {
@@ -150,8 +143,9 @@ impl Registry {
     #[doc(hidden)]
     pub fn retain_revocations(&self, mut entry: Entry) -> Option<Entry> {
         let Entry::Credential(theirs) = &mut entry else { return Some(entry) };
-        let row = self.cache.credential_row(&theirs.id).filter(|_| !has_bug("revocation-undone"));
-        let Some(row) = row.filter(has_writer) else { return Some(entry) };
+        let Some(row) = self.cache.credential_row(&theirs.id).filter(has_writer) else {
+            return Some(entry);
+        };
         if is_account_row(&theirs.id) {
             if let Some(text) = self.account_with_revocations(&row, theirs) {
                 theirs.secret = text;

@@ -18,7 +18,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 
 use super::{BucketSettings, ChangeSource, Purpose, SubscriptionRules};
 
@@ -156,12 +155,9 @@ impl BucketSettings {
         let placement = self.placement.as_deref();
         self.site_access = placement.map_or(SiteAccess::Writable, |it| it.access_of(local));
         let sites = placement.filter(|it| it.is_stored_at(local)).into_iter();
-        // A copy that is being removed may have become the home on the other side of a partition.
-        let is_skipped = |it: &Placement, site: &str| {
-            it.leaving.contains(site) && has_bug("leaving-copy-unsubscribed")
-        };
-        let others = sites
-            .flat_map(|it| it.sites().filter(move |site| *site != local && !is_skipped(it, site)));
+        // A copy that is being removed stays subscribed, because it may have become the home on the
+        // other side of a partition.
+        let others = sites.flat_map(|it| it.sites().filter(|site| *site != local));
         let others: BTreeSet<String> = others.map(str::to_owned).collect();
         let wanted = others.into_iter().map(|site| (site, SubscriptionRules::Site));
         self.subscriptions.replace(Purpose::Site, wanted.collect());

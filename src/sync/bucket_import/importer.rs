@@ -10,7 +10,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use http::{HeaderMap, HeaderValue, header};
 use parking_lot::Mutex;
-use quorate_base::env::mutation::has_bug;
 use quorate_macros::boxed;
 use tokio::sync::oneshot;
 
@@ -245,7 +244,6 @@ impl Importer {
         let Some(object) = origin.head(key).await? else { return Ok(None) };
         // A small object must be copied anyway, and a listing can cost the origin more than that copy.
         let is_copied = object.size <= AWAITED_BYTES_MAX
-            && !has_bug("import-forgets-served-keys")
             && self.copy_for_read(bucket, key, object.size).await == Ok(CopyOutcome::Copied);
         if !is_copied {
             self.keep_served(bucket, key, object.size).await?;
@@ -261,10 +259,12 @@ impl Importer {
     ) -> Result<OriginPage, ImportError> {
         let (origin, progress) =
             (self.origin_of(bucket)?, self.progress(bucket.id).unwrap_or_default());
-        match progress.is_unsorted && !has_bug("origin-listing-assumed-sorted") {
-            false => origin.list(query).await,
-            true if progress.has_copied_all() => Ok(OriginPage::default()),
-            true => origin.list_unsorted(query).await,
+        if !progress.is_unsorted {
+            origin.list(query).await
+        } else if progress.has_copied_all() {
+            Ok(OriginPage::default())
+        } else {
+            origin.list_unsorted(query).await
         }
     }
 }

@@ -5,7 +5,6 @@
 
 use bytes::Bytes;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{OriginEntry, OriginObject, OriginPage, OriginQuery};
 use quorate_network::client::s3::{ListQuery, ObjectPage, RemoteObject};
 
@@ -169,9 +168,7 @@ impl RemoteOrigin {
                 max_keys: Some(query.max.saturating_add(1).min(PAGE_ENTRIES)),
             };
             let mut page = self.0.list_objects(request).await?;
-            if !is_in_order(&page, scope.start_after.unwrap_or_default())
-                && !has_bug("origin-listing-assumed-sorted")
-            {
+            if !is_in_order(&page, scope.start_after.unwrap_or_default()) {
                 return self.list_unsorted(query).await;
             }
             continuation =

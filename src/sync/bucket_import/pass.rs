@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{ImportState, OriginEntry, OriginObject, OriginPage};
 use quorate_network::client::s3::ListQuery;
@@ -55,16 +54,13 @@ impl Importer {
         let next = cursor.follow(page.next.take())?;
         let progress = self.progress(bucket.id).unwrap_or_default();
         let is_unsorted = progress.is_unsorted || !is_in_order(&page, last_key);
-        if has_bug("import-skips-unsorted-keys") {
-            page.objects.retain(|object| object.key.as_str() > last_key);
-        }
         let last_key = page.objects.last().map_or(last_key, |object| &object.key);
         let last_key = last_key.chars().take(TEXT_CHARS_MAX).collect();
         let mut entries: Vec<_> = page.objects.into_iter().map(entry_of).collect();
         // A proxy can hide the product, so a comparison omits the lookups only for known stores.
         let has_directories = is_unsorted
             || (position.passes > 0 && !origin.is_product(&["AmazonS3", "MinIO"]).await);
-        if has_directories && !has_bug("import-skips-directory-objects") {
+        if has_directories {
             Box::pin(add_directory_objects(&origin, &mut entries)).await?;
         }
         if next.is_none() {

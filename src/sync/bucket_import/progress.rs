@@ -9,7 +9,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_catalog::import_of;
 use quorate_registry::BucketRecord;
@@ -181,10 +180,7 @@ impl Progress {
 
     /// Returns whether only the operator can know that no key is missing.
     pub(super) fn needs_confirmation(&self) -> bool {
-        self.hides_keys
-            && self.has_served_unlisted
-            && !self.is_confirmed
-            && !has_bug("import-trusts-hiding-origin")
+        self.hides_keys && self.has_served_unlisted && !self.is_confirmed
     }
 
     /// Returns whether the latest complete pass left no key vacant.

@@ -9,7 +9,6 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::BodyExt as _;
-use quorate_base::env::mutation::has_bug;
 
 use quorate_base::env::{Clock, UnixMillis};
 use quorate_base::types::{BucketId, Key};
@@ -224,7 +223,7 @@ impl RemoteOrigin {
         let mut object = OriginObject { parts, ..object_of(&head)? };
         // Some stores never send the count, and S3 omits it if the caller may not read the tags.
         let count = head.header("x-amz-tagging-count");
-        if count != Some("0") && (count.is_some() || !has_bug("import-trusts-tag-count")) {
+        if count != Some("0") {
             object.tags = self.tags(key).await?;
         }
         let mut body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);

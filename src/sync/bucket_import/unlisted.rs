@@ -7,7 +7,6 @@
 //! progress has such a record.
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{ImportState, OriginEntry, OriginObject};
 use quorate_cluster::membership::Feature;
@@ -92,9 +91,7 @@ impl Importer {
         key: &Key,
         size: u64,
     ) -> Result<(), ImportError> {
-        if has_bug("import-forgets-served-keys")
-            || self.progress(bucket.id).is_some_and(|it| it.unlisted.contains_key(key.as_str()))
-        {
+        if self.progress(bucket.id).is_some_and(|it| it.unlisted.contains_key(key.as_str())) {
             return Ok(());
         }
         let visibility = self.origin_of(bucket)?.visibility(key).await;

@@ -7,7 +7,6 @@
 use futures_util::FutureExt as _;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::counted;
 use quorate_catalog::{Catalog, CheckDepth};
 use quorate_registry::settings::Subscription;
@@ -88,7 +87,7 @@ impl KnownDifferences<'_> {
         if is_complete && count == 0 && stored.is_some() {
             return self.store(None).await;
         }
-        if count == 0 || !self.catalog.supports_data_checks() || has_bug("differences-forgotten") {
+        if count == 0 || !self.catalog.supports_data_checks() {
             return Ok(());
         }
         let rechecks =
@@ -130,8 +129,7 @@ impl Replicator {
     pub(super) fn other_sites(&self, bucket: &BucketRecord) -> OtherSites {
         let has_failed = bucket.settings.placement.as_ref().is_some_and(|it| !it.failed.is_empty());
         let is_absent = bucket.settings.has_site_copies()
-            && (has_failed || self.sites.get().is_some_and(|it| !it.knows_all_failovers()))
-            && !has_bug("differences-outlast-failback");
+            && (has_failed || self.sites.get().is_some_and(|it| !it.knows_all_failovers()));
         if is_absent { OtherSites::Absent } else { OtherSites::Present }
     }
 

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::Crc32c;
 use quorate_base::env::deadline_in;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{Catalog, CatalogError, ENTRY_COVERAGE_PREFIX};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{KvMode, Subscription};
@@ -84,13 +83,11 @@ impl EntryCoverage<'_> {
     /// Returns whether the backfill has nothing left to do.
     pub(super) fn is_finished(self) -> bool {
         self.current().is_some_and(|it| it.next.is_none() || it.left_out.is_some())
-            || has_bug("entries-not-backfilled")
     }
 
     /// Returns whether some pages must be scanned again.
     pub(super) fn needs_confirmation(self) -> bool {
         self.current().is_some_and(|it| it.unconfirmed.is_some() && it.left_out.is_none())
-            && !has_bug("backfill-trusts-majority")
     }
 
     /// Returns whether the target may store entries.

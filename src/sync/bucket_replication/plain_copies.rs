@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::Catalog;
 use quorate_cluster::membership::Feature;
 use quorate_registry::settings::Subscription;
@@ -72,7 +71,6 @@ impl PlainCopies<'_> {
     pub(super) async fn record(&self, catalog: &Catalog, key: &str) -> Result<(), RegistryError> {
         if self.stored().is_some_and(|it| it.resend.is_none())
             || !catalog.coordinator().supports(Feature::PlainCopyRecords)
-            || has_bug("plain-copies-forgotten")
         {
             return Ok(());
         }

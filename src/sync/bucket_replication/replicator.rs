@@ -11,7 +11,6 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
     Catalog, Delivery, DeliveryError, DeliveryRequest, DigestScope, EntryDelivery, ObjectRecord,
     ReplicationStatus,
@@ -225,7 +224,7 @@ impl Delivery for Replicator {
         let SentEntry::LeftOut(obstacle) = sent else { return Ok(()) };
 
         // The target may have the entry, and no resync would repeat its deletion.
-        if request.is_deleted() && coverage.has_sent() && !has_bug("entry-deletion-left-out") {
+        if request.is_deleted() && coverage.has_sent() {
             return Err(DeliveryError::Retry(obstacle.to_report()));
         }
         let recorded = coverage.leave_out(obstacle).await;

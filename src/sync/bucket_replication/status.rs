@@ -7,7 +7,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::counted;
 use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
@@ -247,9 +246,6 @@ async fn entry_condition(
 ) -> Option<Condition> {
     let EntryCoverage { catalog, bucket, subscription } = entries;
     let Some(has_entries) = has_entries else { return Some(Condition::Unknown) };
-    if !has_entries && has_bug("caught-up-trusts-empty-scan") {
-        return None;
-    }
     let is_used = has_entries || entries.has_sent() || entries.left_out().is_some();
     let is_sloppy = accepts_sloppy_entries(bucket) && catalog.kv().supports_replication();
     if !is_used && !is_sloppy {

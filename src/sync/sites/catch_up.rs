@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, deadline_in, log};
 use quorate_registry::{Entry, EntryKey, Manifest, StoredEntry};
 
@@ -88,8 +87,7 @@ impl Sites {
     pub(super) async fn catch_up(&self) -> Result<(), SiteError> {
         let (mut own, mut newer) = (Membership::clone(&*self.membership()?), NewerEntries::new());
         for site in &own.list.sites {
-            let is_asked = site.name != own.local && !has_bug("promotion-without-catch-up");
-            if is_asked && self.is_reachable(&site.name) {
+            if site.name != own.local && self.is_reachable(&site.name) {
                 Box::pin(self.consult(&own, site, &mut newer)).await?;
             }
         }

@@ -22,7 +22,6 @@ use serde_bytes::ByteBuf;
 
 use quorate_access::audit;
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, metrics, timeout_at};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -298,7 +297,7 @@ impl Sites {
             if !is_unsent(error) {
                 break;
             }
-            if error.is_wrong_key() && !has_bug("dead-endpoint-hides-wrong-key") {
+            if error.is_wrong_key() {
                 wrong_key = Some(error.clone());
             }
         }

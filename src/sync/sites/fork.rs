@@ -12,7 +12,6 @@
 use std::collections::BTreeSet;
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::{BucketSettings, Purpose};
 use quorate_registry::{
     BucketEntry, Entry, EntryKey, MEMBERSHIP_DOCUMENT, Manifest, RegistryError,
@@ -78,7 +77,6 @@ impl Sites {
         if let (Some(Entry::Bucket(ours)), Entry::Bucket(theirs)) = (&local, &mut entry)
             && has_stayed_home(&own.local, ours, theirs)
             && ours.owner == theirs.owner
-            && !has_bug("home-adopts-stale-settings")
         {
             keep_home_settings(ours, theirs);
         }
@@ -135,7 +133,6 @@ impl Sites {
             && ours.created == theirs.created
             && local.changed.0 > known_until
             && !has_stayed_home(&own.list.principal, theirs, ours)
-            && !has_bug("deleted-rule-returns")
         {
             disabled = disable_unknown_rules(ours, theirs);
         }

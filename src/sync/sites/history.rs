@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, UnixMillis, log};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -64,7 +63,6 @@ impl History {
     pub(super) fn contains(&self, mark: Mark) -> bool {
         mark.time <= self.settled_until
             || self.marks.iter().any(|it| it.start == mark.start && it.time >= mark.time)
-            || has_bug("site-restore-undetected")
     }
 
     /// Returns the time of the latest mark that is not after `time`.

@@ -14,7 +14,7 @@ use quorate_registry::{
 
 use super::error::SiteError;
 use super::link::CHANGE_TIMEOUT;
-use super::list::{Site, SiteAddress, SiteList, Takeover};
+use super::list::{Site, SiteAddress, SiteKey, SiteList, Takeover};
 use super::rekey::FORMER_KEYS_DOCUMENT;
 use super::service::Sites;
 use super::sync::{SYNC_ROUTE, SyncStatus};
@@ -180,7 +180,7 @@ impl Sites {
             Box::pin(self.registry().change_settings_fenced(&bucket, forget)).await?;
         }
         self.remember_key(&own.list.key).await?;
-        let key = self.next_key(&own.list.key);
+        let key = SiteKey::generate(self.entropy());
         self.change_list(|list| {
             // The site may have created a bucket meanwhile.
             self.buckets_to_release(name, Removal::Safe)?;
@@ -250,7 +250,6 @@ impl Sites {
         !is_survivor
             && own.others().next().is_some()
             && !own.others().any(|site| self.is_reachable(&site.name))
-            && !has_bug("isolated-principal-deletes-backup")
     }
 
     /// Turns this site into a separate cluster.
@@ -267,7 +266,7 @@ impl Sites {
     /// erases the shared keys. The worker repeats this if it is interrupted.
     pub(super) async fn finish_leaving(&self) -> Result<(), SiteError> {
         let (own, registry) = (self.stored_membership()?, self.registry().local_site());
-        let is_expelled = own.others().next().is_some() && !has_bug("removed-site-keeps-rules");
+        let is_expelled = own.others().next().is_some();
         let release = |settings: &mut BucketSettings| {
             // The targets belong to the remaining sites, and this site may have undelivered writes.
             if is_expelled {

@@ -12,7 +12,6 @@
 //! 4. Versioning and object lock are never turned off.
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Level;
 use quorate_registry::Entry;
 use quorate_registry::settings::{Placement, PlacementChange};
@@ -29,7 +28,7 @@ pub(super) fn reconciled(
     let (Some(Entry::Bucket(ours)), Some(Entry::Bucket(theirs))) = (ours, theirs) else {
         return None;
     };
-    if ours.created != theirs.created || has_bug("rival-placement-not-merged") {
+    if ours.created != theirs.created {
         return None;
     }
     let mut merged = theirs.clone();

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use quorate_cluster::tables::Level;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log};
 use quorate_catalog::{
     CatalogError, LegalHold, ListVersions, ObjectRecord, PurgeCursor, VersionEntry,
@@ -155,9 +154,7 @@ impl Sites {
             let own = self.membership()?;
             let theirs = self.manifest_of(&own, &own.list.principal).await?;
             for key in theirs.entries.keys() {
-                if let EntryKey::Bucket(name) = key
-                    && !has_bug("restored-site-keeps-its-copies")
-                {
+                if let EntryKey::Bucket(name) = key {
                     Box::pin(self.give_up_copy(&own, name, &witnesses)).await?;
                 }
             }
@@ -272,7 +269,6 @@ impl Sites {
         };
         if replaced <= bucket.created.max(self.history()?.latest_until(lost_until))
             || bucket.level != Level::Strong
-            || has_bug("restored-site-revives-bucket")
             || self.may_have_needed_data(bucket, lost_until).await.map_err(failure)?
         {
             return Ok(());

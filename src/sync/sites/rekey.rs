@@ -17,7 +17,6 @@ use ring::hmac;
 
 use crate::bucket_replication::exact::{RemovalNotice, SiteKnowledge};
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 
 use super::channel::Peer;
 use super::error::SiteError;
@@ -71,14 +70,6 @@ impl Sites {
         .await
     }
 
-    /// Returns the key that replaces `current`.
-    pub(super) fn next_key(&self, current: &SiteKey) -> SiteKey {
-        match has_bug("removed-site-keeps-key") {
-            true => current.clone(),
-            false => SiteKey::generate(self.entropy()),
-        }
-    }
-
     /// Sends `list` to a site under `key`.
     pub(super) async fn offer_list(
         &self,
@@ -97,8 +88,7 @@ impl Sites {
         site: &Site,
     ) -> Result<StatusReply, SiteError> {
         let first = self.offer_list(own, (site, &own.list.key), &own.list).await;
-        if !first.as_ref().is_err_and(SiteError::is_wrong_key) || has_bug("site-key-not-passed-on")
-        {
+        if !first.as_ref().is_err_and(SiteError::is_wrong_key) {
             return first;
         }
         let offered = self.state.sync.lock().offered_keys.remove(&site.name);
@@ -143,7 +133,7 @@ impl Sites {
             }
             let principal = (own.list.require(&own.list.principal)?, exposed);
             if let Ok((current, _)) = self.offer_list(&own, principal, &own.list).await {
-                let mut list = current.with_key(&self.next_key(exposed));
+                let mut list = current.with_key(&SiteKey::generate(self.entropy()));
                 list.revision += 1;
                 // The next poll finds the principal under this key.
                 self.remember_key(&list.key).await?;

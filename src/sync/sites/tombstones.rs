@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_macros::boxed;
 use quorate_registry::{DeletedCredentials, Entry, EntryDigest, OnConflict, RestorePlan};
 
@@ -102,9 +101,7 @@ impl Sites {
         let known = self.state.sync.lock().tombstones_stored;
         let newer: Option<DeletedCredentials> =
             self.call(site, ROUTE, &known, READ_TIMEOUT).await?;
-        let Some(deleted) = newer.filter(|_| !has_bug("site-misses-tombstones")) else {
-            return Ok(());
-        };
+        let Some(deleted) = newer else { return Ok(()) };
         let digest = deleted.digest();
         if self.registry().store_deleted_credentials(deleted, writes_max).await? {
             self.state.sync.lock().tombstones_stored = digest;

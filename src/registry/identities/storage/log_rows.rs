@@ -18,7 +18,6 @@ use crate::replicated_tables::{FullyReplicated, Propagation};
 use crate::rows::CredentialRow;
 use crate::service::Registry;
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 
 use super::delta_log::{Link, ResolvedRow};
@@ -87,9 +86,7 @@ impl Registry {
         if let Some((slot, text)) = writes.slot {
             let next = self.new_credential(&slot_id(&owner, slot), &text)?;
             let previous = self.cache.credential_row(&next.access_key_id);
-            if !has_bug("stale-writer-overwrites-account-log") {
-                Box::pin(self.require_current(existing)).await?;
-            }
+            Box::pin(self.require_current(existing)).await?;
             Box::pin(self.replace_locally(previous.as_ref(), &next, Propagation::Quorum)).await?;
         }
         self.new_credential(id, &writes.row)

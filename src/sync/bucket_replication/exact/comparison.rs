@@ -18,7 +18,6 @@ use std::collections::VecDeque;
 use futures_util::future::{try_join, try_join_all};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{
     Catalog, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
@@ -163,7 +162,6 @@ pub(crate) async fn compare_available(
     let comparer = Comparer { subject: Subject::Entries, ..comparer };
     let mut obstacle = probe_entries(catalog, peer, bucket, comparer.scope.clone()).await?;
     match obstacle {
-        None if has_bug("entries-not-compared") => {}
         None => comparer.compare_into(&mut tally).await?,
         Some(_) if catalog.kv().has_entries_for(bucket, subscription).await? => {}
         Some(_) => obstacle = None,
@@ -330,7 +328,7 @@ impl Comparer<'_> {
         let (Some(ours), Some(theirs)) = (local.buffered.front(), remote.buffered.front()) else {
             return Ok(false);
         };
-        if self.scope.rules.is_none() || has_bug("expiry-marker-is-missing") {
+        if self.scope.rules.is_none() {
             return Ok(false);
         }
         let read = self.catalog.is_expiry_marker(self.bucket, &ours.coordinate, &theirs.coordinate);
@@ -371,7 +369,7 @@ impl Comparer<'_> {
         let is_complete = settings.is_home()
             && settings.placement.as_deref().is_none_or(|it| it.failed.is_empty());
         let has_versions = self.bucket.is_versioned() && self.subject == Subject::Objects;
-        if !is_complete || !has_versions || has_bug("hiding-version-is-extra") {
+        if !is_complete || !has_versions {
             return Ok(Vec::new());
         }
         let absent = selected(suspects, local.iter().map(|it| it.digest.is_none()));

@@ -6,7 +6,6 @@
 //! - *The removed site ignores its notice.* Only a new secret for the target stops that site.
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::Catalog;
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -79,7 +78,7 @@ pub(crate) async fn exchange_notices(
 ) -> Result<(), String> {
     let Some(own) = removals.own_notice() else { return Ok(()) };
     let Some(known) = peer.removal_notices() else { return Ok(()) };
-    if known.contains(&own) && !has_bug("removal-notice-ignored") {
+    if known.contains(&own) {
         let reason = "the other sites have removed this site, so it no longer writes to their target; \
                       if this site must continue instead of them, remove them here";
         return Err(reason.to_owned());

@@ -8,7 +8,6 @@ use http::{Method, Response};
 use quorate_macros::boxed;
 
 use crate::bucket_replication::plain::is_invalid_request;
-use quorate_base::env::mutation::has_bug;
 use quorate_network::client::outbound::{full_body, read_body, stream_body};
 use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 
@@ -42,7 +41,6 @@ impl S3Transport {
         // Amazon S3 takes the request for a malformed form upload.
         if is_invalid_request(&rejection)
             || matches!(rejection.code(), "PreconditionFailed" | "RequestIsNotMultiPartContent")
-            || has_bug("proxy-denial-means-plain")
         {
             return ExactError::Unsupported;
         }

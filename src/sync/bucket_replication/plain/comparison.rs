@@ -13,7 +13,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-use quorate_base::env::mutation::has_bug;
 
 use crate::bucket_replication::ListingCursor;
 use crate::bucket_replication::backfill::common_prefix;
@@ -70,7 +69,7 @@ impl RemoteListing {
         if !is_late {
             key.clone_into(&mut self.last_key);
         }
-        is_late && !has_bug("destination-assumed-sorted")
+        is_late
     }
 }
 

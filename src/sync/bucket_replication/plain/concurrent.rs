@@ -8,7 +8,6 @@ use futures_util::FutureExt as _;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{CatalogError, DeliveryRequest};
 use quorate_network::client::s3::RemoteHead;
 use quorate_registry::EntryKey;
@@ -36,10 +35,7 @@ impl PlainDelivery<'_> {
             EventKind::Existing => false,
             kind => kind.is_metadata_change() || change.summary.relayed_from().is_some(),
         };
-        may_be_unknown
-            && written > modified.0
-            && self.may_still_arrive(written)
-            && !has_bug("earlier-write-wins-backup")
+        may_be_unknown && written > modified.0 && self.may_still_arrive(written)
     }
 
     /// Works like [`Self::awaits_later_write`] for a key that is deleted at this site.
@@ -62,10 +58,7 @@ impl PlainDelivery<'_> {
     /// delivered. Such a version came from another site, and would revive the key at the destination.
     pub(super) async fn follows_its_deletion(&self) -> Result<bool, PlainError> {
         let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
-        if !change.summary.kind.is_creation()
-            || self.has_expiration_rule()
-            || has_bug("late-version-revives-backup")
-        {
+        if !change.summary.kind.is_creation() || self.has_expiration_rule() {
             return Ok(false);
         }
         let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
@@ -76,9 +69,9 @@ impl PlainDelivery<'_> {
         }
         // The backlog is too long to read, but a marker that preceded the change cannot follow it.
         match self.catalog.head_object(bucket, key, None).boxed().await {
-            Err(CatalogError::DeleteMarker { modified, .. }) => Ok(modified.0
-                < HybridTime(change.sequencer).millis()
-                && !has_bug("long-backlog-revives-backup")),
+            Err(CatalogError::DeleteMarker { modified, .. }) => {
+                Ok(modified.0 < HybridTime(change.sequencer).millis())
+            }
             found => Ok(existing(found).map(|_| false)?),
         }
     }

@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, Method};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::ObjectRecord;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Request};
 
@@ -74,7 +73,7 @@ impl PlainDelivery<'_> {
         record: &ObjectRecord,
         headers: &HeaderMap,
     ) -> Result<(), PlainError> {
-        if !self.doubts_encryption(record) || record.size == 0 || has_bug("encryption-not-probed") {
+        if !self.doubts_encryption(record) || record.size == 0 {
             return Ok(());
         }
         // Some destinations reject the other headers, but a policy can also demand them.

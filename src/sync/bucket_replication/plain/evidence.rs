@@ -6,7 +6,6 @@
 use http::{HeaderMap, Method};
 use http_body_util::BodyExt as _;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client, S3Request};
 
 use super::PlainError;
@@ -48,9 +47,6 @@ pub(super) async fn confirm_absence(
     key: &str,
     version: Option<&str>,
 ) -> Result<(), PlainError> {
-    if has_bug("bare-status-proves-absence") {
-        return Ok(());
-    }
     let request = S3Request::new(Method::GET, key).optional_query("versionId", version);
     let head = match Box::pin(client.send(request)).await {
         Err(error) if error.is_missing_object() => return Ok(()),
@@ -78,9 +74,6 @@ pub(super) async fn confirmed_head(
 /// Reads an object of a destination that reports lost data, and returns whether the read fails. A
 /// transient failure only causes a needless upload.
 pub(super) async fn lacks_data(client: &S3Client, key: &str) -> bool {
-    if has_bug("plain-replica-not-read") {
-        return false;
-    }
     let mut body = match client.get_object(key, None, HeaderMap::new()).await {
         Ok(Some((_, body))) => body,
         Ok(None) | Err(_) => return true,

@@ -34,7 +34,6 @@ mod tests;
 use futures_util::FutureExt as _;
 use http::HeaderMap;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
     Catalog, CatalogError, DeliveryError, DeliveryRequest, ObjectReader, ObjectRecord, VersionId,
 };
@@ -378,17 +377,14 @@ impl PlainDelivery<'_> {
     async fn read_remote(&self) -> Result<Remote, PlainError> {
         let DeliveryRequest { bucket, subscription, key, .. } = self.request;
         let remote = Remote::read(self.client, key.as_str()).await?;
-        if !remote.head().is_some_and(|it| headers::has_later_term(it, bucket))
-            || has_bug("plain-backup-ignores-terms")
-        {
+        if !remote.head().is_some_and(|it| headers::has_later_term(it, bucket)) {
             return Ok(remote);
         }
         let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
         let is_resync = subscription.replication_rules().iter().any(|it| it.resynced)
             && pending.iter().flatten().any(|it| it.summary.kind == EventKind::Existing);
         // A term that no site knows was lost in a restore. Otherwise, this site is the outdated one.
-        let is_lost_term = self.sites.is_some_and(SiteKnowledge::knows_all_failovers)
-            || has_bug("resync-ignores-terms");
+        let is_lost_term = self.sites.is_some_and(SiteKnowledge::knows_all_failovers);
         if is_resync && is_lost_term { Ok(remote) } else { Err(PlainError::LaterTerm) }
     }
 
@@ -399,11 +395,7 @@ impl PlainDelivery<'_> {
         let kind = change.summary.kind;
         // Expiry waits for a pending creation, but only at its own site.
         let holds_expiry = kind.is_creation() && bucket.settings.placement.is_none();
-        if change.summary.version.is_none()
-            || kind.is_deletion()
-            || holds_expiry
-            || has_bug("backfill-replicates-expiry")
-        {
+        if change.summary.version.is_none() || kind.is_deletion() || holds_expiry {
             return Ok(false);
         }
         if self.has_expiration_rule()

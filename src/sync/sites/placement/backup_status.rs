@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -47,7 +46,6 @@ impl Placements {
         buckets.retain(|it| {
             name.is_none_or(|name| it.name.as_str() == name)
                 && it.settings.subscriptions.of(Purpose::Replication).next().is_some()
-                && !has_bug("caught-up-ignores-sites")
         });
         let (reports, mut unreceived) = (self.reports().await, BTreeMap::new());
         for batch in buckets.chunks(CONCURRENT_BUCKETS) {

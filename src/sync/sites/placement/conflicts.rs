@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::Md5;
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{
     BodyError, BodyMd5, BodySource, ByteStream, CatalogError, DeletionRequest, DeliveryRequest,
@@ -186,7 +185,7 @@ impl Placements {
             self.catalog.registry().bucket(name).is_some_and(|it| it.owner.0 != OPERATOR)
         };
         let (mut name, mut number) = (conflict_bucket(&site), 1);
-        while is_taken(&name) && !has_bug("conflict-bucket-name-fixed") {
+        while is_taken(&name) {
             number += 1;
             name = format!("{}{number}", fallback_prefix(&site));
         }
@@ -225,7 +224,7 @@ impl Placements {
                 return Ok(());
             }
         }
-        if reader.as_ref().is_some_and(needs_customer_key) && !has_bug("ciphertext-not-saved") {
+        if reader.as_ref().is_some_and(needs_customer_key) {
             return Box::pin(self.set_ciphertext_aside(request)).await;
         }
         let data = reader.filter(|it| !needs_customer_key(it)).map(|reader| SavedData {

@@ -13,7 +13,6 @@ use crate::bucket_replication::exact::{
     DataOptions, DataReport, DataSide, OLDER_RELEASE, check_data, count_unreplicated,
 };
 use crate::sites::{SiteError, Sites};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::counted;
 use quorate_catalog::{CatalogError, CheckDepth, DataCursor, DataQuery, DigestScope};
@@ -132,13 +131,13 @@ impl Placements {
         let (bucket, placement) = self.placed(name)?;
         let home = &placement.home;
         for &depth in depths {
-            if !has_bug("copy-dropped-unread") && self.heal_home(name, home, depth).await? > 0 {
+            if self.heal_home(name, home, depth).await? > 0 {
                 let reason = format!("site '{home}' was healed, and must read its data again");
                 return Err(PlacementError::unavailable(reason));
             }
         }
         // A restored copy has versions that clients have deleted since.
-        if self.sites.stale_until(&bucket).is_some() || has_bug("copy-dropped-uncompared") {
+        if self.sites.stale_until(&bucket).is_some() {
             return Ok(());
         }
         let (bucket, _) = self.placed(name)?;
@@ -224,9 +223,7 @@ impl Sites {
         let mut by_home: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for bucket in self.registry().buckets() {
             let placement = bucket.settings.placement.as_deref();
-            if let Some(placement) = placement.filter(|it| it.copies.contains(site))
-                && !has_bug("site-removed-unchecked")
-            {
+            if let Some(placement) = placement.filter(|it| it.copies.contains(site)) {
                 by_home.entry(placement.home.clone()).or_default().push(bucket.name.to_string());
             }
         }

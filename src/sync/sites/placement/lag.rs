@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, Purpose};
@@ -75,8 +74,7 @@ impl Reports {
         // A later or a rival placement can have writers that this site does not know.
         let is_known = *view == ours || (view.created == ours.created && view.term < ours.term);
         let until = *until.get(to).filter(|_| is_known)?;
-        let age =
-            if has_bug("lag-ignores-silence") { 0 } else { u64::try_from(age.as_millis()).ok()? };
+        let age = u64::try_from(age.as_millis()).ok()?;
         Some((until, report.time.0.saturating_sub(until.0).saturating_add(age)))
     }
 

@@ -12,7 +12,6 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, UnixMillis, Worker, log};
 use quorate_base::types::{BucketId, ExponentialBackoff};
 use quorate_catalog::{CheckDepth, PurgeCursor};
@@ -149,7 +148,7 @@ impl Maintenance {
         for bucket in &*placements.watched.get(registry) {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
             // The freeze of an interrupted move can outlast the former home's copy.
-            let must_thaw = placement.frozen.is_some() && !has_bug("sole-home-stays-frozen");
+            let must_thaw = placement.frozen.is_some();
             if placement.copies.is_empty() && placement.dropping.is_empty() && !must_thaw {
                 continue;
             }

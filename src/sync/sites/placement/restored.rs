@@ -5,7 +5,6 @@
 //! It is therefore sent only if the recipient has a state to merge it with, and is otherwise set aside.
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{Catalog, CatalogError, DeliveryError, DeliveryRequest, VersionId};
 use quorate_macros::boxed;
@@ -111,8 +110,7 @@ impl Placements {
     ) -> Result<(), DeliveryError> {
         let must_wait = subscription.purpose() == Purpose::Replication
             && self.is_active()
-            && self.sites.may_be_removed(bucket)
-            && !has_bug("isolated-site-deletes-backup");
+            && self.sites.may_be_removed(bucket);
         let reason = "deletions wait until another site confirms that this site was not removed; \
                       see 'quorate site list'";
         if must_wait { Err(retry(reason)) } else { Ok(()) }
@@ -129,7 +127,7 @@ impl Placements {
         bucket: &BucketRecord,
         subscription: &Subscription,
     ) -> Result<Option<UnixMillis>, DeliveryError> {
-        if !self.is_active() || has_bug("restored-changes-resent") {
+        if !self.is_active() {
             return Ok(None);
         }
         match subscription.purpose() {

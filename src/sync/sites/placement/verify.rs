@@ -13,7 +13,6 @@ use crate::bucket_replication::exact::{
     CompareOptions, DataOptions, DataReport, DifferenceKind, OLDER_RELEASE, compare,
 };
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::CheckDepth;
 use quorate_registry::settings::{Placement, PlacementChange, Purpose};
 
@@ -230,7 +229,7 @@ impl Placements {
             ))
         };
         for site in placement.sites() {
-            if site == local || has_bug("verify-ignores-rival-home") {
+            if site == local {
                 continue;
             }
             let is_compared = site == copy || site == placement.home;
