@@ -13,7 +13,6 @@
 //! - *The machine was suspended.* Its time is behind until the next round, which only delays
 //!   deletions. Retention periods and TTLs wait for that round once there is a sign of the gap.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +21,9 @@ use parking_lot::RwLock;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, UnixMillis, log};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap, invariant};
 
+use super::clocks::PeerClocks;
 use super::time_agreement::{Basis, Estimate, Reading, TOLERANCE_MS, Verdict};
 
 /// The time for which a confirmation by the peers is valid.
@@ -112,7 +112,9 @@ impl Snapshot {
     }
 
     fn earliest(&self) -> UnixMillis {
-        self.time_at(self.origin() - self.state.estimate.lead)
+        let lead = self.state.estimate.lead;
+        invariant!(lead >= 0, "the time for deletions is ahead of cluster time");
+        self.time_at(self.origin() - lead)
     }
 
     fn fault(&self) -> Option<TimeFault> {
@@ -144,10 +146,10 @@ pub struct ClusterClock {
     system: Arc<dyn Clock>,
     started: Monotonic,
     state: RwLock<State>,
-    /// The milliseconds by which each peer's time was ahead in the last round.
-    peer_leads: RwLock<BTreeMap<NodeId, i64>>,
+    /// The only readings of the peers' clocks on this node.
+    peers: Arc<PeerClocks>,
     /// The first and the last instant at which each peer sent a timestamp from the future.
-    future_timestamps: RwLock<BTreeMap<NodeId, (Monotonic, Monotonic)>>,
+    future_timestamps: RwLock<SortedMap<NodeId, (Monotonic, Monotonic)>>,
 }
 
 impl ClusterClock {
@@ -169,8 +171,8 @@ impl ClusterClock {
             compared_system,
             compared_at: started,
         });
-        let (peer_leads, future_timestamps) = Default::default();
-        Arc::new(Self { system, started, state, peer_leads, future_timestamps })
+        let (peers, future_timestamps) = Default::default();
+        Arc::new(Self { system, started, state, peers, future_timestamps })
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -252,7 +254,12 @@ impl ClusterClock {
 
     /// Returns the milliseconds by which the time of `peer` was ahead in the last round.
     pub(crate) fn peer_lead(&self, peer: NodeId) -> Option<i64> {
-        self.peer_leads.read().get(&peer).copied()
+        self.peers.lead(peer)
+    }
+
+    /// Returns the readings of the peers' clocks.
+    pub(crate) const fn peers(&self) -> &Arc<PeerClocks> {
+        &self.peers
     }
 
     /// Returns the milliseconds by which the system clock was ahead in the last round, in which it
@@ -293,10 +300,10 @@ impl ClusterClock {
     pub(super) fn apply_round(
         &self,
         started: Monotonic,
-        readings: &BTreeMap<NodeId, Reading>,
+        readings: &[(NodeId, Reading)],
         members: Option<usize>,
     ) {
-        let peers: Vec<Reading> = readings.values().copied().collect();
+        let peers: Vec<Reading> = readings.iter().map(|(_, it)| *it).collect();
         let mut shared = self.state.write();
         shared.estimate.is_sole = members == Some(1);
         let Snapshot { mut state, now, system } = self.snapshot_of(*shared);
@@ -309,6 +316,12 @@ impl ClusterClock {
             }
             _ => state.estimate.compare(system, &peers, members.unwrap_or(peers.len() + 1)),
         };
+        invariant!(
+            verdict != Verdict::Confirmed
+                || members == Some(1)
+                || state.estimate.basis == Basis::Agreed,
+            "the peers confirmed a time that was never agreed"
+        );
         match verdict {
             Verdict::Confirmed if state.estimate.basis == Basis::Agreed => {
                 state.confirmed_until = Some(now + CONFIRMATION_LIFETIME);
@@ -326,8 +339,7 @@ impl ClusterClock {
         }
         *shared = state;
         drop(shared);
-        *self.peer_leads.write() =
-            readings.iter().map(|(peer, it)| (*peer, it.effective() - origin)).collect();
+        self.peers.end_round(readings, origin);
         self.future_timestamps.write().retain(|_, (_, last)| *last >= started);
         if was_known && step_ms.abs() > TOLERANCE_MS {
             log::warn!(step_ms, "stepped the cluster time of this node");

@@ -128,11 +128,6 @@ impl Identity {
         if self.rebuilding { DataDirectoryState::Rebuilding } else { DataDirectoryState::Whole }
     }
 
-    #[doc(hidden)]
-    pub const fn folder(&self) -> DataDirectoryState {
-        self.directory_state()
-    }
-
     fn read(disk: &Arc<dyn Disk>) -> Result<Self, StoreError> {
         let file = disk.open(IDENTITY_FILE, Create::MustExist)?;
         let length = file.length()?.min(LENGTH_MAX);

@@ -17,6 +17,7 @@ mod chitchat_gossip;
 mod clocks;
 mod clones;
 mod cluster_clock;
+mod compat;
 mod confirmation;
 mod conflicts;
 mod disk_sizes;

@@ -8,14 +8,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
-use quorate_base::env::{
-    NextStep, Step, UnixMillis, Worker, blocking, deadline_in, log, timeout_at,
-};
+use quorate_base::env::{NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
 use quorate_base::types::NodeId;
 use quorate_store::StoreError;
 
 use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
-use super::clocks::{CLOCK_OFFSET_MAX, clock_offset};
+use super::clocks::CLOCK_OFFSET_MAX;
 use super::facts;
 use super::gossip::{Liveness, PeerState};
 use super::incarnations::{LivenessMarker, StartupState};
@@ -95,15 +93,8 @@ impl Membership {
         else {
             return None;
         };
-        self.note_time_vote(peer.node, (wall, time), sent.1);
-        let now = clock.monotonic();
-        // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
-        // during the request.
-        let elapsed = u64::try_from(now.since(sent.1).as_millis()).unwrap_or(u64::MAX);
-        let received = UnixMillis(sent.0.0.saturating_add(elapsed));
-        let ahead = clock_offset(sent.0, received, wall);
-        let first = self.state.clocks.ahead(peer.node, now).is_none();
-        self.state.clocks.note(peer.node, ahead, (received, now));
+        let first = self.peer_clocks().ahead(peer.node, clock.monotonic()).is_none();
+        let ahead = self.note_time_vote(peer.node, (wall, time), sent);
         if first && u128::from(ahead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis() {
             let name = peer.facts.get(facts::NAME);
             log::warn!(peer = %peer.node, name, ahead_ms = ahead, "detected clock skew with a peer");

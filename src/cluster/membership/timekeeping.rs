@@ -1,7 +1,6 @@
 //! The upkeep of the cluster clock: it collects the readings of each membership round, stores the
 //! time for the next start, and reports a time that is not confirmed.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 use super::bootstrap::Membership;
+use super::clocks::{PeerClocks, Sample, clock_offset};
 use super::cluster_clock::{ClusterClock, TimeFault, millis, origin_of};
 use super::facts;
 use super::layout_holder::LayoutHolder;
@@ -44,8 +44,6 @@ pub(super) struct Timekeeper {
     clock: Arc<ClusterClock>,
     meta: Arc<dyn MetaStore>,
     started: Monotonic,
-    /// The readings of the current round.
-    readings: Mutex<BTreeMap<NodeId, Reading>>,
     stored: Mutex<Option<(UnixMillis, i64)>>,
     /// The published value of [`facts::TIME_FAULT`].
     reported: Mutex<Option<TimeFault>>,
@@ -79,7 +77,6 @@ impl Membership {
             clock: Arc::clone(clock),
             meta: Arc::clone(meta),
             started: clock.monotonic(),
-            readings: Mutex::default(),
             stored: Mutex::default(),
             reported: Mutex::default(),
             start_time: Mutex::new(clock.wall()),
@@ -109,29 +106,40 @@ impl Membership {
         self.timekeeper.get().map_or_else(|| (self.env.clock.wall(), None), |it| it.clock.vote())
     }
 
-    /// Records the response of `peer` to a request that was sent at `sent`.
+    /// Returns the readings of the cluster clock, or those of the state if no clock is maintained.
+    pub(super) fn peer_clocks(&self) -> &PeerClocks {
+        self.timekeeper.get().map_or(&self.state.clocks, |keeper| keeper.clock.peers())
+    }
+
+    /// Records the response of `peer` to a request that was sent at this system time and instant.
+    /// Returns the milliseconds by which the peer's system clock is ahead.
     pub(super) fn note_time_vote(
         &self,
         peer: NodeId,
         (system, agreed): (UnixMillis, Option<UnixMillis>),
-        sent: Monotonic,
-    ) {
-        let Some(keeper) = self.timekeeper.get() else { return };
-        let half = keeper.clock.monotonic().since(sent) / 2;
+        (sent_time, sent): (UnixMillis, Monotonic),
+    ) -> i64 {
+        let now = self.env.clock.monotonic();
+        let round_trip = now.since(sent);
+        // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
+        // during the request.
+        let received = UnixMillis(sent_time.0.saturating_add_signed(millis(round_trip)));
+        let ahead_ms = clock_offset(sent_time, received, system);
+        let half = round_trip / 2;
         let (origin, uncertainty) = (|time| origin_of(time, sent + half), millis(half));
+        let reading = Reading { system: origin(system), agreed: agreed.map(origin), uncertainty };
         // The process may have been stopped between the response and this call.
-        if 2 * uncertainty < TOLERANCE_MS {
-            let (system, agreed) = (origin(system), agreed.map(origin));
-            keeper.readings.lock().insert(peer, Reading { system, agreed, uncertainty });
-        }
+        let is_vote = 2 * uncertainty < TOLERANCE_MS && self.timekeeper.get().is_some();
+        self.peer_clocks().record(peer, Sample { reading, ahead_ms, taken_at: now, is_vote });
+        ahead_ms
     }
 
     /// Updates the time from the readings of the round that began at `started`.
     pub(super) fn agree_on_time(&self, started: Monotonic) {
         let Some(keeper) = self.timekeeper.get() else { return };
         let (layout, me) = (self.holder.current(), self.identity().node);
-        let mut readings = std::mem::take(&mut *keeper.readings.lock());
-        readings.retain(|peer, _| layout.as_ref().is_none_or(|it| it.member(*peer).is_some()));
+        let mut readings = keeper.clock.peers().votes();
+        readings.retain(|(peer, _)| layout.as_ref().is_none_or(|it| it.member(*peer).is_some()));
         // A node that has not joined yet adds its own vote to those of the members.
         let members = layout.map(|it| it.members().len() + usize::from(it.member(me).is_none()));
         keeper.clock.apply_round(started, &readings, members);

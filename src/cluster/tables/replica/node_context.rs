@@ -46,7 +46,7 @@ pub struct NodeContext {
     pub entropy: Arc<dyn Entropy>,
     /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
-    /// The offsets of the peers' system clocks from this node's.
+    /// The cluster clock's readings of the peers' clocks.
     pub clocks: Arc<PeerClocks>,
     time: Arc<ClusterClock>,
     hybrid: Mutex<HybridClock>,
@@ -101,7 +101,7 @@ impl NodeContext {
             clock,
             entropy,
             tasks,
-            clocks: Arc::default(),
+            clocks: Arc::clone(time.peers()),
             time,
             highest_fence: Mutex::default(),
             hybrid: Mutex::new(HybridClock::new(lower_bound, CLOCK_DRIFT_MAX)),
@@ -320,7 +320,7 @@ impl NodeContext {
             return Ok(());
         }
         // A node without peer clocks to compare against proceeds.
-        if self.clocks.median(self.clock.monotonic()).is_none() {
+        if !self.clocks.has_enough_readings(self.clock.monotonic()) {
             return Ok(());
         }
         Err(ReplicationError::ClockSkew(format!(
