@@ -43,11 +43,6 @@ impl Coordinator {
         Ok(number)
     }
 
-    #[doc(hidden)]
-    pub async fn begin_electorate(&self) -> Result<VoterConfigNumber, ReplicationError> {
-        self.begin_voter_config().await
-    }
-
     /// Sends a request to all members, starting with this node.
     async fn send_to_members(
         &self,

@@ -258,11 +258,6 @@ impl<C: Payload> Fanout<C> {
         true
     }
 
-    #[doc(hidden)]
-    pub fn go_on_behind(self, permits: &Arc<Semaphore>) -> bool {
-        self.continue_in_background(permits)
-    }
-
     fn record_missed(&self) {
         self.coordinator.record_missed(self.plan.partition, &self.tally.unfilled());
     }

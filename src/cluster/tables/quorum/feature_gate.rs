@@ -78,10 +78,4 @@ impl QuorumCoordinator {
             members.find(|node| self.peers.revision(*node) < revision && !is_ignored(*node));
         Ok(older.map(|node| self.peers.name_of(node)))
     }
-
-    /// Forwards a released name to [`member_without`](Self::member_without).
-    #[doc(hidden)]
-    pub fn member_behind(&self) -> Result<Option<String>, ReplicationError> {
-        self.member_without(Feature::StorageClasses)
-    }
 }

@@ -234,11 +234,6 @@ impl QuorumCoordinator {
         &self.hint_ledger
     }
 
-    #[doc(hidden)]
-    pub fn kept(&self) -> &Arc<HintLedger> {
-        self.hint_ledger()
-    }
-
     /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
     /// time.
     #[doc(hidden)]
@@ -248,11 +243,6 @@ impl QuorumCoordinator {
             Ok((ReplicaReply::HintStats { owners }, _)) => Some(owners.into_iter().collect()),
             _ => None,
         }
-    }
-
-    #[doc(hidden)]
-    pub async fn kept_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
-        self.hint_stats_of(peer).await
     }
 
     /// Returns whether the local replica of `partition` counts toward quorums.
@@ -273,20 +263,10 @@ impl QuorumCoordinator {
         self.timeouts
     }
 
-    #[doc(hidden)]
-    pub fn patience(&self) -> Timeouts {
-        self.timeouts()
-    }
-
     /// Returns the node context.
     #[must_use]
     pub fn context(&self) -> &Arc<NodeContext> {
         &self.context
-    }
-
-    #[doc(hidden)]
-    pub fn site(&self) -> &Arc<NodeContext> {
-        self.context()
     }
 
     /// Returns the local replica.

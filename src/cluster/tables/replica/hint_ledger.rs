@@ -138,11 +138,6 @@ impl HintLedger {
         self.totals.lock().by_target.clone()
     }
 
-    #[doc(hidden)]
-    pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
-        self.stats()
-    }
-
     /// Returns whether the totals include estimates for hints that the last count may have missed.
     pub(in crate::tables) fn has_estimates(&self) -> bool {
         !self.totals.lock().recent.is_empty()

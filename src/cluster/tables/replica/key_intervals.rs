@@ -110,11 +110,6 @@ impl KeyIntervals {
         Self { home: scan_range.partition.home(), intervals: kinds.map(interval).collect() }
     }
 
-    #[doc(hidden)]
-    pub fn of_segment(scan_range: &ScanRange, table: TableId) -> Self {
-        Self::of_scan_range(scan_range, table)
-    }
-
     /// Returns the stored keys of the table's rows, starting at the key `from`.
     #[must_use]
     pub fn stored_ranges(&self, from: &[u8]) -> Vec<KeyRange> {

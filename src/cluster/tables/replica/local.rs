@@ -178,21 +178,11 @@ impl Replica {
         &self.local_status.electorates
     }
 
-    #[doc(hidden)]
-    pub fn electorates(&self) -> &VoterState {
-        self.voter_state()
-    }
-
     /// Returns the quorum and voting status of this node's partitions.
     #[must_use]
     #[doc(hidden)]
     pub const fn local_status(&self) -> &Arc<LocalStatus> {
         &self.local_status
-    }
-
-    #[doc(hidden)]
-    pub const fn standings(&self) -> &Arc<LocalStatus> {
-        self.local_status()
     }
 
     /// Returns the queue of local rows that failed their checksum.
@@ -415,16 +405,6 @@ impl Replica {
             witness.note_own_vote();
         }
         self.notify(write.row, changed).await
-    }
-
-    #[doc(hidden)]
-    pub async fn mint(
-        &self,
-        write: RowWrite<'_>,
-        above: Option<&Version>,
-        on_versioned: impl FnOnce(Bytes) -> CallerWaiting + Send,
-    ) -> Result<(), ReplicationError> {
-        self.write_new_version(write, above, on_versioned).await
     }
 
     /// Builds the batch for a merge result. The batch covers the row, its inline bytes, its Merkle

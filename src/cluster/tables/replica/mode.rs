@@ -58,11 +58,6 @@ impl ReplicationMode {
             Self::Nobody => false,
         }
     }
-
-    #[doc(hidden)]
-    pub const fn heeds_rounds_of(self, era: u32) -> bool {
-        self.requires_acceptor_for(era)
-    }
 }
 
 /// Converts a bucket epoch to the 32-bit form used in ballots and versions.

@@ -60,22 +60,12 @@ impl ReplicaSet {
         Self { transitional, ..Self::of(layout, partition) }
     }
 
-    #[doc(hidden)]
-    pub fn with_guests(layout: &Layout, partition: Partition) -> Self {
-        Self::with_moving_replicas(layout, partition)
-    }
-
     /// Returns the metadata voters, which decide the rows of fully replicated tables.
     #[must_use]
     pub fn of_metadata_voters(layout: &Layout) -> Self {
         let voters = layout.voters();
         let (epoch, nodes) = (voters.shift.epoch, PreferenceList::new(voters.nodes.into_iter()));
         Self { epoch, nodes, placement: Placement::AllMembers, transitional: Vec::new() }
-    }
-
-    #[doc(hidden)]
-    pub fn of_everybody(layout: &Layout) -> Self {
-        Self::of_metadata_voters(layout)
     }
 
     /// Returns the replica set for the rows of `table` in `partition`.

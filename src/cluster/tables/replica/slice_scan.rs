@@ -128,16 +128,6 @@ impl Replica {
         self.fold_ranges(table, sort_offset, ranges, visit).await
     }
 
-    #[doc(hidden)]
-    pub async fn fold_segment<T: Default + Send + 'static>(
-        &self,
-        table: TableId,
-        scan_range: &ScanRange,
-        visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
-    ) -> Result<T, StoreError> {
-        self.fold_scan_range(table, scan_range, visit).await
-    }
-
     async fn fold_ranges<T: Default + Send + 'static>(
         &self,
         table: TableId,

@@ -184,11 +184,6 @@ impl Watermarks {
         Ok(())
     }
 
-    #[doc(hidden)]
-    pub async fn begin_anew(&self) -> Result<(), ReplicationError> {
-        self.record_rejoin().await
-    }
-
     /// Returns the time at which this node rejoined after losing its data directory. The result is
     /// capped at the current time, in case the clock was ahead at the rejoin and has since been
     /// corrected.

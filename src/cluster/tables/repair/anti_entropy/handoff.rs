@@ -71,11 +71,6 @@ impl Repair {
         Ok(remaining)
     }
 
-    #[doc(hidden)]
-    pub async fn hand_on(&self, partition: Partition) -> Result<usize, ReplicationError> {
-        self.hand_off(partition).await
-    }
-
     async fn hand_off_tree(
         &self,
         scope: &PartitionScope,

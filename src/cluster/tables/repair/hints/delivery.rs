@@ -150,11 +150,6 @@ impl Hints {
         self.ledger.stats()
     }
 
-    #[doc(hidden)]
-    pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
-        self.stats()
-    }
-
     /// Counts all hints after a start, and then at a bounded rate for as long as they change.
     async fn count_if_due(&self, schedule: &mut CountSchedule) -> Result<(), ReplicationError> {
         let rows: u64 = self.stats().values().map(|stats| stats.rows).sum();
