@@ -25,6 +25,7 @@ use crate::tables::replica::version::Version;
 use quorate_base::consensus::{Ballot, Lineage};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, metrics, probe};
+use quorate_base::types::invariant;
 
 use super::Coordinator;
 use super::operation::{
@@ -123,6 +124,7 @@ impl RowChange for BatchChange {
             results.push(Resolution::Written(written.record.clone().unwrap_or_default()));
             (state, decision) = (written, own);
         }
+        invariant!(results.len() == self.operations.len(), "an operation of a batch has no result");
         *self.results.lock() = results;
         decision
     }
@@ -164,6 +166,7 @@ impl Coordinator {
         row: &RowKey,
         operation: PaxosOperation,
     ) -> OperationResult {
+        invariant!(is_batchable(&operation.wanted), "the operation cannot share a round");
         let (result, receiver) = oneshot::channel();
         let is_first = {
             let mut queues = self.paxos_state.batches.0.lock();

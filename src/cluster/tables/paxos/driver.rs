@@ -29,7 +29,7 @@ use quorate_base::consensus::{
 };
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe};
-use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, invariant};
 
 use super::Coordinator;
 use super::offers::{OfferUse, SentOffer};
@@ -315,6 +315,7 @@ impl ProposerDriver {
 
     /// Sends a request to each replica at most once (R1).
     fn send(&mut self, proposal: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
+        invariant!(!self.plan.level.is_sloppy(), "a Paxos round uses a sloppy quorum");
         let (body, inline) = self.begin_request(proposal)?;
         for &replica in &self.plan.owners {
             self.responses.push(match self.skip_if_down(replica) {

@@ -8,7 +8,7 @@ use crate::membership::{LayoutHolder, Liveness};
 use crate::tables::replica::table::TableId;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::{NodeId, name_of};
+use quorate_base::types::{NodeId, invariant, name_of};
 
 use super::level::Level;
 use crate::tables::replica::error::{Outcome, ReplicationError};
@@ -100,6 +100,10 @@ impl ReplicaPlan {
         let sloppy = level.is_sloppy() || has_bug("fallback-in-quorum");
         let fallbacks = if sloppy { keepers.fallbacks(n).to_vec() } else { Vec::new() };
         let level = if partition.is_range() { level.widened(n, owners.len()) } else { level };
+        invariant!(
+            level.is_sloppy() || level.overlaps(owners.len()),
+            "the quorums of level {level} do not overlap"
+        );
         let n = u8::try_from(n).unwrap_or(u8::MAX);
         Ok(Self { keepers, partition, n, level, owners, fallbacks })
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crate::tables::replica::digest::Digest;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::NodeId;
+use quorate_base::types::{CHECKS_INVARIANTS, NodeId, invariant};
 
 use crate::tables::replica::error::Outcome;
 
@@ -92,6 +92,7 @@ impl WriteTally {
 
     /// Records one response and returns the state of the quorum.
     pub fn record(&mut self, node: NodeId, answer: WriteAnswer) -> WriteDecision {
+        let before = CHECKS_INVARIANTS.then(|| self.decision());
         // Only the first response counts. A confirmation after a timeout must not contradict a
         // result that the client may already have received.
         for (replica, slot) in &mut self.slots {
@@ -101,7 +102,12 @@ impl WriteTally {
                 *first = Some(answer);
             }
         }
-        self.decision()
+        let decision = self.decision();
+        invariant!(
+            before == Some(WriteDecision::Pending) || before == Some(decision),
+            "a response changed a write quorum from {before:?} to {decision:?}"
+        );
+        decision
     }
 
     /// Returns the state of the quorum.

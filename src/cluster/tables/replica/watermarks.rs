@@ -58,6 +58,7 @@ use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Descent, Partition};
+use quorate_base::types::invariant;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Family, KeyRange, OfflineMeta, Rows, StoreError, Visit};
 
@@ -307,6 +308,10 @@ impl Watermarks {
         partition: Partition,
         watermark: Watermark,
     ) -> Result<(), ReplicationError> {
+        invariant!(
+            watermark.fence >= self.of(partition).fence,
+            "the fence of partition {partition} fell"
+        );
         let value = encode_format(&watermark)
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
         let mut batch = Batch::new();

@@ -62,7 +62,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::{Epoch, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, invariant};
 
 use super::bucket_view::SloppyBuckets;
 use super::message::{RepairOperation, RepairReply};
@@ -129,6 +129,7 @@ fn watermarks_for(
     horizon: HybridTime,
     sloppy_buckets: SloppyBuckets,
 ) -> PurgeWatermarks {
+    invariant!(horizon <= fence, "a purge watermark would pass the fence");
     let (records, extents) = match sloppy_buckets {
         SloppyBuckets::None => (fence, fence),
         SloppyBuckets::Elsewhere => (fence, horizon),

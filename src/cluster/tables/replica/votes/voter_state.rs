@@ -33,6 +33,7 @@ use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::consensus::{VoteMemory, VoterConfigNumber};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, deadline_in, probe, timeout_at};
+use quorate_base::types::invariant;
 use quorate_store::{Batch, Family, Rows};
 
 use super::message::VoterConfigRequest;
@@ -292,6 +293,10 @@ impl VoterState {
         let _guard = self.update_lock.lock().await;
         let current = *self.voter.read();
         let changed = change(current);
+        invariant!(
+            changed.voting >= current.voting && changed.known >= current.known,
+            "a voter returned to an earlier configuration"
+        );
         if changed == current {
             return Ok(());
         }
