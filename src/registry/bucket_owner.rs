@@ -52,7 +52,7 @@ impl Registry {
         let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
             let change = |row: BucketRow| Ok(transferred(row, owner));
-            match self.apply_fenced(&bucket.name, bucket.id, change).await {
+            match self.apply_fenced(&bucket.name, bucket.id, Box::new(change)).await {
                 Ok(()) => return self.bucket_by_id(bucket.id).ok_or(RegistryError::NoSuchBucket),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                     let pause = Duration::from_millis(context.entropy.below(10 * attempt));

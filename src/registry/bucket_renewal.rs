@@ -31,7 +31,7 @@ impl Registry {
             former: row.predecessors_including_self(),
             ..row.clone()
         };
-        match Box::pin(self.replace_locally(Some(&row), &renewed, Propagation::Quorum)).await {
+        match self.replace_locally(Some(&row), &renewed, Propagation::Quorum).await {
             Ok(_) => Ok(renewed.id),
             Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                 Err(RegistryError::BucketChanging)

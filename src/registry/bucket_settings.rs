@@ -206,7 +206,7 @@ impl Registry {
             let epoch = row.epoch.saturating_add(u64::from(next != row));
             Ok(BucketRow { epoch, ..next })
         };
-        self.apply_fenced(name, id, change).await
+        self.apply_fenced(name, id, Box::new(change)).await
     }
 
     /// Permanently enables object lock on a versioned bucket and sets the default retention for new
@@ -239,6 +239,6 @@ impl Registry {
             }
             Ok(BucketRow { lock: Some(rule), ..row })
         };
-        self.apply_with_new_epoch(name, id, change).await
+        self.apply_with_new_epoch(name, id, Box::new(change)).await
     }
 }

@@ -27,6 +27,9 @@ use super::settings::{BucketSettings, Ownership, Placement, PublicAccessBlock};
 use super::shards::new_bucket_id;
 use super::subscriptions::check_subscriptions;
 
+/// A function that computes the next row of a bucket from its current row.
+type RowChange<'a> = Box<dyn FnOnce(BucketRow) -> Result<BucketRow, RegistryError> + Send + 'a>;
+
 /// Default replication factor of a bucket.
 const DEFAULT_REPLICATION_FACTOR: u8 = 3;
 /// Number of index shards across which a bucket's keys are spread.
@@ -226,25 +229,27 @@ impl Registry {
 
     /// Applies a change that affects writes, and increments the bucket epoch. Returns only when so
     /// many members have the new epoch that no write of an older epoch can be acknowledged.
+    #[boxed]
     pub(super) async fn apply_with_new_epoch(
         &self,
         name: &BucketName,
         id: BucketId,
-        change: impl FnOnce(BucketRow) -> Result<BucketRow, RegistryError> + Send,
+        change: RowChange<'_>,
     ) -> Result<(), RegistryError> {
         let change = |row: BucketRow| {
             let epoch = row.epoch.saturating_add(1);
             Ok(BucketRow { epoch, ..change(row)? })
         };
-        self.apply_fenced(name, id, change).await
+        self.apply_fenced(name, id, Box::new(change)).await
     }
 
     /// Works like [`Self::apply_with_new_epoch`], except that `change` sets the epoch.
+    #[boxed]
     pub(super) async fn apply_fenced(
         &self,
         name: &BucketName,
         id: BucketId,
-        change: impl FnOnce(BucketRow) -> Result<BucketRow, RegistryError> + Send,
+        change: RowChange<'_>,
     ) -> Result<(), RegistryError> {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
         let existing = self.active_bucket_row(name, id)?;

@@ -198,25 +198,27 @@ pub async fn call_peer<A: DeserializeOwned>(
     peer: NodeId,
     request: &(impl Serialize + Sync),
 ) -> Result<A, RegistryError> {
-    call_peer_with_timeout(coordinator, peer, request, RESPONSE_TIMEOUT).await
+    let request = Message::from(encode_message(request)?);
+    let response = send_request(coordinator, peer, request, RESPONSE_TIMEOUT).await?;
+    Ok(decode_message(&response.body)?)
 }
 
-async fn call_peer_with_timeout<A: DeserializeOwned>(
+/// Sends an encoded request to `peer`, and returns the encoded response.
+#[boxed]
+async fn send_request(
     coordinator: &Coordinator,
     peer: NodeId,
-    request: &(impl Serialize + Sync),
+    request: Message,
     timeout: Duration,
-) -> Result<A, RegistryError> {
-    let request = Message::from(encode_message(request)?);
+) -> Result<Message, RegistryError> {
     let (transport, clock) = (&**coordinator.transport(), &*coordinator.context().clock);
     let deadline = deadline_in(clock, timeout);
     // The row of a large layout does not fit in one frame.
     let result = call_large(transport, clock, (peer, REGISTRY_SERVICE), request, deadline).await;
-    let response = result.map_err(|error| RegistryError::Unavailable {
+    result.map_err(|error| RegistryError::Unavailable {
         outcome: if error.certainly_not_done() { Outcome::None } else { Outcome::Unknown },
         reason: format!("{}: {error}", coordinator.peers().name_of(peer)),
-    })?;
-    Ok(decode_message(&response.body)?)
+    })
 }
 
 impl Registry {
@@ -245,23 +247,10 @@ impl Registry {
     /// to the coordinator.
     async fn route_change(&self, request: RegistryRequest) -> Result<RegistryReply, RegistryError> {
         let change_coordinator = self.change_coordinator()?;
-        let forwarded = match change_coordinator == self.coordinator.context().node {
-            true => None,
-            false => {
-                // Members that missed the change may keep using their stale registry for a limited
-                // time. The coordinator may have to wait for that time to pass.
-                let timeout =
-                    RESPONSE_TIMEOUT + max_registry_staleness(usize::from(MAX_REPLICATION_FACTOR));
-                Some(
-                    call_peer_with_timeout(
-                        &self.coordinator,
-                        change_coordinator,
-                        &request,
-                        timeout,
-                    )
-                    .await,
-                )
-            }
+        let forwarded = if change_coordinator == self.coordinator.context().node {
+            None
+        } else {
+            Some(self.forward_change(change_coordinator, &request).await)
         };
         let reply = match forwarded {
             // Any member may coordinate a change, so this node takes over if the request certainly
@@ -292,6 +281,21 @@ impl Registry {
             RegistryReply::Failed { error } => Err(error),
             reply => Ok(reply),
         }
+    }
+
+    async fn forward_change(
+        &self,
+        change_coordinator: NodeId,
+        request: &RegistryRequest,
+    ) -> Result<RegistryReply, RegistryError> {
+        // Members that missed the change may keep using their stale registry for a limited time.
+        // The coordinator may have to wait for that time to pass.
+        let timeout =
+            RESPONSE_TIMEOUT + max_registry_staleness(usize::from(MAX_REPLICATION_FACTOR));
+        let request = Message::from(encode_message(request)?);
+        let response =
+            send_request(&self.coordinator, change_coordinator, request, timeout).await?;
+        Ok(decode_message(&response.body)?)
     }
 
     /// Fetches and merges the row that `change_coordinator` changed. Falls back to a full exchange

@@ -63,7 +63,7 @@ impl Registry {
             *stored = wanted;
             Ok(())
         };
-        Box::pin(self.change_document(&name, change)).await
+        self.change_document(&name, change).await
     }
 
     /// Removes the setting of a deleted bucket, so that no new bucket with that name inherits it.

@@ -82,9 +82,7 @@ impl Registry {
             writes += 1;
             let next =
                 CredentialRow { owner, created, ..self.new_credential(&id, "")? }.to_tombstone();
-            match Box::pin(self.replace_locally(existing.as_ref(), &next, Propagation::Quorum))
-                .await
-            {
+            match self.replace_locally(existing.as_ref(), &next, Propagation::Quorum).await {
                 Ok(_) => {}
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => has_all = false,
                 Err(error) => return Err(error),

@@ -80,15 +80,16 @@ impl Registry {
         name: &BucketName,
         id: BucketId,
     ) -> Result<(), RegistryError> {
-        self.delete_bucket_if(name, |row| row.id == id && row.state != BucketState::Deleted).await
+        self.delete_bucket_if(name, &|row| row.id == id && row.state != BucketState::Deleted).await
     }
 
     /// Takes the row lock and deletes the named bucket, provided that its row then satisfies
     /// `predicate`.
+    #[boxed]
     async fn delete_bucket_if(
         &self,
         name: &BucketName,
-        predicate: impl FnOnce(&BucketRow) -> bool + Send,
+        predicate: &(dyn Fn(&BucketRow) -> bool + Sync),
     ) -> Result<(), RegistryError> {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
         let row = self.cache.bucket_row(name.as_str()).filter(predicate);
@@ -228,7 +229,7 @@ impl Registry {
 
     /// Resumes an interrupted deletion, which either deletes or reactivates the bucket.
     async fn resume_deletion(&self, name: &BucketName) -> Result<(), RegistryError> {
-        match self.delete_bucket_if(name, |row| row.state == BucketState::Deleting).await {
+        match self.delete_bucket_if(name, &|row| row.state == BucketState::Deleting).await {
             Err(RegistryError::BucketNotEmpty | RegistryError::NoSuchBucket) => Ok(()),
             result => result,
         }

@@ -151,22 +151,41 @@ impl Registry {
         R: Send,
         E: From<RegistryError> + Send,
     {
+        let mut outcome = None;
+        let mut edit = |existing: Option<&CredentialRow>| {
+            let (row, result) = match self.edited_document(name, existing, &mut change) {
+                Ok((row, result)) => (row, Ok(result)),
+                Err(error) => (None, Err(error)),
+            };
+            outcome = Some(result);
+            row
+        };
+        self.swap_document(name, &mut edit).await?;
+        outcome.unwrap_or_else(|| Err(RegistryError::change_not_applied().into()))
+    }
+
+    /// Replaces the row of a document by the result of `edit`, and calls `edit` again after a
+    /// conflict. Nothing is stored if `edit` returns `None`.
+    #[boxed]
+    async fn swap_document(
+        &self,
+        name: &str,
+        edit: &mut (dyn FnMut(Option<&CredentialRow>) -> Option<CredentialRow> + Send),
+    ) -> Result<(), RegistryError> {
         self.require(Feature::Outbox, "targets and sites")?;
         let (id, context) = (format!("{ROW_PREFIX}{name}"), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let existing = self.cache.credential_row(&id);
-            let (row, result) = self.edited_document(name, existing.as_ref(), &mut change)?;
-            let Some(row) = row else { return Ok(result) };
+            let Some(row) = edit(existing.as_ref()) else { return Ok(()) };
             match self.replace(existing.as_ref(), &row, Propagation::Quorum).await {
-                Ok(_) => return Ok(result),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {}
-                Err(error) => return Err(error.into()),
+                result => return result.map(drop),
             }
             context.clock.sleep(Duration::from_millis(context.entropy.below(10 * attempt))).await;
         }
         let reason = format!("the change repeatedly conflicted with other changes to '{name}'");
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into())
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
 
     /// Applies `change` to the document in `existing`, which is the row that the swap will expect.
@@ -185,14 +204,23 @@ impl Registry {
             return Ok((live.map(FullyReplicated::to_tombstone), result));
         };
         let nonce = hex::encode(self.coordinator.context().entropy.next_id());
-        let text = serde_json::to_string(&Envelope { format: FORMAT, nonce, document })
-            .map_err(|error| RegistryError::Internal { reason: error.to_string() })?;
+        let text = serde_json::to_string(&Envelope { format: FORMAT, nonce, document });
+        Ok((Some(self.document_row(name, text)?), result))
+    }
+
+    /// Returns the row that stores an encoded envelope.
+    fn document_row(
+        &self,
+        name: &str,
+        text: serde_json::Result<String>,
+    ) -> Result<CredentialRow, RegistryError> {
+        let text = text.map_err(|error| RegistryError::Internal { reason: error.to_string() })?;
         if text.len() > DOCUMENT_BYTES_MAX {
             let reason = format!("cannot store '{name}': it would exceed 1 MiB");
-            return Err(RegistryError::Refused { reason }.into());
+            return Err(RegistryError::Refused { reason });
         }
-        let row = CredentialRow { name: name.to_owned(), ..self.new_credential(&id, &text)? };
-        Ok((Some(row), result))
+        let row = self.new_credential(&format!("{ROW_PREFIX}{name}"), &text)?;
+        Ok(CredentialRow { name: name.to_owned(), ..row })
     }
 
     /// Fetches the committed value of a document, from the principal site if there is one.

@@ -159,7 +159,7 @@ impl Registry {
             true => Ok(next),
             false => Err(RegistryError::Superseded),
         };
-        self.apply_fenced(&row.name, row.id, change).await
+        self.apply_fenced(&row.name, row.id, Box::new(change)).await
     }
 
     /// Changes the level of a bucket under the rules for local changes, and returns the new row.

@@ -79,6 +79,12 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
+    /// Returns the error for a change that succeeded without calling its closure, which only a bug
+    /// can cause.
+    pub(super) fn change_not_applied() -> Self {
+        Self::Internal { reason: "the change ended before it was applied".to_owned() }
+    }
+
     /// Converts a retryable error into one with an unknown outcome. Call this once part of a change
     /// is durable, because the rest of the change may still take effect.
     #[must_use]

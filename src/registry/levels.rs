@@ -104,7 +104,7 @@ impl Registry {
             };
             Ok(BucketRow { level, sloppy_until, plain_since, ..row })
         };
-        self.apply_with_new_epoch(name, id, change).await?;
+        self.apply_with_new_epoch(name, id, Box::new(change)).await?;
         if let Some(epoch) = transition_epoch {
             let bucket = LevelTransition { name, id, epoch, sloppy_until: SLOPPY_PERIOD_OPEN };
             if let Err(error) = self.record_sloppy_period_end(bucket).await {

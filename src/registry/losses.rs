@@ -178,6 +178,14 @@ impl Registry {
         &self,
         change: impl FnOnce(&mut LossRecords) + Send,
     ) -> Result<(), ReplicationError> {
+        self.store_losses(Box::new(change)).await
+    }
+
+    #[boxed]
+    async fn store_losses(
+        &self,
+        change: Box<dyn FnOnce(&mut LossRecords) + Send + '_>,
+    ) -> Result<(), ReplicationError> {
         let rows = self.coordinator.replica().rows();
         let updated = rows.update(Family::Local, Bytes::from_static(LOSSES_KEY), |stored| {
             let before = decode_stored(stored);

@@ -177,61 +177,67 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then
     /// has the current row, and the caller must recompute the change.
-    pub(super) async fn replace_locally<R: PortableRow>(
-        &self,
-        expected: Option<&R>,
-        next: &R,
-        propagation: Propagation<'_>,
-    ) -> Result<MissedMembers, RegistryError> {
-        self.check_propagation(propagation)?;
-        let row = row(R::TABLE, next.key());
-        let order = |row: &R| row.version().first_order();
-        let (expected, record) = (expected.map(order), self.dated(expected, next));
-        let make = move |current: Option<&R>, _: &Bytes| match current.map(order) == expected {
-            true => Ok(NewRow { record: record.clone(), inline: Bytes::new() }),
-            false => Err(()),
-        };
-        let subject = RowToChange {
-            row: &row,
-            n: usize::from(ALL_MEMBERS),
-            era: PAXOS_EPOCH,
-            begun: self.coordinator.context().now(),
-            tombstone: next.to_tombstone(),
-            keeps_base: false,
-        };
-        match self.coordinator.change_row(subject, make).await? {
-            ChangeOutcome::Written { record, .. } => {
-                self.propagate(&row, record, propagation).await
-            }
-            ChangeOutcome::Refused { standing: current, .. } => {
-                // The node that committed the current row may have failed before it propagated the
-                // row.
-                if let Some(record) = current.record {
-                    self.propagate(&row, record, Propagation::Quorum).await?;
+    #[inline(never)]
+    pub(super) fn replace_locally<'a, R: PortableRow>(
+        &'a self,
+        expected: Option<&'a R>,
+        next: &'a R,
+        propagation: Propagation<'a>,
+    ) -> BoxFuture<'a, Result<MissedMembers, RegistryError>> {
+        Box::pin(async move {
+            self.check_propagation(propagation)?;
+            let row = row(R::TABLE, next.key());
+            let order = |row: &R| row.version().first_order();
+            let (expected, record) = (expected.map(order), self.dated(expected, next));
+            let make = move |current: Option<&R>, _: &Bytes| match current.map(order) == expected {
+                true => Ok(NewRow { record: record.clone(), inline: Bytes::new() }),
+                false => Err(()),
+            };
+            let subject = RowToChange {
+                row: &row,
+                n: usize::from(ALL_MEMBERS),
+                era: PAXOS_EPOCH,
+                begun: self.coordinator.context().now(),
+                tombstone: next.to_tombstone(),
+                keeps_base: false,
+            };
+            match self.coordinator.change_row(subject, make).await? {
+                ChangeOutcome::Written { record, .. } => {
+                    self.propagate(&row, record, propagation).await
                 }
-                Err(RegistryError::Superseded)
+                ChangeOutcome::Refused { standing: current, .. } => {
+                    // The node that committed the current row may have failed before it propagated the
+                    // row.
+                    if let Some(record) = current.record {
+                        self.propagate(&row, record, Propagation::Quorum).await?;
+                    }
+                    Err(RegistryError::Superseded)
+                }
             }
-        }
+        })
     }
 
     /// Stores the committed value of the row that has the key of `example` in this node's replica.
     /// Returns that value, unless the row was never written.
-    pub(super) async fn refresh_row<R: FullyReplicated>(
-        &self,
-        example: &R,
-    ) -> Result<Option<R>, RegistryError> {
-        let (coordinator, row) = (&self.coordinator, row(R::TABLE, example.key()));
-        let tombstone = Bytes::from(encode_format(&example.to_tombstone())?);
-        let resolved =
-            coordinator.resolve(&row, paxos_read(coordinator.context(), tombstone)).await?;
-        if let Resolution::Read(current) = resolved.resolution
-            && let Some(record) = current.record
-        {
-            let committed = registry_row_write(&row, WritePurpose::Repair, &record);
-            coordinator.replica().write(committed).await?;
-            return Ok(Some(decode_format(&record).map_err(ReplicationError::from)?));
-        }
-        Ok(None)
+    #[inline(never)]
+    pub(super) fn refresh_row<'a, R: FullyReplicated>(
+        &'a self,
+        example: &'a R,
+    ) -> BoxFuture<'a, Result<Option<R>, RegistryError>> {
+        Box::pin(async move {
+            let (coordinator, row) = (&self.coordinator, row(R::TABLE, example.key()));
+            let tombstone = Bytes::from(encode_format(&example.to_tombstone())?);
+            let resolved =
+                coordinator.resolve(&row, paxos_read(coordinator.context(), tombstone)).await?;
+            if let Resolution::Read(current) = resolved.resolution
+                && let Some(record) = current.record
+            {
+                let committed = registry_row_write(&row, WritePurpose::Repair, &record);
+                coordinator.replica().write(committed).await?;
+                return Ok(Some(decode_format(&record).map_err(ReplicationError::from)?));
+            }
+            Ok(None)
+        })
     }
 
     /// Describes the members that a change needs in addition to `reached`, or returns `None` if

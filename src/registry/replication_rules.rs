@@ -27,7 +27,7 @@ impl Registry {
         self.refresh_entry(&EntryKey::Bucket(bucket.name.clone())).await?;
         let clock = &self.coordinator.context().clock;
         let changed = self
-            .change_settings_given_versioning(bucket, |settings, versioning| {
+            .change_settings_given_versioning(bucket, &|settings, versioning| {
                 if versioning == Versioning::Suspended && !rules.is_empty() {
                     let reason = "Replication cannot be configured while versioning is suspended. \
                               Enable versioning first.";

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -164,66 +165,72 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then
     /// has the current row, and the caller must recompute the change.
-    pub(super) async fn replace<R: PortableRow>(
-        &self,
-        expected: Option<&R>,
-        next: &R,
-        propagation: Propagation<'_>,
-    ) -> Result<MissedMembers, RegistryError> {
-        let Some(link) = self.site_link()? else {
-            return self.replace_locally(expected, next, propagation).await;
-        };
-        Box::pin(self.replace_globally(&*link, expected, next, propagation)).await
+    #[inline(never)]
+    pub(super) fn replace<'a, R: PortableRow>(
+        &'a self,
+        expected: Option<&'a R>,
+        next: &'a R,
+        propagation: Propagation<'a>,
+    ) -> BoxFuture<'a, Result<MissedMembers, RegistryError>> {
+        Box::pin(async move {
+            let Some(link) = self.site_link()? else {
+                return self.replace_locally(expected, next, propagation).await;
+            };
+            self.replace_globally(&*link, expected, next, propagation).await
+        })
     }
 
-    async fn replace_globally<R: PortableRow>(
-        &self,
-        link: &dyn SiteLink,
-        expected: Option<&R>,
-        next: &R,
-        propagation: Propagation<'_>,
-    ) -> Result<MissedMembers, RegistryError> {
-        let (key, cache) = (next.entry_key(), &*self.cache);
-        let (before, after) =
-            (StoredEntry::of(expected, cache), StoredEntry::of(Some(next), cache));
-        // A concurrent change has reused the log of the account. The principal would take the missing
-        // value for a deletion.
-        if after.digest == Some(EntryDigest::UNREADABLE) && before.digest != after.digest {
-            return Err(RegistryError::Superseded);
-        }
-        // Each site retires a generation when its own data no longer depends on it.
-        let is_retirement = key.is_encryption_key() && after.digest.is_none();
-        if !key.is_global() || before.digest == after.digest || is_retirement {
-            return Box::pin(self.replace_locally(expected, next, propagation)).await;
-        }
-        self.check_propagation(propagation)?;
-        let decider = match link.commit(&key, before.digest, after.entry).await {
-            Ok(decider) => decider,
-            // The first encrypted write creates the default key, and must not need the principal.
-            Err(RegistryError::Unavailable { .. })
-                if key == EntryKey::Credential(id_of(&KeyName::default_key(), 1)) =>
-            {
-                return Box::pin(self.replace_locally(expected, next, propagation)).await;
+    #[inline(never)]
+    fn replace_globally<'a, R: PortableRow>(
+        &'a self,
+        link: &'a dyn SiteLink,
+        expected: Option<&'a R>,
+        next: &'a R,
+        propagation: Propagation<'a>,
+    ) -> BoxFuture<'a, Result<MissedMembers, RegistryError>> {
+        Box::pin(async move {
+            let (key, cache) = (next.entry_key(), &*self.cache);
+            let (before, after) =
+                (StoredEntry::of(expected, cache), StoredEntry::of(Some(next), cache));
+            // A concurrent change has reused the log of the account. The principal would take the missing
+            // value for a deletion.
+            if after.digest == Some(EntryDigest::UNREADABLE) && before.digest != after.digest {
+                return Err(RegistryError::Superseded);
             }
-            Err(error) => {
-                if let Some(active) = expected.and_then(R::reactivated) {
-                    Box::pin(self.replace_locally(expected, &active, Propagation::Quorum)).await?;
+            // Each site retires a generation when its own data no longer depends on it.
+            let is_retirement = key.is_encryption_key() && after.digest.is_none();
+            if !key.is_global() || before.digest == after.digest || is_retirement {
+                return self.replace_locally(expected, next, propagation).await;
+            }
+            self.check_propagation(propagation)?;
+            let decider = match link.commit(&key, before.digest, after.entry).await {
+                Ok(decider) => decider,
+                // The first encrypted write creates the default key, and must not need the principal.
+                Err(RegistryError::Unavailable { .. })
+                    if key == EntryKey::Credential(id_of(&KeyName::default_key(), 1)) =>
+                {
+                    return self.replace_locally(expected, next, propagation).await;
                 }
-                if error == RegistryError::Superseded {
-                    link.refresh(&key).await?;
+                Err(error) => {
+                    if let Some(active) = expected.and_then(R::reactivated) {
+                        self.replace_locally(expected, &active, Propagation::Quorum).await?;
+                    }
+                    if error == RegistryError::Superseded {
+                        link.refresh(&key).await?;
+                    }
+                    return Err(error);
                 }
-                return Err(error);
-            }
-        };
-        let missed = match Box::pin(self.replace_locally(expected, next, propagation)).await {
-            Ok(missed) => missed,
-            Err(error) if decider != DecidingSite::Remote => return Err(error),
-            // The caller must not repeat a change that the principal has committed.
-            Err(_) => {
-                link.refresh(&key).await.map_err(RegistryError::with_unknown_outcome)?;
-                MissedMembers::None
-            }
-        };
-        link.announce(&key, decider).await.map(|()| missed)
+            };
+            let missed = match self.replace_locally(expected, next, propagation).await {
+                Ok(missed) => missed,
+                Err(error) if decider != DecidingSite::Remote => return Err(error),
+                // The caller must not repeat a change that the principal has committed.
+                Err(_) => {
+                    link.refresh(&key).await.map_err(RegistryError::with_unknown_outcome)?;
+                    MissedMembers::None
+                }
+            };
+            link.announce(&key, decider).await.map(|()| missed)
+        })
     }
 }

@@ -118,6 +118,9 @@ impl SiteIndex {
     }
 }
 
+/// A function that computes the next secret of a row. `None` stands for an absent row.
+type TextEdit<'a> = dyn Fn(Option<&str>) -> Result<Option<String>, RegistryError> + Sync + 'a;
+
 impl Registry {
     /// Returns whether this cluster is a site. The check is one atomic load.
     #[must_use]
@@ -216,7 +219,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchCredential`] if the key is not disabled at this site.
     pub async fn enable_key_here(&self, access_key_id: &str) -> Result<(), RegistryError> {
         let delete = |old: Option<&str>| old.map(|_| None).ok_or(RegistryError::NoSuchCredential);
-        self.change_text(&format!("{DISABLED_PREFIX}{access_key_id}"), delete).await
+        self.change_text(&format!("{DISABLED_PREFIX}{access_key_id}"), &delete).await
     }
 
     /// Creates the key that makes new session tokens valid at every site, unless it exists.
@@ -232,20 +235,17 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn stop_sharing_sessions(&self) -> Result<(), RegistryError> {
-        self.change_text(SESSION_KEY_ID, |_| Ok(None)).await
+        self.change_text(SESSION_KEY_ID, &|_| Ok(None)).await
     }
 
     async fn create_random_row(&self, id: &str) -> Result<(), RegistryError> {
         let (_, secret) = generate_credential(&*self.coordinator.context().entropy);
-        self.change_text(id, |old| Ok(Some(old.unwrap_or(&secret).to_owned()))).await
+        self.change_text(id, &|old| Ok(Some(old.unwrap_or(&secret).to_owned()))).await
     }
 
     /// Replaces the secret of a row by the result of `edit`, where `None` means that it is absent.
-    async fn change_text(
-        &self,
-        id: &str,
-        edit: impl Fn(Option<&str>) -> Result<Option<String>, RegistryError> + Send,
-    ) -> Result<(), RegistryError> {
+    #[boxed]
+    async fn change_text(&self, id: &str, edit: &TextEdit<'_>) -> Result<(), RegistryError> {
         self.require(Feature::Outbox, "sites")?;
         let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
@@ -258,7 +258,7 @@ impl Registry {
                 (None, Some(live)) => live.to_tombstone(),
                 (None, None) => return Ok(()),
             };
-            match Box::pin(self.replace(existing.as_ref(), &next, Propagation::Quorum)).await {
+            match self.replace(existing.as_ref(), &next, Propagation::Quorum).await {
                 Ok(_) => return Ok(()),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                     let pause = Duration::from_millis(context.entropy.below(10 * attempt));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome};
+use quorate_macros::boxed;
 
 use super::error::RegistryError;
 use super::records::{BucketRecord, Versioning};
@@ -35,15 +36,16 @@ impl Registry {
         bucket: &BucketRecord,
         edit: impl Fn(&mut BucketSettings) -> Result<(), RegistryError> + Send + Sync,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        self.change_settings_given_versioning(bucket, |settings, _| edit(settings)).await
+        self.change_settings_given_versioning(bucket, &|settings, _| edit(settings)).await
     }
 
     /// Works like [`Registry::change_settings_fenced`]. `edit` also receives the versioning state of
     /// the row that it changes, which can be newer than `bucket`.
+    #[boxed]
     pub(super) async fn change_settings_given_versioning(
         &self,
         bucket: &BucketRecord,
-        edit: impl Fn(&mut BucketSettings, Versioning) -> Result<(), RegistryError> + Send + Sync,
+        edit: &(dyn Fn(&mut BucketSettings, Versioning) -> Result<(), RegistryError> + Sync),
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         self.require(Feature::Outbox, "notifications, replication, imports and sites")?;
         let context = self.coordinator.context();
@@ -61,7 +63,7 @@ impl Registry {
             Ok(BucketRow { epoch, settings: Arc::new(settings), ..row })
         };
         for attempt in 1..=ATTEMPTS_MAX {
-            match self.apply_fenced(&bucket.name, bucket.id, &change).await {
+            match self.apply_fenced(&bucket.name, bucket.id, Box::new(&change)).await {
                 Ok(()) => return self.bucket_by_id(bucket.id).ok_or(RegistryError::NoSuchBucket),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                     let pause = Duration::from_millis(context.entropy.below(10 * attempt));

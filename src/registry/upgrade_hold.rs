@@ -50,7 +50,7 @@ impl Registry {
             }
             Ok(())
         };
-        Box::pin(self.change_document(DOCUMENT, change)).await
+        self.change_document(DOCUMENT, change).await
     }
 
     /// Ends the hold.
@@ -65,7 +65,7 @@ impl Registry {
             *stored = Some(UpgradeHold { limit: None, finalized });
             Ok(())
         };
-        Box::pin(self.change_document(DOCUMENT, change)).await
+        self.change_document(DOCUMENT, change).await
     }
 
     /// Rejects a request until every member allows `feature` and no hold excludes it. `usage` names

@@ -86,6 +86,6 @@ impl Topology {
             self.hold_cancelled_members(layout, &mut next);
             Ok(next)
         };
-        Ok(self.info(&*self.change(cancel).await?))
+        Ok(self.info(&*self.change(&cancel).await?))
     }
 }

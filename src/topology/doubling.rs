@@ -65,7 +65,7 @@ impl Topology {
             (next.course.is_doubling_staged, next.course.word) = (true, self.layout_nonce());
             Ok(next)
         };
-        Ok(self.info(&*self.change(stage).await?))
+        Ok(self.info(&*self.change(&stage).await?))
     }
 
     /// Returns the successor of `layout` with twice as many ring partitions.

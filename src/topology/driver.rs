@@ -94,7 +94,7 @@ impl Topology {
         if let Some(next) =
             self.with_updated_sole_holders(layout, |node| responses.contains_key(&node))?
         {
-            return Box::pin(self.propose(layout, next)).await.map(|_| true);
+            return self.propose(layout, next).await.map(|_| true);
         }
         let length_min = self.list_length_min(layout, &responses);
         let is_layout_spreading = responses.values().any(|response| response.progress.is_none());

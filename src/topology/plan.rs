@@ -240,7 +240,7 @@ impl Topology {
     /// Returns [`TopologyError::Refused`] if a node is unknown or a change is invalid.
     pub async fn stage(&self, request: &StageRequest) -> Result<LayoutInfo, TopologyError> {
         self.await_joining_nodes(request).await;
-        let layout = self.change(|layout| self.with_staged(layout, request)).await?;
+        let layout = self.change(&|layout| self.with_staged(layout, request)).await?;
         Ok(self.info(&layout))
     }
 
@@ -277,7 +277,7 @@ impl Topology {
                 (rebalance.staged, rebalance.is_doubling_staged) = (Vec::new(), false);
             }))
         };
-        Ok(self.info(&*self.change(clear).await?))
+        Ok(self.info(&*self.change(&clear).await?))
     }
 
     pub(super) fn staged_plan(&self, layout: &Layout) -> Result<Plan, TopologyError> {
@@ -482,7 +482,7 @@ impl Topology {
     /// Returns [`TopologyError::Dangerous`] if the plan has dangers that the caller did not accept,
     /// or [`TopologyError::Refused`] if nothing is staged.
     pub async fn commit(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
-        let layout = self.change(|layout| self.with_staged_plan(layout, policy)).await?;
+        let layout = self.change(&|layout| self.with_staged_plan(layout, policy)).await?;
         Ok(self.info(&layout))
     }
 

@@ -83,9 +83,10 @@ impl Topology {
     }
 
     /// Applies `change` to the active layout, and retries if a concurrent change wins.
+    #[boxed]
     pub(super) async fn change(
         &self,
-        change: impl Fn(&Layout) -> Result<LayoutDraft, TopologyError> + Send + Sync,
+        change: &(dyn Fn(&Layout) -> Result<LayoutDraft, TopologyError> + Sync),
     ) -> Result<Arc<Layout>, TopologyError> {
         for _ in 0..ATTEMPTS_MAX {
             let layout = self.coordinator.layout()?;

@@ -203,13 +203,29 @@ impl Registry {
         owner: &OwnerId,
         mut change: impl FnMut(&mut AccountEdit<'_>) -> Result<T, IamError> + Send,
     ) -> Result<T, IamError> {
+        let mut result = None;
+        let mut edit = |account: &mut AccountEdit<'_>| {
+            result = Some(change(account)?);
+            Ok(())
+        };
+        self.swap_account(owner, &mut edit).await?;
+        result.ok_or_else(|| RegistryError::change_not_applied().into())
+    }
+
+    /// Stores the account that `change` produces, and calls `change` again after a conflict.
+    #[boxed]
+    async fn swap_account(
+        &self,
+        owner: &OwnerId,
+        change: &mut (dyn FnMut(&mut AccountEdit<'_>) -> Result<(), IamError> + Send),
+    ) -> Result<(), IamError> {
         self.require(Feature::Identities, "users, groups and roles")?;
         let (id, context) = (row_id(owner), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
             self.complete_account_log(&id).await?;
             let existing = self.cache.credential_row(&id);
-            let (text, result) = match self.edited_text(owner, existing.as_ref(), &mut change) {
+            let text = match self.edited_text(owner, existing.as_ref(), change) {
                 // Clients take "no such key" for a completed revocation, so it must not come from
                 // a stale copy of the account.
                 Err(_) if attempt == 1 && self.has_sites() => {
@@ -219,7 +235,7 @@ impl Registry {
                 edited => edited?,
             };
             match self.store_account(owner, existing.as_ref(), &text).await {
-                Ok(()) => return Ok(result),
+                Ok(()) => return Ok(()),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                     let pause = Duration::from_millis(context.entropy.below(10 * attempt));
                     context.clock.sleep(pause).await;
@@ -232,7 +248,6 @@ impl Registry {
         Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into())
     }
 
-    #[boxed]
     async fn store_account(
         &self,
         owner: &OwnerId,
@@ -246,12 +261,12 @@ impl Registry {
     }
 
     /// Applies `change` to the account in `existing`, which is the row that the swap will expect.
-    fn edited_text<T>(
+    fn edited_text(
         &self,
         owner: &OwnerId,
         existing: Option<&CredentialRow>,
-        change: &mut dyn FnMut(&mut AccountEdit<'_>) -> Result<T, IamError>,
-    ) -> Result<(String, T), IamError> {
+        change: &mut dyn FnMut(&mut AccountEdit<'_>) -> Result<(), IamError>,
+    ) -> Result<String, IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
         let (old, old_bytes) = self.cache.open_account(owner, existing)?;
         let account = self.with_next_revision(&old);
@@ -268,7 +283,7 @@ impl Registry {
             root_name: &root.name,
             is_key_taken: &is_key_taken,
         };
-        let result = change(&mut edit)?;
+        change(&mut edit)?;
         self.record_deleted_keys(&old, &mut edit.account);
         // Only an added policy is rejected, so that a revocation always works.
         if let Err(error) = self.require(Feature::PolicyActions, NEWER_ACTIONS)
@@ -294,7 +309,7 @@ impl Registry {
                 ACCOUNT_BYTES_MAX >> 20
             )));
         }
-        Ok((text, result))
+        Ok(text)
     }
 
     /// Deletes the identities of an account whose credential was deleted. The root account keeps them,

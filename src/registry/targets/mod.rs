@@ -396,6 +396,15 @@ impl Registry {
         name: &str,
         edit: impl Fn(&mut Target) -> Result<(), TargetError> + Send + Sync,
     ) -> Result<Target, TargetError> {
+        self.edit_target(name, &edit).await
+    }
+
+    #[boxed]
+    async fn edit_target(
+        &self,
+        name: &str,
+        edit: &(dyn Fn(&mut Target) -> Result<(), TargetError> + Sync),
+    ) -> Result<Target, TargetError> {
         let update = |stored: &mut Option<Target>| {
             let target =
                 stored.as_mut().ok_or_else(|| TargetError::NoSuchTarget(name.to_owned()))?;

@@ -134,7 +134,7 @@ impl Importer {
                 .replace(Purpose::Import, vec![(target.into(), SubscriptionRules::Import)]);
             Ok(())
         };
-        let bucket = Box::pin(self.registry().change_settings_fenced(bucket, subscribe)).await?;
+        let bucket = self.registry().change_settings_fenced(bucket, subscribe).await?;
         self.current_status(&bucket)
     }
 
@@ -234,7 +234,7 @@ impl Importer {
             }
             Ok(())
         };
-        Box::pin(self.registry().change_settings_fenced(bucket, remove)).await?;
+        self.registry().change_settings_fenced(bucket, remove).await?;
         log::info!(bucket = %bucket.name, "import ended");
         Ok(())
     }

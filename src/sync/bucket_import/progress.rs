@@ -261,7 +261,7 @@ impl Importer {
         edit: impl Fn(&mut Progress) -> Result<T, ImportError> + Send + Sync,
     ) -> Result<T, ImportError> {
         let change = |stored: &mut Option<Progress>| edit(stored.get_or_insert_default());
-        Box::pin(self.registry().change_document(&document_name(bucket), change)).await
+        self.registry().change_document(&document_name(bucket), change).await
     }
 
     /// Returns the state of the bucket's running or latest import, if it has had one.

@@ -292,7 +292,7 @@ impl Backfill {
             Some(scan) => scan,
             None => {
                 // This node may know the subscription before its epoch is fenced on all replicas.
-                Box::pin(registry.change_settings_fenced(bucket, |_| Ok(()))).await?;
+                registry.change_settings_fenced(bucket, |_| Ok(())).await?;
                 let progress =
                     BackfillProgress::of(registry, bucket, subscription).unwrap_or_default();
                 Scan::resume(Selection::Existing, progress, clock.monotonic())
@@ -316,7 +316,7 @@ impl Backfill {
                 *stored = Some(scan.progress.clone());
                 Ok::<_, RegistryError>(())
             };
-            Box::pin(registry.change_document(&name, save)).await?;
+            registry.change_document(&name, save).await?;
             scan.saved = clock.monotonic();
         }
         self.scans.insert(name, scan);

@@ -111,7 +111,7 @@ impl KnownDifferences<'_> {
             *stored = document;
             Ok(())
         };
-        Box::pin(self.catalog.registry().change_document(&name, change)).await
+        self.catalog.registry().change_document(&name, change).await
     }
 }
 
@@ -150,7 +150,7 @@ impl Replicator {
             return Ok(());
         }
         if BackfillProgress::of(self.catalog.registry(), bucket, subscription).is_some()
-            || !self.catalog.is_drained(bucket, subscription.id).boxed().await.unwrap_or(false)
+            || !self.catalog.is_drained(bucket, subscription.id).await.unwrap_or(false)
         {
             return Ok(());
         }

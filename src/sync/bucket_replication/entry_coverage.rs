@@ -181,9 +181,7 @@ impl EntryCoverage<'_> {
 
     /// Ensures that every write is either found by a later scan or queued by its writer.
     async fn fence(self) -> Result<(), RegistryError> {
-        Box::pin(self.catalog.registry().change_settings_fenced(self.bucket, |_| Ok(())))
-            .await
-            .map(drop)
+        self.catalog.registry().change_settings_fenced(self.bucket, |_| Ok(())).await.map(drop)
     }
 
     async fn restart(self) -> Result<Document, RegistryError> {
@@ -204,6 +202,6 @@ impl EntryCoverage<'_> {
             edit(stored.get_or_insert_default());
             Ok(())
         };
-        Box::pin(self.catalog.registry().change_document(&self.document_name(), change)).await
+        self.catalog.registry().change_document(&self.document_name(), change).await
     }
 }

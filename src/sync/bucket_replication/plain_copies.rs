@@ -61,7 +61,7 @@ impl PlainCopies<'_> {
             edit(stored);
             if *stored == before { Err(None::<RegistryError>) } else { Ok(()) }
         };
-        match Box::pin(self.registry.change_document(&name, change)).await {
+        match self.registry.change_document(&name, change).await {
             Ok(()) | Err(None) => Ok(()),
             Err(Some(error)) => Err(error),
         }

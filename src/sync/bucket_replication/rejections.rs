@@ -57,7 +57,7 @@ impl<'a> Rejections<'a> {
             *stored = Some(Document { key: key.into(), reason: reason.into(), verification: None });
             Ok(())
         };
-        Box::pin(self.registry.change_document(&self.name, change)).await
+        self.registry.change_document(&self.name, change).await
     }
 
     /// Records the start of the verification `id`.
@@ -66,7 +66,7 @@ impl<'a> Rejections<'a> {
             stored.iter_mut().for_each(|document| document.verification = Some(id));
             Ok(())
         };
-        Box::pin(self.registry.change_document(&self.name, change)).await
+        self.registry.change_document(&self.name, change).await
     }
 
     /// Removes the document, unless a change was rejected after the verification `id` started.
@@ -75,7 +75,7 @@ impl<'a> Rejections<'a> {
             drop(stored.take_if(|document| document.verification == Some(id)));
             Ok(())
         };
-        Box::pin(self.registry.change_document(&self.name, change)).await
+        self.registry.change_document(&self.name, change).await
     }
 }
 

@@ -182,7 +182,7 @@ async fn send_covered(
         }
         coverage.start_sending().await.map_err(failure)?;
     }
-    let sent = send_entry(catalog, peer, request).boxed().await?;
+    let sent = send_entry(catalog, peer, request).await?;
     // The probe fails for an access key that may write but not compare.
     if !coverage.has_sent() && !matches!(sent, SentEntry::LeftOut(_)) {
         coverage.start_sending().await.map_err(failure)?;
@@ -257,7 +257,7 @@ impl Replicator {
         let catalog = &self.catalog;
         match mode {
             ReplicationMode::Exact => {
-                send_change(catalog, &destination.peer, request).boxed().await?;
+                send_change(catalog, &destination.peer, request).await?;
             }
             ReplicationMode::Plain => self.send_plain(&destination, request).boxed().await?,
         }

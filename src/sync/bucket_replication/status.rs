@@ -59,7 +59,7 @@ impl Replicator {
     #[boxed]
     pub async fn report(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
         let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
-        let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).boxed().await?;
+        let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).await?;
         let buckets = bucket.map_or_else(|| self.catalog.registry().buckets(), |it| vec![it]);
         let deadline = deadline_in(&*self.catalog.coordinator().context().clock, PROBE_TIMEOUT);
         let mut all = Vec::new();
@@ -102,11 +102,10 @@ impl Replicator {
         };
         let backfill = BackfillProgress::of(self.catalog.registry(), bucket, subscription);
         let entries = EntryCoverage { catalog: &self.catalog, bucket, subscription };
-        let has_entries =
-            self.catalog.kv().has_entries_for(bucket, subscription).boxed().await.ok();
+        let has_entries = self.catalog.kv().has_entries_for(bucket, subscription).await.ok();
         let entry_condition = entry_condition(entries, has_entries).boxed().await;
         // The census is up to a second old, so only the outbox index can confirm an empty backlog.
-        let is_drained = self.catalog.is_drained(bucket, subscription.id).boxed().await;
+        let is_drained = self.catalog.is_drained(bucket, subscription.id).await;
         let is_drained = is_drained.unwrap_or(false);
         let is_own = |it: &&SubscriptionBacklog| {
             !is_drained && it.bucket == bucket.id && it.subscription == subscription.id
@@ -194,7 +193,7 @@ impl Replicator {
     ) -> Result<ReplicationReport, ReplicatorError> {
         let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
         let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
-        self.catalog.registry().request_resync(&record, &ids).boxed().await?;
+        self.catalog.registry().request_resync(&record, &ids).await?;
         for subscription in &subscriptions {
             let known = KnownDifferences { catalog: &self.catalog, bucket: &record, subscription };
             known.schedule_recheck().boxed().await?;

@@ -45,5 +45,5 @@ pub(super) async fn record_damage(
         *stored = (versions > 0).then_some(versions);
         Ok(())
     };
-    Box::pin(registry.change_document(&name, change)).await
+    registry.change_document(&name, change).await
 }

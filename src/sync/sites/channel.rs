@@ -263,18 +263,30 @@ impl Sites {
         request: &Q,
         timeout: Duration,
     ) -> Result<R, SiteError> {
+        let message = encode_message(&request)?;
+        Ok(decode_message(&self.call_encoded(site, route, &message, timeout).await?)?)
+    }
+
+    /// Works like [`Sites::call`] for an encoded request, and returns the encoded response.
+    #[boxed]
+    async fn call_encoded(
+        &self,
+        site: &str,
+        route: &str,
+        message: &[u8],
+        timeout: Duration,
+    ) -> Result<Vec<u8>, SiteError> {
         let membership = self.membership()?;
         let (list, sender) = (&membership.list, &membership.local);
         if site == sender {
-            let reply = self.dispatch(route, sender.clone(), &encode_message(&request)?).await?;
-            return Ok(decode_message(&reply)?);
+            return self.dispatch(route, sender.clone(), message).await;
         }
         let peer = Peer { site: list.require(site)?, sender, key: &list.key };
         // A restored site needs calls for its recovery, and starts no other work.
         if !self.registry().is_restored_site() {
             self.require_checked(&membership, peer.site).await?;
         }
-        self.call_peer(peer, route, request, timeout).await
+        self.call_any_endpoint(peer, route, message, timeout).await
     }
 
     pub(super) async fn call_peer<Q: Serialize + Sync + ?Sized, R: DeserializeOwned>(
@@ -284,11 +296,24 @@ impl Sites {
         request: &Q,
         timeout: Duration,
     ) -> Result<R, SiteError> {
-        let (message, deadline) = (encode_message(&request)?, deadline_in(self.clock(), timeout));
+        let message = encode_message(&request)?;
+        Ok(decode_message(&self.call_any_endpoint(peer, route, &message, timeout).await?)?)
+    }
+
+    /// Sends an encoded call to each endpoint in turn, until one may have processed it.
+    #[boxed]
+    async fn call_any_endpoint(
+        &self,
+        peer: Peer<'_>,
+        route: &str,
+        message: &[u8],
+        timeout: Duration,
+    ) -> Result<Vec<u8>, SiteError> {
+        let deadline = deadline_in(self.clock(), timeout);
         let mut result = Err(peer.unreachable(Outcome::None, "it has no endpoint".to_owned()));
         let mut wrong_key = None;
         for endpoint in self.endpoints(peer.site) {
-            let call = self.call_endpoint((peer, endpoint), route, &message, timeout);
+            let call = self.call_endpoint((peer, endpoint), route, message, timeout);
             result = timeout_at(self.clock(), deadline, call).await.unwrap_or_else(|| {
                 Err(peer.transport_error(endpoint, &TransportError::TooLate(timeout)))
             });
@@ -308,8 +333,7 @@ impl Sites {
         });
         let label = if result.is_ok() { "ok" } else { "failed" };
         CALLS.with_label_values(&[peer.site.name.as_str(), label]).inc();
-        let reply = decode_message::<Result<ByteBuf, SiteError>>(&result?)??;
-        Ok(decode_message(&reply)?)
+        decode_message::<Result<ByteBuf, SiteError>>(&result?)?.map(ByteBuf::into_vec)
     }
 
     /// Sends a call to one endpoint, and returns the decrypted response.

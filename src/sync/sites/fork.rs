@@ -174,6 +174,6 @@ impl Sites {
             Ok::<_, SiteError>(())
         };
         // The caller may be a change that holds a row lock of the ordinary handle.
-        Box::pin(self.registry().local_site().change_document(MEMBERSHIP_DOCUMENT, record)).await
+        self.registry().local_site().change_document(MEMBERSHIP_DOCUMENT, record).await
     }
 }

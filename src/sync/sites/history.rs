@@ -196,7 +196,7 @@ impl Sites {
         swap: Option<MarkSwap>,
     ) -> Result<Option<MarkReply>, SiteError> {
         let peer = Peer { site, sender: &own.local, key: &own.list.key };
-        match Box::pin(self.call_peer(peer, MARK_ROUTE, &swap, STATUS_TIMEOUT)).await {
+        match self.call_peer(peer, MARK_ROUTE, &swap, STATUS_TIMEOUT).await {
             Err(SiteError::Refused(_)) => Ok(None),
             reply => reply.map(Some),
         }

@@ -116,7 +116,7 @@ impl Sites {
             *stored = Some(Invitation { key: key.clone(), expires });
             Ok::<_, SiteError>(())
         };
-        Box::pin(self.registry().change_document(INVITATION_DOCUMENT, store)).await?;
+        self.registry().change_document(INVITATION_DOCUMENT, store).await?;
         Ok((key.0, expires))
     }
 
@@ -135,7 +135,7 @@ impl Sites {
             None => Ok(()),
             Some(_) => Err(SiteError::Conflict),
         };
-        Box::pin(self.registry().change_document(MEMBERSHIP_DOCUMENT, create)).await
+        self.registry().change_document(MEMBERSHIP_DOCUMENT, create).await
     }
 
     /// Validates the name, the endpoints and the CA of a site.
@@ -244,7 +244,7 @@ impl Sites {
         };
         for bucket in registry.buckets() {
             if bucket.settings.placement.is_none() {
-                Box::pin(registry.change_settings_fenced(&bucket, place)).await?;
+                registry.change_settings_fenced(&bucket, place).await?;
             }
         }
         Ok(())

@@ -90,7 +90,7 @@ impl Sites {
                 // Another node may have stored the change without having completed its fence yet.
                 let registry = sites.registry().local_site();
                 let bucket = registry.bucket(name.as_str()).ok_or(RegistryError::NoSuchBucket)?;
-                Box::pin(registry.change_settings_fenced(&bucket, |_| Ok(()))).await?;
+                registry.change_settings_fenced(&bucket, |_| Ok(())).await?;
                 Ok(())
             },
         );
@@ -101,7 +101,7 @@ impl Sites {
             if !bucket.settings.is_home() {
                 return Err(RegistryError::BucketChanging.into());
             }
-            Ok(Box::pin(sites.registry().delete_bucket(&bucket)).await?)
+            Ok(sites.registry().delete_bucket(&bucket).await?)
         });
         self.add_route(CHECK_EMPTY_ROUTE, |sites, _, identity: BucketIdentity| async move {
             match sites.find(&identity) {
@@ -264,7 +264,7 @@ impl Sites {
         // `edit` may reject a stale value, in which case the principal would never be asked.
         Box::pin(self.refresh(&EntryKey::Bucket(name.clone()))).await.map_err(frozen)?;
         let bucket = self.registry().bucket(name.as_str()).ok_or(RegistryError::NoSuchBucket)?;
-        let changed = Box::pin(self.registry().change_settings_fenced(&bucket, edit)).await?;
+        let changed = self.registry().change_settings_fenced(&bucket, edit).await?;
         self.await_bucket(name, sites).await.map(|()| changed)
     }
 

@@ -177,7 +177,7 @@ impl Sites {
             forgotten.map_err(|error| RegistryError::Refused { reason: error.to_string() })
         };
         for bucket in self.buckets_to_release(name, removal)? {
-            Box::pin(self.registry().change_settings_fenced(&bucket, forget)).await?;
+            self.registry().change_settings_fenced(&bucket, forget).await?;
         }
         self.remember_key(&own.list.key).await?;
         let key = SiteKey::generate(self.entropy());
@@ -287,7 +287,7 @@ impl Sites {
             };
             match deleted {
                 Err(RegistryError::BucketNotEmpty) => {
-                    Box::pin(registry.change_settings_fenced(&bucket, release)).await?;
+                    registry.change_settings_fenced(&bucket, release).await?;
                 }
                 result => result?,
             }

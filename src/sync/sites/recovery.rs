@@ -279,7 +279,7 @@ impl Sites {
             Ok(())
         };
         let (registry, mut cursor) = (self.registry().local_site(), PurgeCursor::default());
-        let bucket = Box::pin(registry.change_settings_fenced(bucket, disown)).await?;
+        let bucket = registry.change_settings_fenced(bucket, disown).await?;
         while !self.catalog().purge_page(&bucket, &mut cursor).await.map_err(failure)? {}
         Ok(())
     }

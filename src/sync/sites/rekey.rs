@@ -78,7 +78,7 @@ impl Sites {
         list: &SiteList,
     ) -> Result<StatusReply, SiteError> {
         let peer = Peer { site, sender: &own.local, key };
-        Box::pin(self.call_peer(peer, STATUS_ROUTE, list, STATUS_TIMEOUT)).await
+        self.call_peer(peer, STATUS_ROUTE, list, STATUS_TIMEOUT).await
     }
 
     /// Exchanges the site list with a listed site, under whichever key that site uses.

@@ -146,7 +146,7 @@ impl Sites {
         edit: impl Fn(&mut Membership) -> Result<(), SiteError> + Send + Sync,
     ) -> Result<(), SiteError> {
         let change = |it: &mut Option<Membership>| edit(it.as_mut().ok_or(SiteError::NoSites)?);
-        Box::pin(self.registry().change_document(MEMBERSHIP_DOCUMENT, change)).await
+        self.registry().change_document(MEMBERSHIP_DOCUMENT, change).await
     }
 
     /// Changes a document of this site, which starts with its default value.
@@ -160,7 +160,7 @@ impl Sites {
             Ok(())
         };
         // The caller may be a change that holds a row lock of the ordinary handle.
-        Box::pin(self.registry().local_site().change_document(name, change)).await
+        self.registry().local_site().change_document(name, change).await
     }
 
     /// Fails while this site's state may be outdated because of a restore.

@@ -111,7 +111,7 @@ impl Topology {
                 }
             }))
         };
-        let layout = self.change(change).await?;
+        let layout = self.change(&change).await?;
         self.wake_healer();
         Ok(self.healing_report(&layout))
     }

@@ -87,7 +87,7 @@ impl Registry {
             let next = self.new_credential(&slot_id(&owner, slot), &text)?;
             let previous = self.cache.credential_row(&next.access_key_id);
             Box::pin(self.require_current(existing)).await?;
-            Box::pin(self.replace_locally(previous.as_ref(), &next, Propagation::Quorum)).await?;
+            self.replace_locally(previous.as_ref(), &next, Propagation::Quorum).await?;
         }
         self.new_credential(id, &writes.row)
     }
@@ -111,10 +111,10 @@ impl Registry {
                 .filter(|_| self.cache.resolve_account(&owner, &plaintext).is_none())
         };
         if unresolved().is_some() {
-            Box::pin(self.refresh_row(&self.new_credential(id, "")?)).await?;
+            self.refresh_row(&self.new_credential(id, "")?).await?;
         }
         for slot in (0..unresolved().map_or(0, |link| link.slot)).rev() {
-            Box::pin(self.refresh_row(&self.new_credential(&slot_id(&owner, slot), "")?)).await?;
+            self.refresh_row(&self.new_credential(&slot_id(&owner, slot), "")?).await?;
             if unresolved().is_none() {
                 break;
             }
@@ -139,8 +139,7 @@ impl Registry {
         let Some(tombstone) = tombstone.filter(|_| !slots.is_empty()) else { return Ok(()) };
         Box::pin(self.require_current(&tombstone)).await?;
         for slot in &slots {
-            Box::pin(self.replace_locally(Some(slot), &slot.to_tombstone(), Propagation::Quorum))
-                .await?;
+            self.replace_locally(Some(slot), &slot.to_tombstone(), Propagation::Quorum).await?;
         }
         Ok(())
     }

@@ -139,7 +139,7 @@ impl ExactTransport for LocalTransport {
         let may_read = |object: &ObjectRecord| self.check_read(&bucket, object);
         let access =
             SenderAccess { sender: &sender, entries: EntryAccess::Denied, may_read: &may_read };
-        Ok(receive_with_access(&self.catalog, &bucket, access, token, body).boxed().await.body)
+        Ok(receive_with_access(&self.catalog, &bucket, access, token, body).await.body)
     }
 }
 

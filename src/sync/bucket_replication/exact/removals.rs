@@ -60,7 +60,7 @@ pub(super) async fn store(
         Ok::<_, RegistryError>(())
     };
     let name = document_name(bucket);
-    Box::pin(catalog.registry().change_document(&name, add)).await
+    catalog.registry().change_document(&name, add).await
 }
 
 /// Returns whether sites were removed, and the peer's latest response had their notices.

@@ -147,7 +147,7 @@ impl Comparer<'_> {
             let prefix = Bytes::copy_from_slice(common_prefix(self.subscription).as_bytes());
             let after = listing.after.clone();
             let request = ListObjects { prefix, delimiter: None, after, max: PAGE_OBJECTS };
-            let page = self.catalog.list_objects(self.bucket, &request).boxed().await?;
+            let page = self.catalog.list_objects(self.bucket, &request).await?;
             listing.objects.extend(page.entries.into_iter().filter_map(|entry| match entry {
                 ListEntry::Object(record) => Some(record),
                 ListEntry::CommonPrefix(_) => None,
@@ -166,7 +166,7 @@ impl Comparer<'_> {
             let prefix = common_prefix(self.subscription);
             let continuation = listing.cursor.token();
             let query = ListQuery { prefix, continuation, ..ListQuery::default() };
-            let page = self.client.list_objects(query).boxed().await?;
+            let page = self.client.list_objects(query).await?;
 
             listing.objects = page.objects.into();
             listing.has_ended = page.next.is_none();

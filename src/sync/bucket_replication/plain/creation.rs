@@ -42,7 +42,7 @@ impl PlainDelivery<'_> {
                 "SeaweedFS stores no data under a key that ends with a slash",
             ));
         }
-        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).boxed().await?;
+        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
         let term = headers::term_of(bucket);
         let mut headers = headers::of_object(&reader.head, rule, change.sequencer, term.as_deref());
         headers.extend(self.lock_headers(&reader.head).boxed().await?);

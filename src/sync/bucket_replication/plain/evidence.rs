@@ -31,7 +31,7 @@ pub(super) fn is_denied(error: &RemoteError) -> bool {
 /// Checks that the key or its object caused the status 400 of a HEAD. An expired token has the same
 /// status.
 pub(super) async fn confirm_unreadable(client: &S3Client, key: &str) -> Result<(), PlainError> {
-    match Box::pin(client.send(S3Request::new(Method::GET, key))).await {
+    match client.send(S3Request::new(Method::GET, key)).await {
         Err(error) if is_invalid_request(&error) => Ok(()),
         // This is the code of Google Cloud Storage for SSE-C.
         Err(error) if error.code() == "ResourceIsEncryptedWithCustomerEncryptionKey" => Ok(()),
@@ -48,7 +48,7 @@ pub(super) async fn confirm_absence(
     version: Option<&str>,
 ) -> Result<(), PlainError> {
     let request = S3Request::new(Method::GET, key).optional_query("versionId", version);
-    let head = match Box::pin(client.send(request)).await {
+    let head = match client.send(request).await {
         Err(error) if error.is_missing_object() => return Ok(()),
         response => RemoteHead::of(response?.into_parts().0.headers)?,
     };
@@ -64,7 +64,7 @@ pub(super) async fn confirmed_head(
     key: &str,
     version: Option<&str>,
 ) -> Result<Option<RemoteHead>, PlainError> {
-    let head = Box::pin(client.head_object(key, version)).await?;
+    let head = client.head_object(key, version).await?;
     if head.is_none() {
         confirm_absence(client, key, version).await?;
     }

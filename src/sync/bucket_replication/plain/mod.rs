@@ -529,7 +529,7 @@ impl PlainDelivery<'_> {
 
     async fn open(&self, version: Option<VersionId>) -> Result<Option<ObjectReader>, CatalogError> {
         let DeliveryRequest { bucket, key, .. } = self.request;
-        existing(self.catalog.get_object(bucket, key, version).boxed().await)
+        existing(self.catalog.get_object(bucket, key, version).await)
     }
 
     fn rule(&self, tags: &Tags) -> Option<&ReplicationRule> {

@@ -55,7 +55,7 @@ impl Placements {
             unreceived.extend(batch.iter().map(|it| it.name.to_string()).zip(results));
         }
         // Writes move towards this site, so its own backlog must be read last.
-        let mut report = Box::pin(replicator.report(name)).await?;
+        let mut report = replicator.report(name).await?;
         for state in &mut report.replications {
             let Some(Unreceived { pending, error }) = unreceived.get(&state.bucket) else {
                 continue;

@@ -192,7 +192,7 @@ impl Placements {
         let invalid = |error: InvalidBucketName| PlacementError::Refused(error.to_string());
         let (owner, registry) = (OwnerId(OPERATOR.to_owned()), self.catalog.registry());
         let request = CreateBucket::new(name.parse().map_err(invalid)?, owner, Level::Strong);
-        match Box::pin(registry.create_bucket(request)).await {
+        match registry.create_bucket(request).await {
             Ok(_) | Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}
             Err(error) => return Err(error.into()),
         }

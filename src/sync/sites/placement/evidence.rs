@@ -60,8 +60,7 @@ impl Placements {
     /// Lets `site` run a check, and waits for as long as that site responds.
     pub(super) async fn check_data_at(&self, site: &str, query: &CheckQuery) -> CheckResult {
         let clock = self.clock();
-        let mut call =
-            Box::pin(self.sites.call::<_, CheckResult>(site, CHECK_DATA, query, CHECK_TIMEOUT));
+        let mut call = self.sites.call::<_, CheckResult>(site, CHECK_DATA, query, CHECK_TIMEOUT);
         loop {
             match timeout_at(clock, deadline_in(clock, QUERY_TIMEOUT), &mut call).await {
                 Some(Err(error)) if error == SiteError::unknown_route(CHECK_DATA) => {
@@ -206,7 +205,7 @@ impl Placements {
             {
                 let scope = DigestScope { prefix: String::new(), rules: None };
                 let query = DataQuery { scope, depth: CheckDepth::Index, cursor };
-                let page = self.catalog.find_damaged_bodies(&bucket, &query).boxed().await?;
+                let page = self.catalog.find_damaged_bodies(&bucket, &query).await?;
                 (is_damaged, next) = (!page.damaged.is_empty(), page.next);
             }
             if is_damaged || (next.is_some() && self.catalog.damaged_versions(bucket.id) > 0) {
@@ -229,7 +228,7 @@ impl Sites {
         }
         for (home, names) in by_home {
             let reply: Result<Result<Option<String>, PlacementError>, SiteError> =
-                Box::pin(self.call(&home, FIND_DAMAGE, &names, QUERY_TIMEOUT)).await;
+                self.call(&home, FIND_DAMAGE, &names, QUERY_TIMEOUT).await;
             let problem = match reply.unwrap_or_else(|error| Err(error.into())) {
                 Ok(None) => continue,
                 Ok(Some(name)) => format!("has lost data of bucket '{name}'"),

@@ -127,7 +127,7 @@ impl Placements {
             // This node may know the placement before its epoch is fenced on all replicas.
             if !is_fenced {
                 let registry = self.catalog.registry();
-                Box::pin(registry.change_settings_fenced(bucket, |_| Ok(()))).await?;
+                registry.change_settings_fenced(bucket, |_| Ok(())).await?;
             }
         }
         Ok(true)

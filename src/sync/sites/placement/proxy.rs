@@ -251,7 +251,7 @@ impl Placements {
             request = self.await_continue(request);
         }
         let is_safe = request.method().is_safe();
-        let response = Box::pin(self.sites.send(site, request.map(boxed_body))).await;
+        let response = self.sites.send(site, request.map(boxed_body)).await;
         let result = if response.is_ok() { "answered" } else { "failed" };
         FORWARDED.with_label_values(&[site, result]).inc();
         let mut response = response.map_err(|error| {

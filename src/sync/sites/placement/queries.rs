@@ -109,8 +109,7 @@ impl Placements {
         query: &Q,
         timeout: Duration,
     ) -> Result<R, PlacementError> {
-        Box::pin(self.sites.call::<Q, Result<R, PlacementError>>(site, route, query, timeout))
-            .await?
+        self.sites.call::<Q, Result<R, PlacementError>>(site, route, query, timeout).await?
     }
 
     /// Returns the state of a bucket at `site`.
@@ -143,7 +142,7 @@ impl Placements {
     async fn local_state(&self, name: &str) -> Result<BucketState, PlacementError> {
         let (bucket, placement) = self.placed(name)?;
         let first = ListUploads { max: 1, ..ListUploads::default() };
-        let uploads = Box::pin(self.catalog.uploads().list(&bucket, &first)).await?.uploads;
+        let uploads = self.catalog.uploads().list(&bucket, &first).await?.uploads;
         let has_values = !self.catalog.kv().can_replicate_to_all_sites()
             && Box::pin(self.catalog.has_values(&bucket)).await?;
         let (subscriptions, mut undelivered) = (&bucket.settings.subscriptions, BTreeMap::new());
@@ -169,7 +168,7 @@ impl Placements {
         bucket: &BucketRecord,
     ) -> Result<usize, PlacementError> {
         let page = ListUploads { max: ABORTED_UPLOADS_MAX, ..ListUploads::default() };
-        let uploads = Box::pin(self.catalog.uploads().list(bucket, &page)).await?.uploads;
+        let uploads = self.catalog.uploads().list(bucket, &page).await?.uploads;
         for upload in &uploads {
             match self.catalog.uploads().abort(bucket, &upload.key, upload.upload).await {
                 Ok(_) | Err(CatalogError::NoSuchUpload) => {}

@@ -287,7 +287,7 @@ impl Placements {
         let options =
             CompareOptions { repair, listed_max: LISTED_MAX, ..CompareOptions::default() };
         let peer = self.peer(&bucket, &site);
-        let result = Box::pin(compare(&self.catalog, &bucket, subscription, &peer, &options)).await;
+        let result = compare(&self.catalog, &bucket, subscription, &peer, &options).await;
         let result = result.map_err(|error| failure(&error))?;
         let differences = result.differences.iter().map(|it| DifferingKey {
             key: it.key.as_str().to_owned(),

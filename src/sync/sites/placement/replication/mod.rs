@@ -85,7 +85,7 @@ impl ExactTransport for SiteTransport {
             .header(header::CONTENT_LENGTH, request.length)
             .body(stream_body(request.body))
             .map_err(retry)?;
-        let response = Box::pin(self.sites.send(&self.site, request)).await.map_err(retry)?;
+        let response = self.sites.send(&self.site, request).await.map_err(retry)?;
         let (parts, body) = response.into_parts();
         let body = read_body(body, RESPONSE_BYTES_MAX).await.map_err(retry)?;
         if parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == RESPONSE_TYPE) {
@@ -182,7 +182,7 @@ impl Placements {
         };
         let broken = |error: axum::Error| BodyError::Broken { reason: error.to_string() }.into();
         let (body, sender) = (body.into_data_stream().map_err(broken), ReplicaSender::Site(sender));
-        let answer = Box::pin(receive(&self.catalog, &bucket, &sender, token, body.boxed())).await;
+        let answer = receive(&self.catalog, &bucket, &sender, token, body.boxed()).await;
         let mut response = Response::new(Body::from(answer.body));
         *response.status_mut() = answer.status;
         let content_type = header::HeaderValue::from_static(RESPONSE_TYPE);
