@@ -166,7 +166,7 @@ impl Coordinator {
         let wanted = OperationKind::Change(Arc::clone(&change) as Arc<dyn RowChange>);
         let operation =
             PaxosOperation { n, era, begun, wanted, tombstone: encode_record(&tombstone)? };
-        let PaxosReceipt { resolution, served } = Box::pin(self.resolve(row, operation)).await?;
+        let PaxosReceipt { resolution, served } = self.resolve(row, operation).await?;
         let current = match resolution {
             Resolution::Written(record) => return Ok(ChangeOutcome::Written { record, served }),
             Resolution::Mismatch(current) | Resolution::Read(current) => current,

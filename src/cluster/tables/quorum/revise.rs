@@ -14,7 +14,10 @@
 //! 3. Two concurrent revisions of one write have the same sort position, and all replicas keep the
 //!    same one. A caller that depends on its revision must read the record again.
 
+use bytes::Bytes;
 use futures_util::future::join_all;
+
+use quorate_macros::boxed;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::merge::encode_record;
@@ -43,6 +46,18 @@ impl QuorumCoordinator {
         mut record: R,
         begun: HybridTime,
     ) -> Result<(), ReplicationError> {
+        record.set_version(record.version().revised());
+        self.store_revision(row, n, encode_record(&record)?, begun).await
+    }
+
+    #[boxed]
+    async fn store_revision(
+        &self,
+        row: &RowKey,
+        n: usize,
+        record: Bytes,
+        begun: HybridTime,
+    ) -> Result<(), ReplicationError> {
         let layout = self.layout()?;
         super::plan::check_sole_holders(&layout, row.table, row.partition(&layout), n)?;
         let plan = ReplicaPlan::for_partition(&layout, row.partition(&layout), n, Level::All)?;
@@ -54,8 +69,6 @@ impl QuorumCoordinator {
             let reason = "the revision started before the partition's write fence";
             return Err(ReplicationError::TooLate(reason.to_owned()));
         }
-        record.set_version(record.version().revised());
-        let record = encode_record(&record)?;
         self.replicate(me, row, plan.n, record.clone()).await?;
         let lost = &layout.rebalance().lost;
         let others = plan.owners.iter().filter(|node| **node != me && !lost.contains(node));

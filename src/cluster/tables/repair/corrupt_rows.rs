@@ -133,7 +133,7 @@ impl Coordinator {
     ) -> Result<(), ReplicationError> {
         let record = match row.table.has_bytes_within() {
             true => Some(Bytes::new()),
-            false => Box::pin(self.read(row, n, Level::Strong, ReadDetail::Record)).await?.record,
+            false => self.read(row, n, Level::Strong, ReadDetail::Record).await?.record,
         };
         let Some(record) = record else { return Ok(()) };
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All)?;
@@ -143,7 +143,7 @@ impl Coordinator {
             plan.owners.iter().map(|it| self.call_replica(*it, &request, inline.clone())).collect();
         // One replica is enough, because the others repair their rows from it.
         futures_util::future::join_all(offers).await;
-        Box::pin(self.read(row, n, Level::Strong, ReadDetail::RecordAndBytes)).await.map(drop)
+        self.read(row, n, Level::Strong, ReadDetail::RecordAndBytes).await.map(drop)
     }
 
     /// Returns the worker that repairs corrupt local rows.
