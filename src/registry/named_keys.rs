@@ -62,11 +62,6 @@ impl KeyName {
         Self("default".to_owned())
     }
 
-    #[doc(hidden)]
-    pub fn usual() -> Self {
-        Self::default_key()
-    }
-
     /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -248,11 +243,6 @@ impl Registry {
             result => return result,
         }
         self.newest_key(&name).ok_or(RegistryError::NoSuchCredential)
-    }
-
-    #[doc(hidden)]
-    pub async fn usual_key(&self) -> Result<NamedKey, RegistryError> {
-        self.default_key().await
     }
 
     /// Creates a named key.

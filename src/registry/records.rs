@@ -247,11 +247,6 @@ impl BucketRecord {
         self.owner == *owner || self.settings.rights_of(owner).has(right)
     }
 
-    #[doc(hidden)]
-    pub fn lets(&self, owner: &OwnerId, right: Right) -> bool {
-        self.allows(owner, right)
-    }
-
     /// Returns this bucket with the consistency level that a request specified, if it specified
     /// one.
     ///

@@ -30,6 +30,7 @@
 
 mod cancel;
 mod catch_up;
+mod compat;
 mod doubling;
 mod driver;
 mod handoff;

@@ -46,11 +46,6 @@ impl Topology {
         }
     }
 
-    #[doc(hidden)]
-    pub async fn await_newcomers(&self, request: &StageRequest) {
-        self.await_joining_nodes(request).await
-    }
-
     fn is_running(&self, name: &str) -> bool {
         self.peer(name).is_ok() || !self.running_disks(name).is_empty()
     }

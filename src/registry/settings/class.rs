@@ -83,11 +83,6 @@ impl StorageClass {
         }
     }
 
-    #[doc(hidden)]
-    pub const fn told(self) -> Self {
-        self.reported()
-    }
-
     /// Returns whether the class is intended for infrequently accessed data.
     #[must_use]
     pub const fn is_cold(self) -> bool {
