@@ -4,12 +4,10 @@
 //! A capacity is a weight, and earlier releases defaulted to 100 GiB on any disk. Beside such members,
 //! a node with its true size would receive almost all data, so its default is scaled like theirs.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use quorate_base::ring::{Capacity, Member};
-use quorate_base::types::{ByteCount, NodeId};
+use quorate_base::types::{ByteCount, NodeId, SortedMap};
 
 use super::bootstrap::member_of;
 use super::facts;
@@ -44,14 +42,14 @@ impl DiskSize {
 }
 
 /// Returns each node's space in GiB. The nodes of a server divide a file system that they share.
-fn spaces<'a>(peers: impl Iterator<Item = &'a PeerState>) -> BTreeMap<NodeId, f64> {
-    let mut file_systems: BTreeMap<(String, u64), Vec<(NodeId, u64)>> = BTreeMap::new();
+fn spaces<'a>(peers: impl Iterator<Item = &'a PeerState>) -> SortedMap<NodeId, f64> {
+    let mut file_systems: SortedMap<(String, u64), Vec<(NodeId, u64)>> = SortedMap::new();
     for (peer, size) in peers.filter_map(|peer| Some((peer, DiskSize::of(peer)?))) {
         let server = peer.facts.get(facts::SERVER).cloned();
         let machine = server.unwrap_or_else(|| peer.node.to_string());
         file_systems.entry((machine, size.file_system)).or_default().push((peer.node, size.bytes));
     }
-    let mut spaces = BTreeMap::new();
+    let mut spaces = SortedMap::new();
     for nodes in file_systems.values() {
         let divisor = GIB * nodes.len() as f64;
         spaces.extend(nodes.iter().map(|(node, bytes)| (*node, *bytes as f64 / divisor)));
@@ -98,7 +96,7 @@ pub(super) fn first_members(peers: &[PeerState]) -> Vec<Member> {
 /// their disks provide. A configured capacity counts only up to the size of its disks.
 #[must_use]
 pub fn usable_space(nominal: ByteCount, members: &[Member], peers: &[PeerState]) -> ByteCount {
-    let capacities: BTreeMap<NodeId, Capacity> =
+    let capacities: SortedMap<NodeId, Capacity> =
         members.iter().filter(|it| it.capacity.owns()).map(|it| (it.node, it.capacity)).collect();
     let spaces = spaces(peers.iter().filter(|peer| capacities.contains_key(&peer.node)));
     let factors = peers.iter().filter_map(|peer| {

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chitchat::{Chitchat, ChitchatId, Deserializable, Serializable};
 
+use quorate_base::types::SortSmall;
+
 /// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
 pub(super) const INCARNATION_BYTES_MAX: usize = 65_404;
 const UNRESERVED_BYTES: usize = INCARNATION_BYTES_MAX * 2 / 3;
@@ -58,7 +60,7 @@ fn filter_digest(known: &BTreeSet<&ChitchatId>, message: &[u8]) -> Option<Vec<u8
     let is_latest = |id: &ChitchatId| latest.get(&id.node_id).is_some_and(|it| *it == id);
     let (mut admitted, mut new): (Vec<_>, Vec<_>) =
         entries.keys().partition(|id| known.contains(id));
-    new.sort_by_key(|id| !is_latest(id));
+    new.sort_small_by_key(|id| !is_latest(id));
     let mut used: usize = known.iter().copied().map(digest_bytes).sum();
     for id in new {
         let restarts = || known.iter().filter(|it| it.node_id == id.node_id).count();

@@ -13,13 +13,12 @@
 //!    disk.
 //! 3. An approval expires, so that a forgotten one cannot apply to a later outage.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use quorate_base::env::{Monotonic, deadline_in};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_network::net::Transport;
 
 use super::bootstrap::{Membership, MembershipReply, MembershipRequest, call_member};
@@ -47,7 +46,7 @@ struct Approval {
 
 /// The approvals that this node holds, at most one for each member.
 #[derive(Default)]
-pub(super) struct RebuildApprovals(Mutex<BTreeMap<NodeId, Approval>>);
+pub(super) struct RebuildApprovals(Mutex<SortedMap<NodeId, Approval>>);
 
 impl RebuildApprovals {
     pub(super) fn covers(&self, node: NodeId, boot: u32, now: Monotonic) -> bool {

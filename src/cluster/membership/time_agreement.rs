@@ -12,6 +12,7 @@
 
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
+use quorate_base::types::SortSmall;
 
 use super::clocks::CLOCK_OFFSET_MAX;
 
@@ -89,7 +90,7 @@ fn agree(one: i64, other: i64) -> bool {
 /// Returns the largest group of readings whose times agree with each other.
 fn largest_group(readings: &[Reading], time: fn(&Reading) -> i64) -> Vec<Reading> {
     let mut sorted = readings.to_vec();
-    sorted.sort_by_key(time);
+    sorted.sort_small_by_key(time);
     let groups = sorted.iter().enumerate().map(|(start, first)| {
         &sorted[start..sorted.partition_point(|it| time(it) <= time(first) + TOLERANCE_MS)]
     });
@@ -99,7 +100,7 @@ fn largest_group(readings: &[Reading], time: fn(&Reading) -> i64) -> Vec<Reading
 /// Returns the lower and the upper median, which are equal for an odd number of values.
 fn medians(values: impl Iterator<Item = i64>) -> Option<(i64, i64)> {
     let mut values: Vec<i64> = values.collect();
-    values.sort_unstable();
+    values.sort_small();
     Some((*values.get(values.len().checked_sub(1)? / 2)?, *values.get(values.len() / 2)?))
 }
 

@@ -14,7 +14,7 @@
 //! 3. A node that may be a clone reports no commits, because its original would lack them. For the
 //!    same reason, a node reports none before it has checked the testimony of some peer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -22,7 +22,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_store::{
     Batch, CommitHistory, CommitId, Durability, Family, KeyRange, MetaStore, StoreError, Visit,
 };
@@ -52,7 +52,7 @@ pub struct Witness {
 
 #[derive(Default)]
 struct State {
-    peers: BTreeMap<NodeId, WitnessedCommits>,
+    peers: SortedMap<NodeId, WitnessedCommits>,
     unsaved: BTreeSet<NodeId>,
     /// The record of this node's new address, which is stored once a clone is ruled out.
     new_address: Option<Batch>,

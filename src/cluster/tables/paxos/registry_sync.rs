@@ -16,7 +16,6 @@
 //!   reached a majority of the metadata voters. A member therefore also needs a recent
 //!   synchronization with enough voters to intersect every majority ([`VOTER_SYNC_AGE_MAX`]).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,7 +24,7 @@ use super::Coordinator;
 use quorate_base::consensus::tolerated_failures;
 use quorate_base::env::Monotonic;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 /// The interval between registry synchronizations. Each synchronization is with the next peer in
 /// turn.
@@ -48,7 +47,7 @@ pub fn max_registry_staleness(replicas: usize) -> Duration {
 #[derive(Default)]
 pub(super) struct RegistrySync {
     /// The start time of the last synchronization with each peer.
-    last_synced: Mutex<BTreeMap<NodeId, Monotonic>>,
+    last_synced: Mutex<SortedMap<NodeId, Monotonic>>,
     /// The metadata voters other than this node, and the number of them that this node needs.
     voters: Mutex<(Vec<NodeId>, usize)>,
 }

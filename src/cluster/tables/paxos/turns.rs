@@ -33,7 +33,7 @@ use crate::tables::replica::message::WireRowKey;
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Monotonic, deadline_in, metrics, probe, timeout_at};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_network::net::{HandlerError, Message, ServiceId};
 
 use super::Coordinator;
@@ -89,7 +89,7 @@ pub(super) struct TurnState {
     /// The contended keys, with the time at which they stop being contended.
     contended: Mutex<BTreeMap<RowKey, Monotonic>>,
     /// The replicas that failed to grant a turn, with the time at which they may be asked again.
-    failed: Mutex<BTreeMap<NodeId, Monotonic>>,
+    failed: Mutex<SortedMap<NodeId, Monotonic>>,
     last_race: Mutex<Option<Monotonic>>,
     queues: RowLocks,
     /// The granted turns by token. Dropping the sender ends the turn.

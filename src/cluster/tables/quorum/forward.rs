@@ -9,7 +9,6 @@
 //! - *The target crashes while it handles the write.* The outcome of the write is reported as
 //!   unknown.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +25,7 @@ use crate::tables::replica::row_key::RowKey;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::ring::Epoch;
-use quorate_base::types::{FailureCause, NodeId};
+use quorate_base::types::{FailureCause, NodeId, SortedMap};
 use quorate_network::net::Message;
 
 use super::QuorumCoordinator;
@@ -43,7 +42,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time of each peer's last response.
 #[derive(Default)]
 pub(super) struct LastResponses {
-    peers: Mutex<BTreeMap<NodeId, Monotonic>>,
+    peers: Mutex<SortedMap<NodeId, Monotonic>>,
 }
 
 impl LastResponses {

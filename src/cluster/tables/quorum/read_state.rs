@@ -1,7 +1,7 @@
 //! The state machine of one quorum read. It tracks the queried nodes and their responses, and
 //! decides the result.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use crate::tables::replica::table::{MergeEffect, TableId};
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe, timeout_at};
-use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortedMap};
 
 use super::QuorumCoordinator;
 use super::level::{Level, ServiceLevel};
@@ -43,7 +43,7 @@ pub(super) struct QuorumRead<'a> {
     want: ReadDetail,
     responses: FutureSet<BoxFuture<'static, (NodeId, ReadResponse)>>,
     tally: ReadTally,
-    full_responses: BTreeMap<NodeId, RowContents>,
+    full_responses: SortedMap<NodeId, RowContents>,
     unqueried: VecDeque<NodeId>,
     fetched: BTreeSet<NodeId>,
     in_flight: usize,
@@ -77,7 +77,7 @@ impl<'a> QuorumRead<'a> {
             want,
             responses: FutureSet::new(),
             tally: ReadTally::new(&candidates, plan.reads()),
-            full_responses: BTreeMap::new(),
+            full_responses: SortedMap::new(),
             unqueried: candidates.into(),
             fetched: BTreeSet::new(),
             in_flight: 0,

@@ -8,14 +8,13 @@
 //! 2. A timeout follows the fastest quorum, so one slow replica cannot lengthen it.
 //! 3. Estimates and lags expire, so a replica that has recovered is used again.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use quorate_base::consensus::majority;
 use quorate_base::env::Monotonic;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::QuorumCoordinator;
 use super::plan::ReplicaPlan;
@@ -87,7 +86,7 @@ impl Responses {
 
 /// The state of each [`RequestKind`] for each node that this node has called.
 #[derive(Default)]
-pub(super) struct ResponseTimes(Mutex<BTreeMap<NodeId, [Responses; 3]>>);
+pub(super) struct ResponseTimes(Mutex<SortedMap<NodeId, [Responses; 3]>>);
 
 impl ResponseTimes {
     fn with<T>(&self, node: NodeId, kind: RequestKind, act: impl FnOnce(&mut Responses) -> T) -> T {

@@ -4,7 +4,6 @@
 //! A batch neither retries nor repairs. The caller uses single requests for the rows that fail, which
 //! are all rows while a member cannot serve batches.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,7 +20,7 @@ use crate::tables::replica::message::{
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::consensus::majority;
 use quorate_base::ring::Partition;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::QuorumCoordinator;
 use super::level::Level;
@@ -94,7 +93,7 @@ impl QuorumCoordinator {
 impl RowBatch<'_> {
     /// Sends each row to those of its targets that are up.
     fn send(&self, action: BatchAction) -> FuturesUnordered<BoxFuture<'static, NodeResults>> {
-        let mut by_node = BTreeMap::<NodeId, Vec<_>>::new();
+        let mut by_node = SortedMap::<NodeId, Vec<_>>::new();
         for (position, row) in self.rows.iter().enumerate() {
             let Some(PlannedRow { plan, item, targets }) = row else { continue };
             for node in targets {

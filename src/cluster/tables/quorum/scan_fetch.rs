@@ -22,7 +22,7 @@ use crate::tables::replica::table::TableId;
 use quorate_base::consensus::majority;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::ring::Epoch;
-use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortedMap};
 
 use super::plan::ReplicaPlan;
 use super::response_times::RequestKind;
@@ -70,7 +70,7 @@ pub(super) struct SliceResponses {
     /// The responses from fallback nodes, which contain only hinted rows.
     pub(super) from_fallbacks: Vec<SliceRows>,
     pub(super) failed: BTreeSet<NodeId>,
-    asked: BTreeMap<NodeId, ScanDetail>,
+    asked: SortedMap<NodeId, ScanDetail>,
     pending: BTreeSet<NodeId>,
     /// The pending nodes that have exceeded the hedge delay.
     late: BTreeSet<NodeId>,

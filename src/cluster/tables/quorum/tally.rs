@@ -7,12 +7,10 @@
 //! 2. Each node counts once, regardless of what it sends or how often.
 //! 3. A tally counts only the nodes of its plan and ignores all others.
 
-use std::collections::BTreeMap;
-
 use crate::tables::replica::digest::Digest;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::{CHECKS_INVARIANTS, NodeId, invariant};
+use quorate_base::types::{CHECKS_INVARIANTS, NodeId, SortedMap, invariant};
 
 use crate::tables::replica::error::Outcome;
 
@@ -42,7 +40,7 @@ pub enum WriteDecision {
 /// directly or through a fallback node.
 #[derive(Debug)]
 pub struct WriteTally {
-    slots: BTreeMap<NodeId, Slot>,
+    slots: SortedMap<NodeId, Slot>,
     needed: usize,
 }
 
@@ -50,7 +48,7 @@ pub struct WriteTally {
 #[derive(Clone, Debug, Default)]
 struct Slot {
     own: Option<WriteAnswer>,
-    fallbacks: BTreeMap<NodeId, Option<WriteAnswer>>,
+    fallbacks: SortedMap<NodeId, Option<WriteAnswer>>,
 }
 
 impl Slot {
@@ -77,7 +75,7 @@ impl WriteTally {
     /// value.
     #[must_use]
     pub fn new(replicas: &[NodeId], needed: usize) -> Self {
-        let slots: BTreeMap<_, _> = replicas.iter().map(|&node| (node, Slot::default())).collect();
+        let slots: SortedMap<_, _> = replicas.iter().map(|&node| (node, Slot::default())).collect();
         assert!(needed > 0, "the write quorum must be at least one");
         assert!(needed <= slots.len(), "the write quorum must not exceed the number of replicas");
         Self { slots, needed }
@@ -197,7 +195,7 @@ pub enum ReadDecision {
 /// The responses to one read. `needed` nodes must respond.
 #[derive(Debug)]
 pub struct ReadTally {
-    answers: BTreeMap<NodeId, ReadState>,
+    answers: SortedMap<NodeId, ReadState>,
     needed: usize,
 }
 
@@ -213,7 +211,7 @@ impl ReadTally {
     /// Creates a tally over all nodes that may be queried.
     #[must_use]
     pub fn new(replicas: &[NodeId], needed: usize) -> Self {
-        let answers: BTreeMap<_, _> =
+        let answers: SortedMap<_, _> =
             replicas.iter().map(|&node| (node, ReadState::Unknown)).collect();
         assert!(
             0 < needed && needed <= answers.len(),

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition, PartitionBounds, ScanRange};
+use quorate_base::types::SortSmall;
 use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
 
 use super::table::TableId;
@@ -204,7 +205,7 @@ pub fn scan_ranges(
 pub(super) fn vote_ranges(layout: &Layout, partition: Partition, from: &[u8]) -> Vec<KeyRange> {
     let mut tables: Vec<TableId> =
         TableId::SHARDED.into_iter().filter(|table| table.has_rounds()).collect();
-    tables.sort_by_key(|table| table.number());
+    tables.sort_small_by_key(|table| table.number());
     let ranges = tables.into_iter().flat_map(|table| {
         let prefix = [&partition.home().to_be_bytes()[..], &[table.number()]].concat();
         KeyIntervals::of(layout, partition, table).under(&prefix, b"")

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{Actor, Dot, HybridTime, Stamp, VersionVector};
 use quorate_base::codec::{MapField, decode_message, map_fields};
 use quorate_base::consensus::{Ballot, Lineage};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall};
 
 /// The maximum number of actors in a record's version vector. Beyond it, the actors from the oldest
 /// boots are dropped. This is safe because last-write-wins records use the vector only to detect
@@ -234,7 +234,7 @@ fn trim_vector(seen: VersionVector, own: Dot) -> VersionVector {
         return seen;
     }
     let mut entries: Vec<_> = seen.iter().collect();
-    entries.sort_by_key(|(actor, _)| {
+    entries.sort_small_by_key(|(actor, _)| {
         std::cmp::Reverse((*actor == own.actor, actor.boot, actor.stint, actor.node))
     });
     entries.truncate(ACTORS_MAX);

@@ -14,7 +14,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
 use quorate_base::ring::{Layout, LayoutAssignment, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall};
 
 use super::message::{RepairOperation, RepairReply};
 use super::service::{Repair, unexpected};
@@ -53,7 +53,7 @@ impl Repair {
         let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
         sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
         // Try nodes that appear to be down last, because their requests are slow to fail.
-        sources.sort_by_key(|source| !self.is_up(*source));
+        sources.sort_small_by_key(|source| !self.is_up(*source));
         for source in sources {
             if has_enough_sources(&assignments, &merged, local) {
                 break;

@@ -62,7 +62,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::{Epoch, Partition};
-use quorate_base::types::{NodeId, invariant};
+use quorate_base::types::{NodeId, SortSmall, SortedMap, invariant};
 
 use super::bucket_view::SloppyBuckets;
 use super::message::{RepairOperation, RepairReply};
@@ -74,7 +74,7 @@ use super::service::{PartitionScope, Repair, unavailable, unexpected};
 pub(super) struct FenceState {
     /// The latest fence that each member has confirmed, and the epoch of those confirmations. In
     /// another epoch, the same partition number may stand for other keys.
-    confirmed: BTreeMap<Partition, (Epoch, BTreeMap<NodeId, HybridTime>)>,
+    confirmed: BTreeMap<Partition, (Epoch, SortedMap<NodeId, HybridTime>)>,
     /// The reason why a partition's last purge left tombstones behind, and the time at which that
     /// report expires. Reports expire because another node may take over the partition.
     blocked: BTreeMap<Partition, (String, Monotonic)>,
@@ -94,7 +94,7 @@ impl FenceState {
             true => (*member, fence),
             false => (*member, earlier.get(member).copied().unwrap_or_default()),
         };
-        let confirmed: BTreeMap<NodeId, HybridTime> = members.iter().map(latest).collect();
+        let confirmed: SortedMap<NodeId, HybridTime> = members.iter().map(latest).collect();
         let horizon = confirmed.values().copied().fold(fence, HybridTime::min);
         self.confirmed.insert(partition, (epoch, confirmed));
         horizon
@@ -268,7 +268,7 @@ impl Repair {
             format!("node {} is down or cannot write, and may hold hints", peers.name_of(*node))
         });
         let mut responses = FenceResponses { confirming: Vec::new(), obstacle };
-        first.sort_by_key(|member| self.context().peer_clock_lead(*member));
+        first.sort_small_by_key(|member| self.context().peer_clock_lead(*member));
         let rest = first.split_off(first.len().min(1));
         for group in [&first[..], &rest[..], &[me][..]] {
             let fencing = group.iter().map(|member| self.fence_at(scope, *member, fence));

@@ -17,7 +17,7 @@ use crate::tables::replica::replica_set::ReplicaSet;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
 use quorate_base::ring::{Layout, LayoutVersion, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::inventory::{Inventory, NodeReport, PartitionRedundancy};
 use super::message::{OperatorCommand, RepairOperation, RepairReply};
@@ -385,7 +385,7 @@ impl Repair {
 #[derive(Default)]
 struct ObservedState {
     announced: bool,
-    up: BTreeMap<NodeId, bool>,
+    up: SortedMap<NodeId, bool>,
     /// The layout version and the highest replication factor for which the verifications were last
     /// checked.
     checked: Option<(LayoutVersion, usize)>,

@@ -11,6 +11,7 @@ use crate::tables::replica::table::TableId;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, probe};
 use quorate_base::ring::{LayoutVersion, Partition};
+use quorate_base::types::SortSmall;
 
 use super::service::{PartitionScope, Repair, unavailable};
 use super::tree_summary::TreeSummary;
@@ -59,7 +60,7 @@ impl Repair {
             self.rows().barrier().await?;
         }
         // A new range cannot be widened until its leaves are valid.
-        due.sort_by_key(|(partition, _)| !partition.is_range());
+        due.sort_small_by_key(|(partition, _)| !partition.is_range());
         for batch in due.chunks(PARTITIONS_PER_COMMIT) {
             for (partition, _) in batch {
                 self.recompute_leaves(*partition, &TableId::SHARDED).await?;

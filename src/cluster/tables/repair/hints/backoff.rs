@@ -1,12 +1,11 @@
 //! Backoff for hint delivery. It keeps this node from resending all rows every second to a replica
 //! that rejects some of them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::membership::Liveness;
 use quorate_base::env::Monotonic;
-use quorate_base::types::{ExponentialBackoff, NodeId};
+use quorate_base::types::{ExponentialBackoff, NodeId, SortedMap};
 
 /// The delays after consecutive incomplete passes.
 const BACKOFF: ExponentialBackoff =
@@ -36,9 +35,9 @@ struct Attempts {
 /// The delivery attempts for each target replica. An entry is removed after a complete pass.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryBackoff {
-    by_target: BTreeMap<NodeId, Attempts>,
+    by_target: SortedMap<NodeId, Attempts>,
     /// The last observed liveness of each target.
-    last_liveness: BTreeMap<NodeId, Liveness>,
+    last_liveness: SortedMap<NodeId, Liveness>,
 }
 
 impl DeliveryBackoff {
