@@ -561,3 +561,8 @@ pub mod object_health {
         OBJECT_HEALTH_SERVICE, ObjectMonitor, ShardTally, Tally,
     };
 }
+
+/// Exports of [`quorate_cli`].
+pub mod cli {
+    pub use quorate_cli::run;
+}

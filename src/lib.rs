@@ -1,8 +1,8 @@
 //! Quorate: a leaderless, Dynamo-style key-value and blob store with an Amazon S3 API.
 //!
 //! Most users run the `quorate` binary and never use this library. Contributors should start with
-//! `ARCHITECTURE.md`. This crate contains the command line, and is the facade of the internal
-//! `quorate-*` crates. Only `quorate::` paths stay compatible across releases.
+//! `ARCHITECTURE.md`. This crate is the facade of the internal `quorate-*` crates. Only `quorate::`
+//! paths stay compatible across releases.
 //!
 //! # Public API
 //! - [`node`] loads a configuration and runs a node inside another program.
@@ -18,13 +18,12 @@
 //! An exported item that is renamed keeps its former path as a hidden alias in `src/aliases.rs`.
 
 mod aliases;
-pub mod cli;
 mod facade;
 
 pub use crate::facade::{
-    admin, blob, bucket_replication, catalog, causality, cipher, client, codec, consensus, console,
-    env, events, http, import, kv, membership, merkle, net, node, object_health, reconfiguration,
-    registry, replication, ring, s3, sites, store, topology, types,
+    admin, blob, bucket_replication, catalog, causality, cipher, cli, client, codec, consensus,
+    console, env, events, http, import, kv, membership, merkle, net, node, object_health,
+    reconfiguration, registry, replication, ring, s3, sites, store, topology, types,
 };
 
 #[doc(hidden)]

@@ -50,9 +50,11 @@ const LAYERS: &[(&str, u32)] = &[
     ("admin/admin_api", 10),
     ("admin/console", 10),
     ("node", 11),
-    ("cli", 12),
-    ("main.rs", 13),
-    ("sync/compat", 13),
+    ("salvage", 12),
+    ("supervisor", 12),
+    ("cli", 13),
+    ("main.rs", 14),
+    ("sync/compat", 14),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -61,7 +63,7 @@ const LAYERS: &[(&str, u32)] = &[
 /// may not use any sublayer. The rule covers imports and method calls. The directory's `mod.rs` is
 /// exempt, because it re-exports the sublayers.
 const SUBLAYERS: &[(&str, &[&str])] = &[
-    ("cluster/tables", &["replica", "quorum", "paxos", "repair"]),
+    ("cluster/tables", &["replica", "quorum", "paxos", "repair", "compat"]),
     (
         "catalog",
         &[
@@ -128,6 +130,8 @@ const IO_MODULES: &[&str] = &[
     "network/http/",
     "network/client/",
     "node/",
+    "salvage/",
+    "supervisor/",
     "cli/",
     "main.rs",
 ];
@@ -673,8 +677,15 @@ const DELETING_MODULES: &[&str] = &[
 /// The calls that return a time that may not be confirmed.
 const UNCONFIRMED_TIMES: &[&str] = &[".wall()", ".time_of_day()", "self.now()", ".kv().now()"];
 /// The modules that may name the system clock, because they store no date from it.
-const SYSTEM_CLOCK_MODULES: &[&str] =
-    &["base/env/", "cli/", "facade.rs", "node/serve.rs", "store/page_cache.rs"];
+const SYSTEM_CLOCK_MODULES: &[&str] = &[
+    "base/env/",
+    "cli/",
+    "facade.rs",
+    "node/serve.rs",
+    "salvage/",
+    "store/page_cache.rs",
+    "supervisor/",
+];
 
 /// Requires cluster time inside a node, and confirmed time for deletions.
 fn time_sources(source: &Source) -> Vec<String> {

@@ -10,7 +10,7 @@ use http::Uri;
 use quorate_network::client::Trust;
 
 use super::client::AdminClient;
-use super::config_source::{ConfigSource, local_url};
+use super::local_node::{ConfigArgs, local_url};
 use super::report::Report;
 
 /// Timeout of the probe. Orchestrators retry soon, and by default they do not wait longer than
@@ -21,7 +21,7 @@ const READY_PATH: &str = "/health/ready";
 #[derive(Args, Debug)]
 pub(super) struct HealthArgs {
     #[command(flatten)]
-    source: ConfigSource,
+    config: ConfigArgs,
     /// URL of a node's admin or S3 port [default: --admin-url, or else the local node]
     #[arg(long, value_name = "URL")]
     url: Option<String>,
@@ -35,7 +35,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let url = match args.url.or(admin) {
         Some(url) => url,
-        None => local_url(args.source.read(std::env::vars_os())?.admin.listen),
+        None => local_url(args.config.source().read(std::env::vars_os())?.admin.listen),
     };
     let (base, path) = split_url(&url);
     let client = AdminClient::with_trust(&base, None, trust)?.with_timeout(PROBE_TIMEOUT);

@@ -362,7 +362,7 @@ fn history(layout: &LayoutInfo) -> String {
 #[cfg(test)]
 mod tests {
     use super::{describe_outcome, history, next_command, render, render_plan};
-    use crate::cli::report::Exit;
+    use crate::report::Exit;
     use quorate_base::types::{ByteCount, NodeId, Zone};
     use quorate_topology::{
         CommitInfo, LayoutInfo, MemberInfo, MemberPlan, PlanPreview, PlanReport, StagedInfo,

@@ -50,6 +50,11 @@ impl Write for QueuedStderr {
     }
 }
 
+/// Queues one line, which must end with a line break.
+pub(super) fn write_line(line: &str) {
+    drop(QueuedStderr.write_all(line.as_bytes()));
+}
+
 /// A guard that waits briefly for the queued lines when it is dropped.
 pub(super) struct FlushGuard(());
 

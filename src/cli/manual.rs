@@ -42,7 +42,7 @@ mod tests {
     use clap_complete::Shell;
 
     use super::{CompletionsArgs, ManualArgs, completions, write};
-    use crate::cli::Cli;
+    use crate::Cli;
 
     #[test]
     fn every_command_has_a_man_page_and_completions() {

@@ -9,8 +9,7 @@ use clap::Args;
 
 use quorate_base::env::log;
 use quorate_node::config::MIGRATION_GUIDE;
-
-use super::config_source::ConfigSource;
+use quorate_supervisor::ConfigSource;
 
 /// MinIO's flags that may precede `server`.
 const GLOBAL_SWITCHES: [&str; 5] = ["--quiet", "--anonymous", "--json", "--compat", "--no-compat"];

@@ -25,20 +25,22 @@ use quorate_node::config::{
 use quorate_node::supervision::Supervision;
 use quorate_node::{EmptyDirectory, Reloader, ServeOptions, StopSignals};
 use quorate_store::raise_descriptor_limit;
+use quorate_supervisor::{
+    Deployment, ERROR_PREFIX, EventLoop, ExistingNode, Link, NodeOptions, Ports, ResolvedConfig,
+    ServerPlan, relevant_variables,
+};
 
-use super::config::relevant_variables;
-use super::config_source::{ConfigSource, Deployment, ResolvedConfig, local_url, shell_exports};
+use super::local_node::{ConfigArgs, local_url, shell_exports};
 use super::log_queue::{self, QueuedStderr};
 use super::minio::MinioFlags;
 use super::report::{Exit, Report};
-use super::supervisor::{EventLoop, ExistingNode, Link, NodeOptions, Ports, ServerPlan};
 use super::terminal::EscapedFields;
 use super::value_parsers;
 
 #[derive(Args, Debug)]
 pub(super) struct ServerArgs {
     #[command(flatten)]
-    source: ConfigSource,
+    config: ConfigArgs,
     /// Data directory (same as --data DIR), or several disks across which data is stored
     /// redundantly, such as `/mnt/d{1...4}` or `http://host{1...3}/mnt/d{1...4}`
     #[arg(value_name = "DIR")]
@@ -63,13 +65,13 @@ pub(super) struct ServerArgs {
 
 impl ServerArgs {
     fn node_options(&self) -> anyhow::Result<NodeOptions> {
-        if self.source.has_data() && !self.folders.is_empty() {
+        if self.config.data.is_some() && !self.folders.is_empty() {
             bail!(
                 "the data directory was specified twice; use either --data or the positional \
                  argument"
             );
         }
-        let source = self.minio.apply(self.source.clone().with_data(self.folders.clone()))?;
+        let source = self.minio.apply(self.config.source().with_data(self.folders.clone()))?;
         Ok(NodeOptions { source, rebuild: self.rebuild, upgrade_hold: self.upgrade_hold })
     }
 
@@ -120,7 +122,7 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let _flush = log_queue::start().context("cannot start the log thread")?;
     // A direct write to a blocked stderr would keep a failed node from exiting.
     launch(args).or_else(|error| {
-        QueuedStderr.write_all(format!("error: {}\n", with_causes(error.as_ref())).as_bytes())?;
+        log_queue::write_line(&format!("{ERROR_PREFIX}{}\n", with_causes(error.as_ref())));
         Ok(Report::text("").exit(Exit::Failed))
     })
 }
@@ -183,11 +185,12 @@ async fn supervise(args: &ServerArgs, plan: ServerPlan) -> anyhow::Result<()> {
     let is_dev = plan.resolved.fileless == Some(FilelessMode::Dev);
     let tasks: Arc<dyn Tasks> = Arc::new(TokioTasks::current());
     let (ports, (ready, is_ready)) = (Ports::bind(&plan)?, oneshot::channel());
-    let server = EventLoop::new(plan, ports, options, Arc::clone(&tasks), ready)?;
+    let server =
+        EventLoop::new(plan, ports, options, Arc::clone(&tasks), log_queue::write_line, ready)?;
     tokio::select! {
         biased;
         Some(()) = hangup.recv(), if is_dev => Ok(()),
-        result = Box::pin(server.run(stop, reloads)) => result,
+        result = server.run(stop, reloads) => result,
         failed = message.print_when_ready(is_ready, &tasks) => failed.map(|never| match never {}),
     }
 }

@@ -8,8 +8,8 @@ use anyhow::bail;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 
-use crate::cli::endpoints::EndpointPool;
-use crate::cli::signing::SigningArgs;
+use crate::endpoints::EndpointPool;
+use crate::signing::SigningArgs;
 use quorate_base::env::{Clock, OsClock, timeout_at};
 use quorate_network::client::{
     Client, ClientRequest, Condition, Endpoint, HttpResponse, TransportError, target,

@@ -5,7 +5,7 @@ use http::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::cli::bucket::KvModeArg;
+use crate::bucket::KvModeArg;
 use quorate_network::client::{ClientRequest, HttpResponse, target};
 
 use super::client::{BenchClient, Failure, Transferred};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::table::Table;
+use crate::table::Table;
 use quorate_base::types::ByteCount;
 
 use super::load::RunResults;

@@ -16,8 +16,8 @@ use tempfile::NamedTempFile;
 use tokio::sync::Semaphore;
 
 use super::{BenchArgs, run};
-use crate::cli::OutputFormat;
-use crate::cli::report::Exit;
+use crate::OutputFormat;
+use crate::report::Exit;
 use quorate_base::env::{OsClock, TokioTasks};
 use quorate_network::http::{Environment, Limits, Listener, Server};
 

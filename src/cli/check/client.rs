@@ -9,8 +9,8 @@ use anyhow::bail;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
 
-use crate::cli::endpoints::EndpointPool;
-use crate::cli::signing::SigningArgs;
+use crate::endpoints::EndpointPool;
+use crate::signing::SigningArgs;
 use quorate_base::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
 use quorate_base::types::ExponentialBackoff;
 use quorate_network::client::{

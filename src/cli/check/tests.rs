@@ -17,8 +17,8 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::{CheckCommand, run};
-use crate::cli::OutputFormat;
-use crate::cli::report::Exit;
+use crate::OutputFormat;
+use crate::report::Exit;
 use quorate_base::env::{Clock, OsClock, TokioTasks};
 use quorate_network::http::{Environment, Limits, Listener, Server};
 

@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_time};
+use crate::report::Report;
+use crate::table::{Table, format_time};
 use quorate_admin::admin_api::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, CreateAccessKeyRequest, DeleteQuery,
     Endpoint, Query, SetAccessKeyRequest, endpoints,
@@ -20,7 +20,7 @@ use super::document::read_policy;
 use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum AccessKeyCommand {
+pub(crate) enum AccessKeyCommand {
     /// Create an access key and print its secret, which is shown only once
     Create {
         /// User name
@@ -81,7 +81,7 @@ pub(in crate::cli) enum AccessKeyCommand {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct SettingsArgs {
+pub(crate) struct SettingsArgs {
     /// Expiry: a duration from now such as 30d, a time such as 2030-01-31T12:00:00Z, or never
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
     expires: Option<Expiry>,

@@ -10,7 +10,7 @@ use super::document::read_policy;
 use super::{printable, render_document};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum BindingCommand {
+pub(crate) enum BindingCommand {
     /// Attach managed policies
     Attach {
         /// Name of the user, group or role

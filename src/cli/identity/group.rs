@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_time};
+use crate::report::Report;
+use crate::table::{Table, format_time};
 use quorate_admin::admin_api::{
     CreateGroupRequest, DeleteQuery, Endpoint, GroupInfo, Query, SetGroupRequest, endpoints,
 };
@@ -12,7 +12,7 @@ use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::{AccountClient, Force, Resource, printable, render_fields};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// Create a group
     Create {
         /// Group name

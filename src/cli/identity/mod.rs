@@ -209,7 +209,7 @@ mod tests {
     use clap::Parser;
 
     use super::{render_document, render_fields};
-    use crate::cli::Cli;
+    use crate::Cli;
 
     #[test]
     fn documented_commands_parse() {

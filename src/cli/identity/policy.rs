@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::Subcommand;
 
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_time};
+use crate::report::Report;
+use crate::table::{Table, format_time};
 use quorate_admin::admin_api::{
     CreatePolicyRequest, DeleteQuery, Endpoint, PolicyInfo, PolicyVersionInfo, Query,
     SetPolicyRequest, endpoints,
@@ -14,10 +14,10 @@ use quorate_admin::admin_api::{
 
 use super::document::read_policy;
 use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
-use crate::cli::terminal::escape_json;
+use crate::terminal::escape_json;
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum PolicyCommand {
+pub(crate) enum PolicyCommand {
     /// Create a managed policy from a file
     Create {
         /// Policy name

@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_time};
+use crate::report::Report;
+use crate::table::{Table, format_time};
 use quorate_admin::admin_api::{
     CreateProviderRequest, DeleteQuery, Endpoint, ProviderInfo, Query, SetProviderRequest,
     endpoints,
@@ -12,7 +12,7 @@ use quorate_admin::admin_api::{
 use super::{AccountClient, Force, Resource, printable, render_fields};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum ProviderCommand {
+pub(crate) enum ProviderCommand {
     /// Register a provider, so that trust policies can refer to it
     Add {
         /// Issuer URL, exactly as it appears in the iss claim of tokens

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_duration, format_time};
+use crate::report::Report;
+use crate::table::{Table, format_duration, format_time};
 use quorate_admin::admin_api::{
     CreateRoleRequest, DeleteQuery, Endpoint, Query, RoleInfo, SetRoleRequest, endpoints,
 };
@@ -17,7 +17,7 @@ use super::provider::{self, ProviderCommand};
 use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum RoleCommand {
+pub(crate) enum RoleCommand {
     /// Create a role
     Create {
         /// Role name

@@ -2,13 +2,13 @@
 
 use clap::Subcommand;
 
-use crate::cli::report::Report;
+use crate::report::Report;
 use quorate_admin::admin_api::{RevokeSessionsRequest, SessionsRevoked, endpoints};
 
 use super::{AccountClient, printable};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum SessionCommand {
+pub(crate) enum SessionCommand {
     /// Invalidate the temporary credentials of a person or of the whole account
     #[command(group = clap::ArgGroup::new("sessions").required(true))]
     Revoke {

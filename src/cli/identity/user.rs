@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_time};
+use crate::report::Report;
+use crate::table::{Table, format_time};
 use quorate_admin::admin_api::{
     AccessKeyInfo, CreateUserRequest, DeleteQuery, Endpoint, Query, SetUserRequest, UserInfo,
     endpoints,
@@ -14,7 +14,7 @@ use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::{AccountClient, Force, Resource, printable, render_fields};
 
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum UserCommand {
+pub(crate) enum UserCommand {
     /// Create a user, who has no permissions until a policy allows them
     Create {
         /// User name

@@ -9,10 +9,10 @@ use clap::Args;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 
-use crate::cli::client::{transport_error, unknown_outcome_note};
-use crate::cli::endpoints::EndpointPool;
-use crate::cli::signing::SigningArgs;
-use crate::cli::value_parsers;
+use crate::client::{transport_error, unknown_outcome_note};
+use crate::endpoints::EndpointPool;
+use crate::signing::SigningArgs;
+use crate::value_parsers;
 use quorate_base::env::OsClock;
 use quorate_network::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
 

@@ -15,8 +15,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::cli::OutputFormat;
-use crate::cli::report::Report;
+use crate::OutputFormat;
+use crate::report::Report;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_cluster::tables::Level;
@@ -32,7 +32,7 @@ const BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_millis(50), Duration::from_millis(3_200));
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ExportArgs {
+pub(crate) struct ExportArgs {
     /// Bucket name
     bucket: String,
     /// Export only keys that start with this prefix

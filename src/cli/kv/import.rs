@@ -18,8 +18,8 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::cli::OutputFormat;
-use crate::cli::report::{Exit, Report};
+use crate::OutputFormat;
+use crate::report::{Exit, Report};
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::counted;
 use quorate_registry::settings::KvMode;
@@ -34,7 +34,7 @@ const BATCH_KEYS_MAX: usize = 250;
 const BATCH_BYTES: usize = 768 << 10;
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// Name of an existing bucket
     bucket: String,
     /// Read the records from this file [default: stdin]

@@ -464,7 +464,7 @@ mod tests {
         Entry, KeyArgs, ListArgs, Page, Values, escape, preview, render, render_siblings,
         shell_quote, written_at,
     };
-    use crate::cli::kv::documents::Value;
+    use crate::kv::documents::Value;
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use clap::{Args as _, Command, FromArgMatches as _};

@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cli::OutputFormat;
-use crate::cli::bucket::KvModeArg;
-use crate::cli::report::{Exit, Report};
-use crate::cli::table::Table;
+use crate::OutputFormat;
+use crate::bucket::KvModeArg;
+use crate::report::{Exit, Report};
+use crate::table::Table;
 use quorate_base::types::counted;
 use quorate_cluster::tables::Level;
 use quorate_network::client::{HttpResponse, KvPrecondition};
@@ -22,14 +22,14 @@ use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient, KvRequest};
 use super::{KeyArgs, Page, Pairs, WriteArgs, level_query, preview, read_value};
-use crate::cli::terminal::escape;
+use crate::terminal::escape;
 
 /// The number of keys that the preview of a prefix deletion names.
 const PREVIEW_KEYS: usize = 10;
 
 /// The flags that make a read conditional or let it wait.
 #[derive(Args, Debug, Default)]
-pub(in crate::cli) struct WaitArgs {
+pub(crate) struct WaitArgs {
     /// Wait up to this many seconds (at most 300) until the result differs from --if-none-match, or
     /// without that flag, until a key exists
     #[arg(long, value_name = "SECONDS")]
@@ -57,7 +57,7 @@ impl WaitArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct MemberArgs {
+pub(crate) struct MemberArgs {
     #[command(flatten)]
     pub(super) key: KeyArgs,
     /// Members of the set
@@ -68,7 +68,7 @@ pub(in crate::cli) struct MemberArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct DeleteArgs {
+pub(crate) struct DeleteArgs {
     /// Bucket name
     bucket: String,
     /// Key name
@@ -97,7 +97,7 @@ pub(in crate::cli) struct DeleteArgs {
 
 /// The flags of an update of a counter or a set.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct UpdateArgs {
+pub(crate) struct UpdateArgs {
     /// Seconds after which the key expires [default: the key keeps its expiry time]
     #[arg(long, value_name = "SECONDS")]
     ttl: Option<u64>,
@@ -106,7 +106,7 @@ pub(in crate::cli) struct UpdateArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct BatchArgs {
+pub(crate) struct BatchArgs {
     /// Bucket name
     bucket: String,
     /// Read the JSON document with the operations from this file [default: stdin]
@@ -120,7 +120,7 @@ pub(in crate::cli) struct BatchArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct CreateBucketArgs {
+pub(crate) struct CreateBucketArgs {
     /// Bucket name
     bucket: String,
     /// Handling of concurrent writes, which cannot be changed later

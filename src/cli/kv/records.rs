@@ -15,7 +15,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The type of a value that merges by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::cli) enum MergedType {
+pub(crate) enum MergedType {
     Counter,
     Set,
 }
@@ -23,33 +23,33 @@ pub(in crate::cli) enum MergedType {
 /// One key. It has either `values`, or `type` and `value`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::cli) struct Record {
-    pub(in crate::cli) key: String,
+pub(crate) struct Record {
+    pub(crate) key: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) values: Vec<Sibling>,
+    pub(crate) values: Vec<Sibling>,
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) merged_type: Option<MergedType>,
+    pub(crate) merged_type: Option<MergedType>,
     /// The number of a counter, or the members of a set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) value: Option<Json>,
+    pub(crate) value: Option<Json>,
     /// The expiry time of a counter or a set, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) expires: Option<u64>,
+    pub(crate) expires: Option<u64>,
 }
 
 /// One of the concurrent values of a key.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::cli) struct Sibling {
+pub(crate) struct Sibling {
     /// The bytes, encoded as Base64. They are JSON if the sibling has a type.
-    pub(in crate::cli) value: String,
+    pub(crate) value: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) content_type: Option<String>,
+    pub(crate) content_type: Option<String>,
     /// The expiry time, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) expires: Option<u64>,
+    pub(crate) expires: Option<u64>,
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) merged_type: Option<MergedType>,
+    pub(crate) merged_type: Option<MergedType>,
 }
 
 /// One write that restores a part of a record.

@@ -105,7 +105,7 @@ pub(super) fn local_offset(time: i64) -> Option<i64> {
 mod tests {
     use time::macros::datetime;
 
-    use crate::cli::table::format_time;
+    use crate::table::format_time;
 
     /// Parses `text` in Berlin, shortly after midnight on the day after the end of summer time.
     fn parse(text: &str) -> anyhow::Result<String> {

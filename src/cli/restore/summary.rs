@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::cli::terminal::escape;
+use crate::terminal::escape;
 use quorate_base::types::{ByteCount, counted};
 
 /// The maximum number of changes, and of failures, that a summary lists.

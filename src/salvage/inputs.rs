@@ -11,7 +11,6 @@ use rustix::io::Errno;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::cli::supervisor::expand;
 use quorate_base::types::DiskId;
 use quorate_cluster::membership::{IDENTITY_FILE, Identity};
 use quorate_store::OfflineSegments;
@@ -46,7 +45,7 @@ struct DiskLabel {
 
 /// The contents of the given directories, which stay locked until this value is dropped.
 #[derive(Default)]
-pub(super) struct Inputs {
+pub struct Inputs {
     pub(super) stores: Vec<StoreDirectory>,
     pub(super) segments: Vec<SegmentDirectory>,
     /// The canonical paths of all searched directories.
@@ -67,21 +66,18 @@ fn is_store(names: &BTreeSet<String>) -> bool {
 }
 
 impl Inputs {
-    /// Searches and locks the directories. An unreadable one is skipped, because its disk may be dead.
-    pub(super) fn find(patterns: &[String], ledger: &mut Ledger) -> anyhow::Result<Self> {
-        let mut inputs = Self::default();
-        for pattern in patterns {
-            for directory in expand(pattern)? {
-                inputs.search(&std::path::absolute(directory)?, 0, ledger)?;
-            }
-        }
-        if inputs.stores.is_empty() && inputs.segments.is_empty() {
-            bail!(
-                "found no metadata and no segments in {}; name the data directories and disks of the nodes",
-                patterns.join(", ")
-            );
-        }
-        Ok(inputs)
+    /// Searches and locks a directory. An unreadable one is skipped, because its disk may be dead.
+    ///
+    /// # Errors
+    /// Returns an error if a node is running on the directory.
+    pub fn include(&mut self, directory: &Path, ledger: &mut Ledger) -> anyhow::Result<()> {
+        self.search(&std::path::absolute(directory)?, 0, ledger)
+    }
+
+    /// Returns whether the directories hold neither metadata nor segments.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.stores.is_empty() && self.segments.is_empty()
     }
 
     fn search(&mut self, path: &Path, depth: usize, ledger: &mut Ledger) -> anyhow::Result<()> {

@@ -8,11 +8,8 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::Args;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cli::config::relevant_variables;
-use crate::cli::value_parsers;
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::OsClock;
 use quorate_base::types::{BucketId, Key};
@@ -31,21 +28,16 @@ const VAULT_KEYS_MAX: usize = 16_384;
 /// The remedy for a cluster key that no known secret decrypts.
 pub(super) const SECRET_REMEDY: &str = "pass the cluster secret with --secret-file or --config";
 
-#[derive(Args, Debug)]
-pub(super) struct KeyArgs {
-    /// Configuration file from which to take the cluster secrets and the Vault settings
-    #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", value_parser = value_parsers::path)]
-    config: Option<PathBuf>,
-    /// File with a current or former cluster secret; can be repeated [default: the secrets in the
-    /// directories, the configuration and QUORATE_CLUSTER__SECRET]
-    #[arg(long, value_name = "FILE")]
-    secret_file: Vec<PathBuf>,
-    /// File with one SSE-C key of 32 bytes, or with one Base64 key on each line; can be repeated
-    #[arg(long, value_name = "FILE")]
-    customer_key_file: Vec<PathBuf>,
+/// The files in which the operator supplies keys.
+pub struct KeyFiles<'a> {
+    /// The files with one current or former cluster secret each.
+    pub secrets: &'a [PathBuf],
+    /// The files with one SSE-C key of 32 bytes, or with one Base64 key on each line.
+    pub customer_keys: &'a [PathBuf],
 }
 
-pub(super) struct Keys {
+/// The keys with which a run decrypts data.
+pub struct Keys {
     secrets: Vec<SecretBox>,
     cluster: Vec<NamedKey>,
     customers: Vec<WrappingKey>,
@@ -71,13 +63,16 @@ fn parse_customer_keys(bytes: &[u8]) -> Option<Vec<WrappingKey>> {
 }
 
 impl Keys {
-    pub(super) fn new(
-        args: &KeyArgs,
+    /// Collects the keys from the configuration, the files and the input directories.
+    ///
+    /// # Errors
+    /// Returns an error if a file is unreadable or invalid, or if the Vault settings are invalid.
+    pub fn new(
+        config: &Config,
+        files: &KeyFiles<'_>,
         inputs: &Inputs,
         ledger: &mut Ledger,
     ) -> anyhow::Result<Self> {
-        let variables = relevant_variables(std::env::vars_os())?;
-        let config = Config::load(args.config.as_deref(), variables)?;
         let configured = config.cluster.secret.iter().chain(&config.cluster.previous_secret);
         let mut texts: BTreeSet<String> = configured.map(|it| it.reveal().to_owned()).collect();
         for directory in &inputs.directories {
@@ -87,14 +82,14 @@ impl Keys {
             }
         }
         let mut secrets: Vec<_> = texts.iter().filter_map(|text| cipher_of_secret(text)).collect();
-        for file in &args.secret_file {
+        for file in files.secrets {
             let cipher = cipher_of_secret(&String::from_utf8_lossy(&read(file)?));
             secrets.push(
                 cipher.with_context(|| format!("the secret in {} is too short", file.display()))?,
             );
         }
         let mut customers = Vec::new();
-        for file in &args.customer_key_file {
+        for file in files.customer_keys {
             let invalid = || {
                 format!("{} must contain 32 bytes, or one Base64 key on each line", file.display())
             };

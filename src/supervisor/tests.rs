@@ -9,10 +9,9 @@ use quorate_node::config::Config;
 use super::directory::{claim, initialize, inspect, prepare_for_node, update};
 use super::inventory::Inventory;
 use super::label::Stage;
-use super::process::labelled;
-use super::volumes::{Volumes, expand};
-use super::{ExistingNode, ServerPlan, mounts};
-use crate::cli::config_source::ConfigSource;
+use super::process::{ERROR_PREFIX, forward_log, labelled};
+use super::volumes::{Volumes, expand, names_server};
+use super::{ConfigSource, ExistingNode, ServerPlan, mounts};
 
 fn plan(root: &Path) -> ServerPlan {
     let mut loaded = Config::default();
@@ -35,7 +34,7 @@ fn absences(inventory: &Inventory) -> Vec<Option<ServerDiskState>> {
 #[test]
 fn ranges_are_expanded_and_bounded() {
     assert_eq!(expand("/{a...b}/{09...10}x").unwrap(), ["/a/09x", "/a/10x", "/b/09x", "/b/10x"]);
-    assert!(!super::names_server(&["a...b".to_owned()]));
+    assert!(!names_server(&["a...b".to_owned()]));
     for invalid in ["/d{4...1}", "/d{1..4}", "/d{1...4", "/{1...99}{1...99}"] {
         assert!(expand(invalid).is_err(), "{invalid}");
     }
@@ -145,4 +144,11 @@ fn log_lines_keep_their_format() {
     assert_eq!(labelled(r#"{"a":1}"#, "/d\"").unwrap(), "{\"disk\":\"/d\\\"\",\"a\":1}\n");
     assert_eq!(labelled("12:00Z  INFO a", "/d").unwrap(), "12:00Z [/d]  INFO a\n");
     assert_eq!(labelled("error: no space", "/d"), None);
+}
+
+#[test]
+fn the_last_error_of_a_node_is_the_cause_of_its_exit() {
+    let stderr = format!("{ERROR_PREFIX}first\n{ERROR_PREFIX}no space\n12:00Z  INFO stopped\n");
+
+    assert_eq!(forward_log(stderr.as_bytes(), "/d", |_| {}), "no space");
 }

@@ -34,13 +34,17 @@ pub(super) fn is_administrative(listener: &str) -> bool {
 }
 
 /// All HTTP and HTTPS ports of a server.
-pub(crate) struct Ports {
+pub struct Ports {
     pub(super) inherited: Vec<InheritedPort>,
     sockets: Vec<Socket>,
 }
 
 impl Ports {
-    pub(crate) fn bind(plan: &ServerPlan) -> anyhow::Result<Self> {
+    /// Listens on all HTTP and HTTPS ports of the configuration.
+    ///
+    /// # Errors
+    /// Returns an error if a port is in use or cannot be bound.
+    pub fn bind(plan: &ServerPlan) -> anyhow::Result<Self> {
         let mut ports = Self { inherited: Vec::new(), sockets: Vec::new() };
         let shared = SOCKETS_MIN.next_multiple_of(plan.record.active().count().max(1));
         for (key, address) in plan.resolved.config.http_ports() {

@@ -1,6 +1,6 @@
 //! The process of one disk's node, and the forwarding of its log.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -18,7 +18,6 @@ use quorate_node::supervision::{Fitness, NodeCondition};
 use super::event_loop::Event;
 use super::label::DiskEntry;
 use super::protocol::{Start, ToNode, View, connect};
-use crate::cli::log_queue::QueuedStderr;
 
 /// The running executable, even after an upgrade has replaced its file.
 const OWN_EXECUTABLE: &str = "/proc/self/exe";
@@ -27,6 +26,11 @@ const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 /// The time without a heartbeat after which a node receives no connections.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 const CAUSE_BYTES_MAX: usize = 2_048;
+/// The start of the line on stderr with which a node reports why it exits.
+pub const ERROR_PREFIX: &str = "error: ";
+
+/// A function that adds one complete line to the server's log, and never blocks.
+pub type LogWriter = fn(&str);
 
 /// A running node.
 pub(super) struct NodeProcess {
@@ -54,13 +58,15 @@ impl NodeProcess {
         nodes: usize,
         tasks: &dyn Tasks,
         events: mpsc::Sender<Event>,
+        write_log: LogWriter,
     ) -> io::Result<Self> {
         let ((ours, theirs), (log_reader, log_writer)) = (UnixStream::pair()?, io::pipe()?);
         let (outbox, mut inbox) = connect(ours, tasks)?;
         drop(outbox.try_send(ToNode::Start(Box::new(start))));
         let label = disk.path.display().to_string();
         let thread = std::thread::Builder::new().name("node log".to_owned());
-        let log = thread.spawn(move || forward_log(BufReader::new(log_reader), &label))?;
+        let log =
+            thread.spawn(move || forward_log(BufReader::new(log_reader), &label, write_log))?;
         let name = std::env::args_os().next().unwrap_or_default();
         let has_proc = Path::new(OWN_EXECUTABLE).exists();
         let child = Command::new(if has_proc { OWN_EXECUTABLE.into() } else { name.clone() })
@@ -135,16 +141,16 @@ fn worker_threads(nodes: usize) -> usize {
     cores.saturating_mul(2).div_ceil(nodes.max(2))
 }
 
-fn forward_log(stderr: impl BufRead, disk: &str) -> String {
+pub(super) fn forward_log(stderr: impl BufRead, disk: &str, write_log: LogWriter) -> String {
     let mut cause = String::new();
     for line in stderr.split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
         if let Some(labelled) = labelled(&line, disk) {
-            drop(QueuedStderr.write_all(labelled.as_bytes()));
+            write_log(&labelled);
             continue;
         }
         log::error!(disk, "{line}");
-        match line.strip_prefix("error: ") {
+        match line.strip_prefix(ERROR_PREFIX) {
             Some(error) => error.clone_into(&mut cause),
             None if (1..CAUSE_BYTES_MAX).contains(&cause.len()) => cause.push_str(&line),
             None => {}

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use quorate_admin::admin_api::{ServerDisk, ServerDiskState, ServerReport};
 use quorate_base::env::{Clock, OsClock, Tasks, blocking, log};
 use quorate_base::types::ExponentialBackoff;
+use quorate_macros::boxed;
 use quorate_node::StopSignals;
 use quorate_node::supervision::Fitness;
 
@@ -23,7 +24,7 @@ use super::inventory::Inventory;
 use super::label::{DiskEntry, Label, Stage};
 use super::peering::Peering;
 use super::ports::Ports;
-use super::process::NodeProcess;
+use super::process::{LogWriter, NodeProcess};
 use super::protocol::{DiskAssignment, Duties, NodeOptions, Start, ToSupervisor, View};
 use super::startup::ServerPlan;
 
@@ -76,7 +77,7 @@ pub(super) struct Slot {
 }
 
 /// A running server.
-pub(crate) struct EventLoop {
+pub struct EventLoop {
     pub(super) inventory: Inventory,
     pub(super) visits: BTreeMap<PathBuf, Visits>,
     pub(super) calls: PendingCalls,
@@ -88,6 +89,7 @@ pub(crate) struct EventLoop {
     inbox: mpsc::Receiver<Event>,
     slots: BTreeMap<u16, Slot>,
     options: NodeOptions,
+    write_log: LogWriter,
     peering: Peering,
     certificate: Option<Certificate>,
     stop_time: Duration,
@@ -104,11 +106,15 @@ pub(crate) struct EventLoop {
 
 impl EventLoop {
     /// Labels the disks if the server is new. `plan` must have passed its check.
-    pub(crate) fn new(
+    ///
+    /// # Errors
+    /// Returns an error if the peer addresses are invalid, or if a disk cannot be labelled.
+    pub fn new(
         mut plan: ServerPlan,
         ports: Ports,
         options: NodeOptions,
         tasks: Arc<dyn Tasks>,
+        write_log: LogWriter,
         ready: oneshot::Sender<()>,
     ) -> anyhow::Result<Self> {
         let peering = plan.peering()?;
@@ -127,6 +133,7 @@ impl EventLoop {
             inbox,
             slots: BTreeMap::new(),
             options,
+            write_log,
             peering,
             certificate,
             last_visit: 0,
@@ -142,7 +149,8 @@ impl EventLoop {
     ///
     /// # Errors
     /// Returns an error if no node can start.
-    pub(crate) async fn run(
+    #[boxed]
+    pub async fn run(
         mut self,
         mut stop: StopSignals,
         mut hangups: tokio::signal::unix::Signal,
@@ -378,7 +386,8 @@ impl EventLoop {
             upgrade_hold: self.options.upgrade_hold,
         };
         let start = Start { options, stage: entry.stage, ports: self.ports.inherited.clone() };
-        NodeProcess::spawn(entry, start, record.active().count(), &*self.tasks, self.events.clone())
+        let nodes = record.active().count();
+        NodeProcess::spawn(entry, start, nodes, &*self.tasks, self.events.clone(), self.write_log)
     }
 
     fn state_of(&self, number: u16, entry: &DiskEntry) -> (ServerDiskState, String) {

@@ -13,13 +13,16 @@ use super::peering::is_own_endpoint;
 const EXPANSION_MAX: usize = 4_096;
 
 /// Returns whether `arguments` describe a server, rather than the data directory of one node.
-pub(crate) fn names_server(arguments: &[String]) -> bool {
+pub(super) fn names_server(arguments: &[String]) -> bool {
     let has_range = |text: &str| text.split_once('{').is_some_and(|(_, rest)| rest.contains("..."));
     arguments.len() > 1 || arguments.iter().any(|it| has_range(it) || it.contains("://"))
 }
 
 /// Expands each range in `pattern`, such as `{1...4}`, `{01...12}` or `{a...d}`.
-pub(crate) fn expand(pattern: &str) -> anyhow::Result<Vec<String>> {
+///
+/// # Errors
+/// Returns an error if a range is invalid, or if the pattern names too many directories.
+pub fn expand(pattern: &str) -> anyhow::Result<Vec<String>> {
     let invalid = || format!("'{pattern}' has an invalid range; write it as in /mnt/d{{1...4}}");
     let (mut expanded, mut rest) = (vec![String::new()], pattern);
     while let Some((before, after)) = rest.split_once('{') {

@@ -1,5 +1,6 @@
 //! The supervisor of a server with several disks. It runs one ordinary node for each disk as a child
-//! process, and holds no cluster logic.
+//! process, and holds no cluster logic. [`ConfigSource`] decides whether a configuration describes
+//! such a server or a single node.
 //!
 //! # Invariants
 //! 1. No disk is special. The label of every disk describes the whole server.
@@ -11,6 +12,7 @@
 //! 5. No node outlives the supervisor, and no secret appears in a node's arguments.
 
 mod calls;
+mod config_source;
 mod directory;
 mod event_loop;
 mod inventory;
@@ -27,10 +29,11 @@ mod volumes;
 #[cfg(test)]
 mod tests;
 
-pub(super) use directory::reject_server_disk;
-pub(super) use event_loop::EventLoop;
-pub(super) use link::Link;
-pub(super) use ports::Ports;
-pub(super) use protocol::{DiskAssignment, NodeOptions};
-pub(super) use startup::{ExistingNode, ServerPlan};
-pub(super) use volumes::{expand, names_server};
+pub use config_source::{ConfigSource, Deployment, ResolvedConfig, relevant_variables};
+pub use event_loop::EventLoop;
+pub use link::Link;
+pub use ports::Ports;
+pub use process::{ERROR_PREFIX, LogWriter};
+pub use protocol::NodeOptions;
+pub use startup::{ExistingNode, ServerPlan};
+pub use volumes::expand;

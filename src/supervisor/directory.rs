@@ -222,7 +222,7 @@ pub(super) fn prepare_for_node(path: &Path, stage: Stage) -> anyhow::Result<()> 
 }
 
 /// Fails if `path` is a disk of a server, which must not run as a separate node.
-pub(crate) fn reject_server_disk(path: &Path) -> anyhow::Result<()> {
+pub(super) fn reject_server_disk(path: &Path) -> anyhow::Result<()> {
     let Some(label) = inspect(path).label.filter(|it| it.server.generation > 0) else {
         return Ok(());
     };

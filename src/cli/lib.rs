@@ -20,7 +20,6 @@ mod client;
 mod cluster;
 mod compression;
 mod config;
-mod config_source;
 mod disk;
 mod encryption;
 mod endpoints;
@@ -35,6 +34,7 @@ mod key;
 mod kv;
 mod layout;
 mod links;
+mod local_node;
 mod log_queue;
 mod loss;
 mod maintenance;
@@ -64,7 +64,6 @@ mod site;
 mod status;
 mod stop_check;
 mod storage;
-mod supervisor;
 mod table;
 mod target;
 mod terminal;
@@ -90,7 +89,7 @@ use quorate_network::client::Trust;
 use quorate_node::config::Secret;
 
 use client::AdminClient;
-use config_source::{ConfigSource, local_url};
+use local_node::{ConfigArgs, local_config, local_url};
 use report::{Exit, Report};
 
 /// A leaderless, Dynamo-style key-value and blob store with an S3-compatible API.
@@ -156,7 +155,7 @@ impl GlobalArgs {
         if let Some(url) = &self.admin_url {
             return Ok(AdminClient::with_trust(url, token, &self.trust())?.printing(self.output));
         }
-        let config = ConfigSource::local_config();
+        let config = local_config();
         let client =
             AdminClient::new(&local_url(config.admin.listen), token.or(config.admin.token))?;
         Ok(client.printing(self.output))
@@ -181,7 +180,7 @@ enum Command {
     /// Print shell exports with the local node's endpoints and credentials
     ///
     /// To load them into the current shell, run: eval "$(quorate env)"
-    Env(ConfigSource),
+    Env(ConfigArgs),
     /// Initialize a new cluster, or export or import its buckets, settings, identities and keys
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -327,7 +326,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
             anyhow::bail!("cannot run this command on the single-threaded client runtime")
         }
         Command::Health(args) => health::run(args, global.admin_url.clone(), &global.trust()).await,
-        Command::Env(source) => source.resolve()?.shell_exports().map(Report::text),
+        Command::Env(args) => local_node::print_exports(&args),
         Command::Cluster(command) => {
             let admin = admin()?.with_timeout(cluster::request_timeout(&command));
             cluster::run(&admin, command, output).await

@@ -16,7 +16,8 @@ use rustix::io::Errno;
 
 use quorate_base::env::{Entropy as _, OsEntropy};
 
-pub(super) const REPORT_FILE: &str = "report.jsonl";
+/// The file in an export that lists every item.
+pub const REPORT_FILE: &str = "report.jsonl";
 /// The file that is written last, so that its presence shows that the export has ended.
 const SUMMARY_FILE: &str = "summary.json";
 /// The name of a file until all its bytes are written.

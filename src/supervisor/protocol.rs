@@ -17,24 +17,27 @@ use quorate_node::config::{Config, GeneratedSettings, HostPort};
 use quorate_node::supervision::{MetricsPage, NodeCondition, SupervisorCall};
 use quorate_registry::settings::StorageClass;
 
+use super::config_source::ConfigSource;
 use super::label::Stage;
 use super::peering::peer_port;
 use super::ports::InheritedPort;
-use crate::cli::config_source::ConfigSource;
 
 const QUEUE_MAX: usize = 64;
 
 /// The options of `quorate server` that a node needs.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct NodeOptions {
-    pub(crate) source: ConfigSource,
-    pub(crate) rebuild: bool,
-    pub(crate) upgrade_hold: bool,
+pub struct NodeOptions {
+    /// The sources from which the node reads and reloads its configuration.
+    pub source: ConfigSource,
+    /// Whether the node rebuilds an empty data directory from the other members.
+    pub rebuild: bool,
+    /// Whether the node keeps the formats of the previous release.
+    pub upgrade_hold: bool,
 }
 
 /// The settings in which the node of one disk differs from its server.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct DiskAssignment {
+pub(super) struct DiskAssignment {
     pub(super) server: String,
     pub(super) node: String,
     pub(super) number: u16,
@@ -45,8 +48,8 @@ pub(crate) struct DiskAssignment {
     pub(super) host: String,
     /// The hosts and ports of the seeds on other servers that are not in `cluster.peers`.
     pub(super) seeds: Vec<(String, u16)>,
-    pub(crate) expect: u32,
-    pub(crate) settings: GeneratedSettings,
+    pub(super) expect: u32,
+    pub(super) settings: GeneratedSettings,
 }
 
 impl fmt::Debug for DiskAssignment {
@@ -58,7 +61,7 @@ impl fmt::Debug for DiskAssignment {
 impl DiskAssignment {
     /// Turns the server's configuration into the node's. `cluster.expect` becomes 0, with which the
     /// node uses a stored secret and never generates one.
-    pub(crate) fn apply(&self, config: &mut Config) -> anyhow::Result<()> {
+    pub(super) fn apply(&self, config: &mut Config) -> anyhow::Result<()> {
         config.divide_among(self.siblings.len() as u64 + 1);
         config.node.server = Some(self.server.clone());
         (config.node.name, config.node.data_dir) = (self.node.clone(), self.path.clone());

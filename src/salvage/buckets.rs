@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
-use clap::Args;
 
 use quorate_base::consensus::majority;
 use quorate_base::ring::ScanRange;
@@ -21,14 +20,12 @@ const UNKNOWN_PREFIX: &str = "unknown_";
 const UNVERIFIED_LOGS: &str = "some metadata logs do not end with a clean shutdown; that is normal after a crash \
      or an earlier release, but a truncated log looks the same and lacks the latest writes and deletions";
 
-#[derive(Args, Debug)]
-pub(super) struct Selection {
-    /// Read only this bucket [default: all buckets]
-    #[arg(long, value_name = "NAME")]
-    bucket: Option<String>,
-    /// Read only keys that start with this prefix
-    #[arg(long, default_value = "", hide_default_value = true)]
-    prefix: String,
+/// The part of the data that a run reads.
+pub struct Selection {
+    /// The name of the only bucket to read, or `None` for all buckets.
+    pub bucket: Option<String>,
+    /// The prefix of the keys to read.
+    pub prefix: String,
 }
 
 /// The bucket of a row.

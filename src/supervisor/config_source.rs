@@ -3,11 +3,9 @@
 //! the same node.
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::path::PathBuf;
 
-use anyhow::bail;
-use clap::Args;
+use anyhow::{anyhow, bail};
 use rustix::process::geteuid;
 use rustix::system::uname;
 use serde::{Deserialize, Serialize};
@@ -15,56 +13,50 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::OsEntropy;
 use quorate_node::config::{
     CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
-    MinioVariables, RootCredential, Secret, StartingUser,
+    MinioVariables, StartingUser, with_minio_env_file,
 };
 
-use super::config::relevant_variables;
-use super::supervisor::{
-    DiskAssignment, ExistingNode, ServerPlan, names_server, reject_server_disk,
-};
-use super::value_parsers;
+use super::directory::reject_server_disk;
+use super::protocol::DiskAssignment;
+use super::startup::{ExistingNode, ServerPlan};
+use super::volumes::names_server;
 
-/// Configuration file of the packaged system service.
-const SERVICE_CONFIG_FILE: &str = "/etc/quorate/quorate.toml";
 /// The name of the environment variable for the data directory, and the value that Quorate's
 /// container image gives it. That value counts as a default, not as an explicit choice.
 const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
 /// Sources of a node's configuration, in addition to environment variables.
-#[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct ConfigSource {
-    /// Path of the configuration file [default: none; use environment variables and built-in
-    /// defaults]
-    #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", value_parser = value_parsers::path, conflicts_with = "dev")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ConfigSource {
+    /// The configuration file.
     config: Option<PathBuf>,
-    /// Use development mode: a node that is reachable only from this machine
-    #[arg(long)]
+    /// Whether a node without a file runs in development mode.
     dev: bool,
-    /// Data directory, or a range of disks such as /mnt/d{1...4}; overrides node.data_dir
-    #[arg(long, value_name = "DIR")]
+    /// The value of `--data`, which is a directory or a range of disks.
     data: Option<PathBuf>,
-    /// Directories given as the positional arguments of `server`
-    #[arg(skip)]
+    /// The directories that were given as the positional arguments of `server`.
     positional: Vec<PathBuf>,
-    /// Settings from the supervisor, if this process runs one disk of a server
-    #[arg(skip)]
+    /// The settings from the supervisor, if this process runs one disk of a server.
     disk: Option<Box<DiskAssignment>>,
-    /// Settings from other flags, as pairs of an environment variable name and its value
-    #[arg(skip)]
+    /// The settings from other flags, as pairs of an environment variable name and its value.
     overrides_from_flags: Vec<(String, String)>,
 }
 
 /// Fully resolved configuration of a node.
-pub(crate) struct ResolvedConfig {
-    pub(super) config: Config,
-    pub(super) generated: Option<GeneratedSettings>,
-    pub(super) initial_resources: InitialResources,
+pub struct ResolvedConfig {
+    /// The validated settings.
+    pub config: Config,
+    /// The generated values that the node must store in its data directory.
+    pub generated: Option<GeneratedSettings>,
+    /// The credential and the buckets that the node creates at startup.
+    pub initial_resources: InitialResources,
     /// Mode of a node that runs without a configuration file, or `None` if the node has a file.
-    pub(super) fileless: Option<FilelessMode>,
+    pub fileless: Option<FilelessMode>,
 }
 
 /// The kind of service that a configuration describes.
-pub(super) enum Deployment {
+pub enum Deployment {
+    /// A node without a supervisor.
     Node(Box<ResolvedConfig>),
     /// A server with one node for each disk.
     Server(Box<ServerPlan>),
@@ -72,7 +64,10 @@ pub(super) enum Deployment {
 
 impl Deployment {
     /// Checks that the contents of the directories suit this kind of service.
-    pub(super) fn checked(self, existing: ExistingNode) -> anyhow::Result<Self> {
+    ///
+    /// # Errors
+    /// Returns an error if the service could not start on these directories.
+    pub fn checked(self, existing: ExistingNode) -> anyhow::Result<Self> {
         match &self {
             Self::Node(resolved) => reject_server_disk(&resolved.config.node.data_dir)?,
             Self::Server(plan) => plan.check(existing)?,
@@ -80,7 +75,9 @@ impl Deployment {
         Ok(self)
     }
 
-    pub(super) fn into_config(self) -> ResolvedConfig {
+    /// Returns the configuration of the node or of the server.
+    #[must_use]
+    pub fn into_config(self) -> ResolvedConfig {
         match self {
             Self::Node(resolved) => *resolved,
             Self::Server(plan) => plan.resolved,
@@ -91,34 +88,35 @@ impl Deployment {
 impl ResolvedConfig {
     /// Returns whether the cluster secret was just generated, which means that no node has run in
     /// this data directory.
-    fn is_new(&self) -> bool {
+    #[must_use]
+    pub fn is_new(&self) -> bool {
         self.generated.as_ref().is_some_and(GeneratedSettings::has_secret)
-    }
-
-    /// Returns the shell exports that a client needs to use this node.
-    ///
-    /// # Errors
-    /// Returns an error if the node has never been started.
-    pub(super) fn shell_exports(&self) -> anyhow::Result<String> {
-        if self.is_new() {
-            bail!(
-                "no node has been started in '{}' yet; run 'quorate server', or select another \
-                 data directory with --data DIR",
-                self.config.node.data_dir.display()
-            );
-        }
-        Ok(shell_exports(&self.config, self.initial_resources.root.as_ref()))
     }
 }
 
 impl ConfigSource {
+    /// Creates a source without a file, for a node that is reachable only from this machine.
+    #[must_use]
+    pub fn development() -> Self {
+        Self { dev: true, ..Self::default() }
+    }
+
     /// Creates a source that reads the configuration from `file`.
-    pub(super) fn from_file(file: PathBuf) -> Self {
+    #[must_use]
+    pub fn from_file(file: PathBuf) -> Self {
         Self { config: Some(file), ..Self::default() }
     }
 
+    /// Sets the data directory or the range of disks from the flag `--data`.
+    #[must_use]
+    pub fn with_data_flag(mut self, data: Option<PathBuf>) -> Self {
+        self.data = data;
+        self
+    }
+
     /// Sets the data directory or the disks from the positional arguments.
-    pub(super) fn with_data(mut self, directories: Vec<PathBuf>) -> Self {
+    #[must_use]
+    pub fn with_data(mut self, directories: Vec<PathBuf>) -> Self {
         self.positional = directories;
         self
     }
@@ -134,19 +132,16 @@ impl ConfigSource {
     }
 
     /// Returns whether the command line lists the disks of a server.
-    pub(super) fn lists_disks(&self) -> bool {
+    #[must_use]
+    pub fn lists_disks(&self) -> bool {
         names_server(&self.directory_arguments())
     }
 
     /// Overrides the value of an environment variable.
-    pub(super) fn with_variable(mut self, variable: &str, value: &str) -> Self {
+    #[must_use]
+    pub fn with_variable(mut self, variable: &str, value: &str) -> Self {
         self.overrides_from_flags.push((variable.to_owned(), value.to_owned()));
         self
-    }
-
-    /// Returns whether `--data` was given.
-    pub(super) fn has_data(&self) -> bool {
-        self.data.is_some()
     }
 
     fn fileless(&self) -> Option<FilelessMode> {
@@ -154,39 +149,12 @@ impl ConfigSource {
         self.config.is_none().then_some(fileless)
     }
 
-    /// Returns the local node's configuration, as far as the current user can read it. The
-    /// configuration file is `QUORATE_CONFIG` if that is set, and otherwise the file of the system
-    /// service if it is readable.
-    pub(super) fn local_config() -> Config {
-        let source = Self::local();
-        let started = source.resolve().ok().filter(|node| !node.is_new());
-        let config = started.map(|node| node.config);
-        config.or_else(|| source.read(std::env::vars_os()).ok()).unwrap_or_default()
-    }
-
-    fn local() -> Self {
-        let service_file =
-            || Some(PathBuf::from(SERVICE_CONFIG_FILE)).filter(|file| File::open(file).is_ok());
-        let config = std::env::var_os("QUORATE_CONFIG").map(PathBuf::from).or_else(service_file);
-        Self { config, ..Self::default() }
-    }
-
-    /// Returns the error in the local node's configuration file, which hides that node's token from
-    /// [`local_config`](Self::local_config).
-    pub(super) fn check_local_file() -> anyhow::Result<()> {
-        let source = Self::local();
-        if source.config.is_some() {
-            source.resolve()?;
-        }
-        Ok(())
-    }
-
     /// Reads the configuration from flags, variables and the file, and applies defaults for the
     /// remaining settings.
     ///
     /// # Errors
     /// Returns an error if a setting is invalid.
-    pub(super) fn read(
+    pub fn read(
         &self,
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> anyhow::Result<Config> {
@@ -251,7 +219,7 @@ impl ConfigSource {
     ///
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
-    pub(super) fn resolve_for_start(&self) -> anyhow::Result<Deployment> {
+    pub fn resolve_for_start(&self) -> anyhow::Result<Deployment> {
         let minio = MinioVariables::new(relevant_variables(std::env::vars_os())?);
         minio.check()?;
         let mut deployment = self.deployment()?;
@@ -264,7 +232,10 @@ impl ConfigSource {
     }
 
     /// Resolves and validates the configuration again for a running node.
-    pub(super) fn reload(&self) -> anyhow::Result<Config> {
+    ///
+    /// # Errors
+    /// Returns an error if a node could not start with this configuration.
+    pub fn reload(&self) -> anyhow::Result<Config> {
         let ResolvedConfig { config, .. } = self.resolve_for_start()?.into_config();
         config.node.clone().add_fast_disks()?;
         Ok(config)
@@ -275,7 +246,7 @@ impl ConfigSource {
     ///
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
-    pub(super) fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
+    pub fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
         self.deployment().map(Deployment::into_config)
     }
 
@@ -317,61 +288,47 @@ impl ConfigSource {
     }
 }
 
-/// Returns the shell exports that point clients at a node.
-pub(super) fn shell_exports(config: &Config, root: Option<&RootCredential>) -> String {
-    let token = config.admin.token.as_ref().map(Secret::reveal).unwrap_or_default();
-    let credential = match root {
-        None => "# To create an S3 credential, run: quorate key create NAME\n".to_owned(),
-        Some(root) => format!(
-            "export AWS_ACCESS_KEY_ID={}\nexport AWS_SECRET_ACCESS_KEY={}\n",
-            shell_quote(&root.access_key_id),
-            shell_quote(root.secret_access_key.reveal())
-        ),
-    };
-    format!(
-        "export AWS_ENDPOINT_URL={s3} AWS_DEFAULT_REGION={region}\n\
-         {credential}export QUORATE_ADMIN_URL={admin} QUORATE_ADMIN_TOKEN={token}\n\
-         export QUORATE_KV_URL={kv}\n",
-        s3 = local_url(config.s3.listen),
-        region = config.s3.region.as_deref().unwrap_or("us-east-1"),
-        admin = local_url(config.admin.listen),
-        token = shell_quote(token),
-        kv = local_url(config.kv.listen),
-    )
-}
-
-/// Returns the URL at which this machine can reach a listener on `address`.
-pub(super) fn local_url(address: std::net::SocketAddr) -> String {
-    use std::net::{Ipv4Addr, SocketAddr};
-    // `[::]` accepts IPv4 too, and containers without IPv6 have no `::1`.
-    let ip = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
-    format!("http://{}", SocketAddr::new(ip, address.port()))
-}
-
-/// Quotes `text` as a single shell word.
-fn shell_quote(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./+@%".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+/// Returns the `QUORATE_*` and `MINIO_*` environment variables. Other variables are ignored, so
+/// they need not be valid UTF-8.
+///
+/// # Errors
+/// Returns an error if a selected value is not valid UTF-8, or if MinIO's environment file cannot
+/// be read.
+pub fn relevant_variables(
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> anyhow::Result<impl Iterator<Item = (String, String)>> {
+    let mut found = Vec::new();
+    for (variable, value) in environment {
+        let is_relevant = |name: &&str| name.starts_with("QUORATE_") || name.starts_with("MINIO_");
+        let Some(name) = variable.to_str().filter(is_relevant) else {
+            continue;
+        };
+        let value =
+            value.into_string().map_err(|_| anyhow!("the value of {name} is not valid UTF-8"))?;
+        found.push((name.to_owned(), value));
     }
+    Ok(with_minio_env_file(found)?.into_iter())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{local_url, shell_quote};
+    use std::ffi::OsString;
+    use std::os::unix::ffi::OsStringExt;
+
+    use super::relevant_variables;
 
     #[test]
-    fn any_secret_is_quoted_as_one_shell_word() {
-        assert_eq!(shell_quote("abc+/123"), "abc+/123");
-        assert_eq!(shell_quote("a b;$(x)'"), r"'a b;$(x)'\'''");
-        assert_eq!(shell_quote(""), "''");
-    }
+    fn unrelated_non_utf8_variable_is_ignored() {
+        let variable =
+            |name: &str, value: &[u8]| (OsString::from(name), OsString::from_vec(value.to_owned()));
+        let others = [variable("GREETING", b"gr\xfc\xdfe"), variable("QUORATE_S3__REGION", b"eu")];
+        let ours = [variable("QUORATE_NODE__DATA_DIR", b"/srv/\xfc")];
 
-    #[test]
-    fn wildcard_address_maps_to_loopback() {
-        assert_eq!(local_url("0.0.0.0:9000".parse().unwrap()), "http://127.0.0.1:9000");
-        assert_eq!(local_url("[::]:9000".parse().unwrap()), "http://127.0.0.1:9000");
-        assert_eq!(local_url("192.0.2.1:80".parse().unwrap()), "http://192.0.2.1:80");
+        let found: Vec<(String, String)> =
+            relevant_variables(others.into_iter()).unwrap().collect();
+        let error = relevant_variables(ours.into_iter()).err().unwrap().to_string();
+
+        assert_eq!(found, [("QUORATE_S3__REGION".to_owned(), "eu".to_owned())]);
+        assert!(error.contains("QUORATE_NODE__DATA_DIR"), "{error}");
     }
 }

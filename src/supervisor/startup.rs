@@ -14,12 +14,12 @@ use quorate_network::http::Tls;
 use quorate_node::config::{Config, GeneratedSettings};
 use quorate_store::OfflineMeta;
 
+use super::config_source::{ConfigSource, ResolvedConfig};
 use super::directory::{self, Certificate, Contents, Inspection, in_parallel, inspect};
 use super::label::{DiskEntry, ServerRecord, Stage, random_id};
 use super::mounts::reject_single_mount;
 use super::peering::{Peering, host_name, peer_port};
 use super::volumes::Volumes;
-use crate::cli::config_source::{ConfigSource, ResolvedConfig};
 
 /// The wait for a disk without which the server can start.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
@@ -30,14 +30,17 @@ const NAME_MAX: usize = 59;
 
 /// The treatment of a node's data directory among the disks of a new server.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExistingNode {
+pub enum ExistingNode {
+    /// The server does not start.
     Reject,
+    /// The node becomes the first disk of the server.
     Adopt,
 }
 
 /// A server's configuration and the state of its disks. Creating a plan writes nothing.
-pub(crate) struct ServerPlan {
-    pub(crate) resolved: ResolvedConfig,
+pub struct ServerPlan {
+    /// The configuration from which those of the nodes are derived.
+    pub resolved: ResolvedConfig,
     pub(super) volumes: Volumes,
     pub(super) record: ServerRecord,
     pub(super) found: BTreeMap<PathBuf, Inspection>,
@@ -47,7 +50,7 @@ pub(crate) struct ServerPlan {
 
 impl ServerPlan {
     /// Reads the disks that `config` lists, and completes the configuration from their labels.
-    pub(crate) fn read(source: &ConfigSource, mut config: Config) -> anyhow::Result<Self> {
+    pub(super) fn read(source: &ConfigSource, mut config: Config) -> anyhow::Result<Self> {
         ensure!(
             config.node.disks.is_empty() && config.node.fast_disks.is_empty(),
             "a server with several disks cannot use node.disks or node.fast_disks; remove them"
@@ -93,12 +96,13 @@ impl ServerPlan {
     }
 
     /// Returns the configured directories of this server's disks.
-    pub(crate) fn disks(&self) -> &[PathBuf] {
+    #[must_use]
+    pub fn disks(&self) -> &[PathBuf] {
         &self.volumes.local
     }
 
     /// Checks that the server can start.
-    pub(crate) fn check(&self, existing: ExistingNode) -> anyhow::Result<()> {
+    pub(super) fn check(&self, existing: ExistingNode) -> anyhow::Result<()> {
         let (config, name) = (&self.resolved.config, &self.record.name);
         ensure!(name.len() <= NAME_MAX, "'{name}' is too long; set a shorter node.server");
         for (number, _) in self.record.active() {

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerReport};
 use quorate_base::env::{Clock, OsClock, Tasks, log, metrics};
+use quorate_macros::boxed;
 use quorate_network::http::SharedPort;
 use quorate_node::supervision::{MetricsPage, NodeCondition, Supervisor, SupervisorCall};
 
@@ -64,7 +65,7 @@ fn take_inherited(descriptor: RawFd) -> std::net::TcpListener {
 }
 
 /// The supervisor of this process.
-pub(crate) struct Link {
+pub struct Link {
     outbox: mpsc::Sender<ToSupervisor>,
     ports: Vec<Port>,
     view: Mutex<View>,
@@ -76,10 +77,11 @@ pub(crate) struct Link {
 impl Link {
     /// Connects to the supervisor, and returns the options of the node for the disk in `path`. Call
     /// this on the main thread.
-    pub(crate) async fn open(
-        path: &Path,
-        tasks: &dyn Tasks,
-    ) -> anyhow::Result<(Arc<Self>, NodeOptions)> {
+    ///
+    /// # Errors
+    /// Returns an error if standard input is not a supervisor, or if the disk cannot be prepared.
+    #[boxed]
+    pub async fn open(path: &Path, tasks: &dyn Tasks) -> anyhow::Result<(Arc<Self>, NodeOptions)> {
         // Unlike the end of the socket pair, the signal also ends a frozen node.
         set_parent_process_death_signal(Some(Signal::KILL))?;
         // Process listings would otherwise show the name `exe`.

@@ -1,47 +1,19 @@
-//! The pass over key-value entries, which writes the format of `quorate kv import`.
+//! The pass over key-value entries, which writes one file for each bucket.
 
 use std::io::Write as _;
 
 use anyhow::Context as _;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 
-use crate::cli::kv::records::{MergedType, Record as Line, Sibling};
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::stored::KeyRecord;
-use quorate_catalog::{CatalogError, EncryptionError, KvData, KvItem, KvState};
+use quorate_catalog::{CatalogError, EncryptionError, KvState};
 use quorate_cluster::tables::{Level, Record, ServiceLevel};
 use quorate_registry::KeyName;
 
 use super::keys::SECRET_REMEDY;
 use super::ledger::{Item, Kind};
 use super::salvager::Salvager;
-
-fn merged_type(item: &KvItem) -> Option<MergedType> {
-    item.data.as_ref().map(|data| match data {
-        KvData::Counter(_) => MergedType::Counter,
-        KvData::Set(_) => MergedType::Set,
-    })
-}
-
-fn line_of(key: String, items: &[KvItem]) -> serde_json::Result<String> {
-    let sibling = |item: &KvItem| Sibling {
-        value: STANDARD.encode(&item.read.value),
-        content_type: item.content_type.clone(),
-        expires: item.expires.map(|time| time.0),
-        merged_type: merged_type(item),
-    };
-    let mut line = Line { key, values: Vec::new(), merged_type: None, value: None, expires: None };
-    match items {
-        [item] if item.data.is_some() => {
-            (line.merged_type, line.expires) = (merged_type(item), item.expires.map(|time| time.0));
-            line.value = Some(serde_json::from_slice(&item.read.value)?);
-        }
-        _ => line.values = items.iter().map(sibling).collect(),
-    }
-    Ok(serde_json::to_string(&line)? + "\n")
-}
 
 impl Salvager<'_> {
     /// Reads all entries that have not expired.
@@ -94,7 +66,7 @@ impl Salvager<'_> {
         self.ledger.count_bytes(item.size);
         if let Some(destination) = self.destination.filter(|_| !state.items.is_empty()) {
             let path = format!("kv/{}.jsonl", item.bucket);
-            let line = line_of(item.key.clone(), &state.items)?;
+            let line = self.ledger.output.entry_line(&item.key, &state.items)?;
             let written = destination.append_to(&path)?.write_all(line.as_bytes());
             written.context("cannot write to the destination")?;
             item.path = Some(path);
