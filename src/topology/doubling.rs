@@ -139,15 +139,12 @@ impl Topology {
         layout: &Layout,
         policy: DangerPolicy,
     ) -> Result<LayoutDraft, TopologyError> {
-        let mut descriptions: Vec<String> =
-            self.staged(layout).into_iter().map(|it| it.what).collect();
-        if is_postponed(layout) {
-            descriptions.retain(|it| Some(it) != staged_doubling(layout).as_ref());
-            if descriptions.is_empty() {
-                let reason =
-                    format!("cannot double the partitions: {}", SplitError::PlanInProgress);
-                return Err(TopologyError::Refused(reason));
-            }
+        // The doubling is the first staged change.
+        let staged = self.staged(layout).into_iter().skip(usize::from(is_postponed(layout)));
+        let descriptions: Vec<String> = staged.map(|it| it.what).collect();
+        if descriptions.is_empty() && is_postponed(layout) {
+            let reason = format!("cannot double the partitions: {}", SplitError::PlanInProgress);
+            return Err(TopologyError::Refused(reason));
         }
         if descriptions.is_empty() {
             let reason = "nothing is staged; stage a change first, for example with 'quorate \

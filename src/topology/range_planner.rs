@@ -39,6 +39,25 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before ranges that were left out of a plan are placed again.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
 
+/// The subject of a plan that the planner has started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PlacementKind {
+    Ranges,
+    Voters,
+}
+
+impl PlacementKind {
+    /// Classifies a plan of the layout history. The history stores only descriptions, so these two
+    /// texts are part of the stored format and must not change.
+    fn of(description: &[String]) -> Option<Self> {
+        match description {
+            [only] if only == RANGE_PLAN_DESCRIPTION => Some(Self::Ranges),
+            [only] if only == VOTER_PLAN_DESCRIPTION => Some(Self::Voters),
+            _ => None,
+        }
+    }
+}
+
 /// Returns whether the plan in progress only places ranges.
 #[must_use]
 pub fn is_range_plan(layout: &Layout) -> bool {
@@ -56,11 +75,11 @@ pub(super) fn is_placement_plan(layout: &Layout) -> bool {
 /// after all other plans have finished, and any plan may replace it.
 #[must_use]
 pub fn is_placement(description: &[String]) -> bool {
-    description == [RANGE_PLAN_DESCRIPTION] || description == [VOTER_PLAN_DESCRIPTION]
+    PlacementKind::of(description).is_some()
 }
 
 fn is_range_entry(plan: &CommittedPlan) -> bool {
-    plan.what == [RANGE_PLAN_DESCRIPTION]
+    PlacementKind::of(&plan.what) == Some(PlacementKind::Ranges)
 }
 
 /// The state of the planner between checks.

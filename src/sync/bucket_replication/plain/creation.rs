@@ -128,10 +128,10 @@ impl PlainDelivery<'_> {
                 Err(PlainError::Remote(error)) => error,
                 result => return result.and(outcome),
             };
-            let text = error.to_string().to_ascii_lowercase();
-            if rejects_tagging_header(&error, &text) && headers.remove(TAGGING).is_some() {
+            let rejection = HeaderRejection::of(&error);
+            if rejection.all_tags && headers.remove(TAGGING).is_some() {
                 outcome = Err(PlainError::Incomplete(TAGS_LEFT_OUT));
-            } else if simplify_headers(&mut headers, &text) {
+            } else if rejection.simplify(&mut headers) {
                 outcome = Err(PlainError::Incomplete(HEADERS_CHANGED));
             } else if condition.is_empty() || !may_be_conditional(&error) {
                 return Err(error.into());
@@ -161,12 +161,6 @@ impl PlainDelivery<'_> {
     }
 }
 
-/// Returns whether the destination rejects all tags. A destination that rejects only these tags may
-/// base its access control on tags, so it must not receive the object without them.
-fn rejects_tagging_header(error: &RemoteError, text: &str) -> bool {
-    text.contains(TAGGING) && (error.status() == Some(501) || text.contains("unsupported header"))
-}
-
 /// Returns whether the condition of a write may have caused `error`. A server that rejects a large
 /// upload early may close the connection before its response is read.
 fn may_be_conditional(error: &RemoteError) -> bool {
@@ -176,9 +170,62 @@ fn may_be_conditional(error: &RemoteError) -> bool {
         || matches!(error, RemoteError::Transport(TransportError::BrokenOff(_)))
 }
 
-/// Changes the headers that Garage rejects with the error `text`, and returns whether there were any.
-/// Garage computes another signature than S3 for a value with repeated spaces.
-fn simplify_headers(all: &mut HeaderMap, text: &str) -> bool {
-    (text.contains("invalid signature") && headers::merge_spaces(all))
-        || (text.contains("invalidheadervalue") && headers::remove_non_ascii(all))
+/// The kinds of headers that may have caused a rejection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct HeaderRejection {
+    /// Whether the destination rejects all tags. A destination that rejects only these tags may base
+    /// its access control on tags, so it must not receive the object without them.
+    all_tags: bool,
+    /// Whether the signature was rejected. Garage computes a different signature than S3 for a value
+    /// with repeated spaces.
+    repeated_spaces: bool,
+    /// Whether a value was rejected, which Garage does if the value is not ASCII.
+    non_ascii: bool,
+}
+
+impl HeaderRejection {
+    /// Classifies an error. The destinations have no error codes for these causes, so this function
+    /// matches the fixed parts of their error documents.
+    fn of(error: &RemoteError) -> Self {
+        let RemoteError::Rejected { status, code, message } = error else { return Self::default() };
+        let text = format!("{code} {message}").to_ascii_lowercase();
+        Self {
+            all_tags: text.contains(TAGGING)
+                && (*status == 501 || text.contains("unsupported header")),
+            repeated_spaces: text.contains("invalid signature"),
+            non_ascii: text.contains("invalidheadervalue"),
+        }
+    }
+
+    /// Changes the rejected header values, and returns whether there were any.
+    fn simplify(self, all: &mut HeaderMap) -> bool {
+        (self.repeated_spaces && headers::merge_spaces(all))
+            || (self.non_ascii && headers::remove_non_ascii(all))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HeaderRejection, RemoteError};
+
+    fn classify(status: u16, code: &str, message: &str) -> HeaderRejection {
+        let (code, message) = (code.to_owned(), message.to_owned());
+        HeaderRejection::of(&RemoteError::Rejected { status, code, message })
+    }
+
+    #[test]
+    fn an_error_document_identifies_the_rejected_headers() {
+        assert!(classify(501, "NotImplemented", "Header 'x-amz-tagging' not implemented").all_tags);
+        assert!(classify(400, "InvalidArgument", "Unsupported header 'x-amz-tagging'").all_tags);
+        assert!(!classify(400, "InvalidArgument", "Invalid x-amz-tagging value").all_tags);
+        assert!(classify(403, "AccessDenied", "Forbidden: Invalid signature").repeated_spaces);
+        assert!(classify(400, "InvalidHeaderValue", "").non_ascii);
+    }
+
+    #[test]
+    fn an_error_without_a_rejection_never_changes_headers() {
+        let error = RemoteError::Malformed("invalid signature".to_owned());
+
+        assert_eq!(HeaderRejection::of(&error), HeaderRejection::default());
+    }
 }
