@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::deadline_in;
-use quorate_base::types::BucketId;
+use quorate_base::types::{BucketId, invariant};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Coordinator, Level, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
@@ -254,6 +254,8 @@ impl Registry {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
         let existing = self.active_bucket_row(name, id)?;
         let row = change(existing.clone())?;
+        invariant!(row.id == id, "a change gave bucket {name} a new ID");
+        invariant!(row.epoch >= existing.epoch, "a change lowered the epoch of bucket {name}");
         let missed = self.replace(Some(&existing), &row, Propagation::fence(&existing)).await?;
         drop(row_lock);
         if missed != MissedMembers::None {

@@ -14,7 +14,7 @@ use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::consensus;
 use quorate_base::env::log;
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, invariant};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record,
@@ -186,6 +186,10 @@ impl Registry {
     ) -> BoxFuture<'a, Result<MissedMembers, RegistryError>> {
         Box::pin(async move {
             self.check_propagation(propagation)?;
+            invariant!(
+                expected.is_none_or(|it| it.key() == next.key()),
+                "a swap must keep the key"
+            );
             let row = row(R::TABLE, next.key());
             let order = |row: &R| row.version().first_order();
             let (expected, record) = (expected.map(order), self.dated(expected, next));

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::probe;
 use quorate_base::ring::{Layout, LayoutDraft, LayoutError, LayoutVersion, Partition};
+use quorate_base::types::invariant;
 use quorate_cluster::membership::{BootstrapError, LAYOUT_BYTES_MAX};
 use quorate_cluster::tables::{
     ChangeOutcome, NewRow, Outcome, ReadDetail, ReplicationError, RowContents, RowKey, RowToChange,
@@ -120,6 +121,7 @@ impl Topology {
         layout: &Layout,
         next: Layout,
     ) -> Result<Arc<Layout>, TopologyError> {
+        invariant!(next.version() > layout.version(), "a proposal must succeed its base layout");
         let next = Arc::new(next);
         let encoded =
             encode_format(&*next).map_err(|error| TopologyError::Refused(error.to_string()))?;

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::types::invariant;
+
 use super::limiter::Tenant;
 
 /// A share of one node resource. A tenant obtains a slot only while it holds fewer slots than are
@@ -33,6 +35,7 @@ impl SlotPool {
 
     /// Takes one slot, which counts for each of `tenants`.
     pub(super) fn take(&mut self, tenants: &[Tenant]) {
+        invariant!(self.has_slot_for(tenants), "a tenant exceeds its share of the slots");
         self.used += 1;
         for tenant in tenants {
             *self.held.entry(tenant.clone()).or_default() += 1;
@@ -41,6 +44,7 @@ impl SlotPool {
 
     /// Releases a slot that was taken for `tenants`.
     pub(super) fn release(&mut self, tenants: &[Tenant]) {
+        invariant!(self.used > 0, "a slot is released that was not taken");
         self.used = self.used.saturating_sub(1);
         for tenant in tenants {
             match self.held.get_mut(tenant) {

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::types::invariant;
 use quorate_macros::boxed;
 
 use crate::bucket_settings::NEWER_ACTIONS;
@@ -284,6 +285,7 @@ impl Registry {
             is_key_taken: &is_key_taken,
         };
         change(&mut edit)?;
+        invariant!(edit.account.revision >= old.revision, "a change lowered an account's revision");
         self.record_deleted_keys(&old, &mut edit.account);
         // Only an added policy is rejected, so that a revocation always works.
         if let Err(error) = self.require(Feature::PolicyActions, NEWER_ACTIONS)

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
+use quorate_base::types::invariant;
 use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, Placement, PlacementChange, Purpose};
 use quorate_registry::{
@@ -116,8 +117,11 @@ impl Sites {
                 return Err(SiteError::NotPrincipal(stored.local.clone()));
             }
             let list = Arc::make_mut(&mut stored.list);
+            let before = (list.term, list.revision);
             list.revision += 1;
-            edit(list)
+            edit(list)?;
+            invariant!((list.term, list.revision) > before, "a changed site list must be newer");
+            Ok(())
         })
         .await
     }

@@ -9,7 +9,7 @@ use crate::range_planner::is_placement_plan;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Capacity, Layout, Member};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, invariant};
 
 use super::guards::{self, DiskUsage, Schemes};
 use super::hold::Hold;
@@ -92,6 +92,8 @@ pub(super) fn decide(situation: &Situation<'_>, planner: Planner<'_>) -> Decisio
             decision.holds.extend(nodes.into_iter().map(|node| (node, hold.clone())));
         }
     }
+    invariant!(decision.mark_out.is_subset(&situation.down), "a member that is up is marked out");
+    invariant!(decision.take_in.is_disjoint(&situation.down), "a member that is down is taken in");
     decision
 }
 

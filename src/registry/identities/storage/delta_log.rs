@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::entries::EntryDigest;
 use crate::identities::limits::ACCOUNT_BYTES_MAX;
 use quorate_base::codec::{apply_delta, encode_delta};
+use quorate_base::types::invariant;
 
 /// The format number of a link. Format 1 is a complete account.
 const FORMAT: u32 = 2;
@@ -147,6 +148,11 @@ impl ResolvedRow {
             }
             _ => (Some((0, self.text.json.to_string())), 1, 0, &self.text),
         };
+        invariant!((1..=SLOTS).contains(&slot), "a link has the unreadable position {slot}");
+        invariant!(
+            write.as_ref().is_none_or(|(written, _)| written + 1 == slot),
+            "a link must directly follow the slot that its change writes"
+        );
         let delta = STANDARD.encode(encode_delta(base.json.as_bytes(), next.as_bytes()));
         let (from, to) = (base.digest, EntryDigest::of(&next));
         let row = serde_json::to_string(&Link { format: FORMAT, slot, logged, from, to, delta })?;
