@@ -1,6 +1,8 @@
 //! Summaries of the bucket rows, which let periodic jobs avoid a loop over all buckets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use quorate_base::types::SortedMap;
 
 use super::rows::{BucketRow, BucketState};
 
@@ -12,9 +14,9 @@ pub(super) struct BucketIndex {
     /// The names of the buckets that are being deleted, or whose writes may exist only as hints.
     pub(super) unsettled: BTreeSet<String>,
     /// The number of uses of each replication factor and fragment count, including deleted buckets.
-    pub(super) widths: BTreeMap<u8, isize>,
+    pub(super) widths: SortedMap<u8, isize>,
     /// The number of existing buckets with each replication factor.
-    pub(super) factors: BTreeMap<u8, isize>,
+    pub(super) factors: SortedMap<u8, isize>,
 }
 
 impl BucketIndex {

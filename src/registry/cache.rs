@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use quorate_base::codec::decode_format;
 use quorate_base::env::log;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::BucketId;
+use quorate_base::types::{BucketId, SortSmall};
 use quorate_cluster::tables::{
     Guard, IncomingWrite, Level, Record, ReplicationError, ReplicationMode, TableId, TableSnapshot,
     Verdict, Watcher, WritePurpose, era_of,
@@ -454,7 +454,8 @@ impl RegistryCache {
             .filter(|(row, _)| !row.deleted && !is_named_key_id(&row.access_key_id))
             .filter_map(|(_, credential)| credential.clone())
             .collect();
-        credentials.sort_by(|a, b| (&a.name, &a.access_key_id).cmp(&(&b.name, &b.access_key_id)));
+        credentials
+            .sort_small_by(|a, b| (&a.name, &a.access_key_id).cmp(&(&b.name, &b.access_key_id)));
         credentials
     }
 }

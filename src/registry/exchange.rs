@@ -7,7 +7,7 @@
 //! of the only member that knew of the commit. A member acts only on values that are known to be
 //! committed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::murmur128;
 use quorate_base::env::{NextStep, Step, Worker, blocking, log, probe};
 use quorate_base::ring::{Layout, METADATA_VOTERS_MAX, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
@@ -163,7 +163,7 @@ pub(super) struct TableSummary {
 
 /// Summary of each table, with the table's change counter at the time that the summary was
 /// computed.
-pub(super) type TableSummaries = Mutex<BTreeMap<TableId, (FamilyVersion, TableSummary)>>;
+pub(super) type TableSummaries = Mutex<SortedMap<TableId, (FamilyVersion, TableSummary)>>;
 
 /// State of the exchange worker.
 #[derive(Default)]

@@ -17,7 +17,7 @@
 //! - *A member runs a release that does not follow these rules.* The change then needs nearly all
 //!   members, so that it has a majority of any possible replica set.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -27,7 +27,7 @@ use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, LayoutVersion};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 
@@ -95,7 +95,7 @@ impl Registry {
             return Ok(shortfall);
         }
         let versions = join_all(reached.iter().map(|node| self.layout_version_of(*node))).await;
-        let versions: BTreeMap<NodeId, LayoutVersion> = versions.into_iter().flatten().collect();
+        let versions: SortedMap<NodeId, LayoutVersion> = versions.into_iter().flatten().collect();
         let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, LAYOUT_TIMEOUT);
         loop {

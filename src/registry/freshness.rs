@@ -4,14 +4,13 @@
 //! the metadata voters. Only voters count, because other members may have just joined and may lack
 //! the same rows as this node.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{IoMutex, UnixMillis};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 /// Key under which the freshness time is stored in the node's local metadata.
@@ -22,7 +21,7 @@ const PERSIST_INTERVAL_MS: u64 = 60_000;
 #[derive(Default)]
 struct State {
     /// Time of the last comparison with each member.
-    last_comparisons: BTreeMap<NodeId, UnixMillis>,
+    last_comparisons: SortedMap<NodeId, UnixMillis>,
     stored: u64,
 }
 

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall};
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
@@ -203,7 +203,7 @@ impl Registry {
         let stored = self.cache.entries_with_prefix(KEY_ID_PREFIX);
         let mut keys: Vec<_> =
             stored.iter().filter_map(|stored| NamedKey::from_credential(stored)).collect();
-        keys.sort_by(|a, b| (&a.name, a.generation).cmp(&(&b.name, b.generation)));
+        keys.sort_small_by(|a, b| (&a.name, a.generation).cmp(&(&b.name, b.generation)));
         keys
     }
 

@@ -11,6 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::types::SortSmall;
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
@@ -167,7 +168,7 @@ impl Registry {
     #[must_use]
     pub fn plan_restore(&self, mut entries: Vec<Entry>, on_conflict: OnConflict) -> RestorePlan {
         let mut plan = RestorePlan { entries: Vec::new(), writes: Vec::new() };
-        entries.sort_by_key(Entry::key);
+        entries.sort_small_by_key(Entry::key);
         for mut entry in entries {
             let key = entry.key();
             let stored = self.entry(&key);

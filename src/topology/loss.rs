@@ -6,10 +6,10 @@
 //! durable on the nodes that acknowledged it. If `k` nodes acknowledged a write, the write may be
 //! lost as soon as `k` replicas of its partition are gone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, Partition};
-use quorate_base::types::{Code, NodeId, counted};
+use quorate_base::types::{Code, NodeId, SortedMap, counted};
 use quorate_blob::fragment_write_quorum;
 use quorate_cluster::tables::{Level, ReplicaSet};
 use quorate_registry::settings::KvMode;
@@ -141,7 +141,7 @@ impl UnavailableNodes<'_> {
         partitions: impl Iterator<Item = Partition>,
         scheme: Scheme,
     ) -> Option<(Severity, usize)> {
-        let mut counts: BTreeMap<Severity, usize> = BTreeMap::new();
+        let mut counts: SortedMap<Severity, usize> = SortedMap::new();
         for partition in partitions {
             let replica_set = ReplicaSet::of(layout, partition);
             let is_affected =
@@ -170,10 +170,10 @@ impl UnavailableNodes<'_> {
         if self.abandoned.is_empty() {
             return Vec::new();
         }
-        let mut by_scheme: BTreeMap<Scheme, Vec<&str>> = BTreeMap::new();
+        let mut by_scheme: SortedMap<Scheme, Vec<&str>> = SortedMap::new();
         // For each kind of loss in ranges, the affected buckets and the number of ranges.
-        let mut in_ranges: BTreeMap<(Scheme, Severity), (Vec<&str>, usize)> = BTreeMap::new();
-        let mut at_risk = BTreeMap::new();
+        let mut in_ranges: SortedMap<(Scheme, Severity), (Vec<&str>, usize)> = SortedMap::new();
+        let mut at_risk = SortedMap::new();
         for bucket in buckets {
             if let Some((scheme, severity, count)) = self.range_loss(layout, bucket, &mut at_risk) {
                 let (buckets, ranges) = in_ranges.entry((scheme, severity)).or_default();
@@ -204,7 +204,7 @@ impl UnavailableNodes<'_> {
         &self,
         layout: &Layout,
         bucket: &BucketRecord,
-        at_risk: &mut BTreeMap<Scheme, bool>,
+        at_risk: &mut SortedMap<Scheme, bool>,
     ) -> Option<(Scheme, Severity, usize)> {
         let Some(&Scheme::Replicas { n, level }) = Scheme::of(bucket).first() else { return None };
         let scheme = Scheme::Ranges { n, level };

@@ -10,7 +10,7 @@ use quorate_base::ring::{
     Capacity, CommittedPlan, Layout, LayoutDraft, LayoutVersion, Member, MemberChange, OutMember,
     Rebalance,
 };
-use quorate_base::types::{ByteCount, NodeId, Zone};
+use quorate_base::types::{ByteCount, NodeId, SortSmall, Zone};
 use quorate_cluster::membership::{Feature, Liveness, PeerState, facts};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -365,7 +365,7 @@ impl Topology {
             })
         });
         let mut members: Vec<MemberPlan> = members.collect();
-        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.sort_small_by(|a, b| a.name.cmp(&b.name));
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let gains = members.iter().map(|member| member.after.saturating_sub(member.before));
         let largest_gain = self.estimate_bytes(layout, gains.max().unwrap_or(0) as usize);

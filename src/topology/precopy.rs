@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 
 use quorate_base::env::{NextStep, Step, Worker};
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall};
 use quorate_blob::RepairOrder;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError};
 
@@ -87,7 +87,7 @@ impl Topology {
             let replicas = |layout: &Layout| layout.range(partition).map(|range| range.replicas);
             replicas(layout.target()) > replicas(&layout)
         };
-        due.sort_by_key(|(it, _)| Reverse(order.urgency(*it)));
+        due.sort_small_by_key(|(it, _)| Reverse(order.urgency(*it)));
         let (widened, due): (Vec<_>, Vec<_>) = due
             .into_iter()
             .partition(|(it, _)| widens(*it) && !self.state.lock().precopied.contains_key(it));

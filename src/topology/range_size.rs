@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use quorate_base::ring::{Partition, ScanRange, is_valid_boundary};
+use quorate_base::types::SortSmall;
 use quorate_cluster::tables::{KeyIntervals, TableId, scan_ranges};
 use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit};
 
@@ -68,7 +69,7 @@ pub(super) fn measure(
         })?;
         samples.append(&mut sampler.samples);
     }
-    samples.sort();
+    samples.sort_small();
     Ok(KeyDistribution { samples })
 }
 

@@ -7,12 +7,12 @@
 //! block the plan. Members that are abandoned or out need not report. All other steps of the plan continue
 //! meanwhile, so that replicated data regains its redundancy without waiting for the re-encoding.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
-use quorate_base::types::{Code, NodeId, ReencodingProgress};
+use quorate_base::types::{Code, NodeId, ReencodingProgress, SortedMap};
 use quorate_cluster::membership::{Feature, facts};
 
 use super::service::{MemberProgress, Topology};
@@ -53,7 +53,7 @@ impl Topology {
     pub(super) fn list_length_min(
         &self,
         layout: &Layout,
-        responses: &BTreeMap<NodeId, MemberProgress>,
+        responses: &SortedMap<NodeId, MemberProgress>,
     ) -> usize {
         let code = self.code_too_wide_for(layout.target()).filter(|_| layout.is_shrinking());
         let Some(code) = code else { return 0 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::ring::{Layout, MemberChange, Partition, Reassignment};
-use quorate_base::types::{ByteCount, NodeId, ReencodingProgress, Zone};
+use quorate_base::types::{ByteCount, NodeId, ReencodingProgress, SortSmall, Zone};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::ReplicaSet;
 use quorate_macros::boxed;
@@ -326,7 +326,7 @@ impl Topology {
                 .is_some_and(|target| target.member(node.node).is_none()),
         });
         let mut members: Vec<MemberInfo> = members.collect();
-        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.sort_small_by(|a, b| a.name.cmp(&b.name));
         LayoutInfo {
             version: layout.version().0,
             partitions: layout.ring_size().get(),
@@ -374,8 +374,8 @@ impl Topology {
                 None => silent.push(self.name(member.node)),
             }
         }
-        nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        silent.sort();
+        nodes.sort_small_by(|a, b| a.name.cmp(&b.name));
+        silent.sort_small();
         let peers = self.membership.gossip().peers().into_iter();
         let removed = peers.filter(|peer| is_removed(layout, peer)).map(|peer| peer.node);
         for (node, MemberProgress { transfer, .. }) in self.query_nodes(layout, removed).await {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_base::ring::{DomainLevel, Layout, NodeReport};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall};
 use quorate_cluster::membership::{Feature, PeerState, facts};
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::bucket_of;
@@ -105,7 +105,7 @@ impl Topology {
     /// Returns the names of these nodes, sorted and separated by commas.
     pub(super) fn name_list(&self, nodes: &BTreeSet<NodeId>) -> String {
         let mut names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
-        names.sort();
+        names.sort_small();
         names.join(", ")
     }
 

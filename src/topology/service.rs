@@ -16,7 +16,7 @@ use quorate_base::env::{Worker, deadline_in, log};
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::reconfiguration::{MoveProgress, ReplicaAssignments};
 use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_blob::Blobs;
 use quorate_cluster::membership::Membership;
 use quorate_cluster::tables::{Coordinator, Hints, Repair};
@@ -210,7 +210,7 @@ impl Topology {
     }
 
     /// Collects the progress of all live members as of `layout`.
-    pub(super) async fn query_members(&self, layout: &Layout) -> BTreeMap<NodeId, MemberProgress> {
+    pub(super) async fn query_members(&self, layout: &Layout) -> SortedMap<NodeId, MemberProgress> {
         self.query_nodes(layout, layout.members().iter().map(|member| member.node)).await
     }
 
@@ -219,7 +219,7 @@ impl Topology {
         &self,
         layout: &Layout,
         nodes: impl Iterator<Item = NodeId>,
-    ) -> BTreeMap<NodeId, MemberProgress> {
+    ) -> SortedMap<NodeId, MemberProgress> {
         let up = nodes.filter(|node| self.is_up(*node));
         let queries =
             up.map(|node| async move { Some((node, self.query_progress(node, layout).await?)) });

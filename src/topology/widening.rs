@@ -13,7 +13,7 @@
 //! more replicas than the shared ranges have. It never returns to a shared range. Shared ranges are
 //! never removed, but they shrink to the replication factor when no bucket needs more.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use bytes::Bytes;
 use quorate_base::env::log;
 use quorate_base::reconfiguration::SplitBuilder;
 use quorate_base::ring::{Layout, LayoutDraft, Partition, RANGES_MAX, SharedPool, SplitShard};
+use quorate_base::types::{SortSmall, SortedMap, SortedSet};
 use quorate_cluster::tables::Level;
 use quorate_registry::{BucketRecord, shards};
 
@@ -110,7 +111,7 @@ fn shared_width(
     threshold: usize,
 ) -> Option<u8> {
     let current = layout.splits().shared_in(pool).iter().map(|shard| shard.wanted_replicas).max();
-    let (mut demand, mut width) = (BTreeMap::<u8, usize>::new(), pool.factor());
+    let (mut demand, mut width) = (SortedMap::<u8, usize>::new(), pool.factor());
     for bucket in buckets.iter().filter(|bucket| can_share(bucket, pool)) {
         let wanted = metadata_replicas_wanted(bucket);
         *demand.entry(wanted).or_default() += usize::from(bucket.index_shards);
@@ -144,11 +145,11 @@ pub(super) struct Widening {
 impl Widening {
     /// Finds the changes for these buckets. Buckets share ranges beyond `threshold` widened shards.
     pub(super) fn of(layout: &Layout, buckets: &[Arc<BucketRecord>], threshold: usize) -> Self {
-        let mut pools = BTreeMap::<Option<SharedPool>, Vec<&BucketRecord>>::new();
+        let mut pools = SortedMap::<Option<SharedPool>, Vec<&BucketRecord>>::new();
         for bucket in buckets {
             pools.entry(SharedPool::of(bucket.id.as_bytes())).or_default().push(bucket);
         }
-        let (mut widening, mut widths) = (Self::default(), BTreeMap::new());
+        let (mut widening, mut widths) = (Self::default(), SortedMap::new());
         for pool in SharedPool::all() {
             let members = pools.entry(Some(pool)).or_default();
             if let Some(width) = shared_width(layout, pool, members, threshold)
@@ -212,14 +213,14 @@ impl Widening {
         buckets: &[Arc<BucketRecord>],
         mut limit: usize,
     ) {
-        let pools: BTreeSet<SharedPool> = self.to_share.iter().map(|(_, pool, _)| *pool).collect();
+        let pools: SortedSet<SharedPool> = self.to_share.iter().map(|(_, pool, _)| *pool).collect();
         let plain = buckets.iter().filter(|bucket| {
             let pool = SharedPool::of(bucket.id.as_bytes());
             pool.is_some_and(|pool| pools.contains(&pool) && can_share(bucket, pool))
                 && metadata_replicas_wanted(bucket) == bucket.n
         });
         let (mut plain, spare) = (plain.collect::<Vec<_>>(), spare_small_ranges(layout));
-        plain.sort_by_key(|bucket| bucket.created.0);
+        plain.sort_small_by_key(|bucket| bucket.created.0);
         for bucket in plain {
             let Some(left) = limit.checked_sub(bucket.index_shards.into()) else { return };
             limit = left;

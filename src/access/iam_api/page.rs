@@ -6,6 +6,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use quorate_base::types::SortSmall;
 use quorate_registry::identities::IamError;
 
 use super::params::Params;
@@ -34,7 +35,7 @@ impl<T> Page<T> {
         let after = params.get("Marker").map(decode_marker).transpose()?;
         let is_remaining = |key: &String| after.as_ref().is_none_or(|after| key > after);
         let mut items: Vec<_> = items.into_iter().filter(|(key, _)| is_remaining(key)).collect();
-        items.sort_by(|(left, _), (right, _)| left.cmp(right));
+        items.sort_small_by(|(left, _), (right, _)| left.cmp(right));
         let is_truncated = items.len() > count;
         items.truncate(count);
         let last = items.last().filter(|_| is_truncated);

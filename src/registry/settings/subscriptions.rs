@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
+use quorate_base::types::SortSmall;
 
 use super::event_kind::EventKind;
 use super::notification::NotificationRule;
@@ -260,7 +261,7 @@ impl Subscriptions {
             }
         }));
         // A stable order makes an unchanged configuration compare equal.
-        others.sort_by_key(Subscription::purpose);
+        others.sort_small_by_key(Subscription::purpose);
         self.0 = others;
     }
 

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use quorate_base::types::SortSmall;
 use quorate_catalog::{OriginEntry, OriginObject, OriginPage, OriginQuery};
 use quorate_network::client::s3::{ListQuery, ObjectPage, RemoteObject};
 
@@ -34,7 +35,7 @@ pub(super) fn entry_of(object: RemoteObject) -> OriginEntry {
 
 /// Sorts `entries`, and keeps the first entry of each position.
 pub(super) fn sort_entries(entries: &mut Vec<OriginEntry>) {
-    entries.sort_by(|one, other| one.position.cmp(&other.position));
+    entries.sort_small_by(|one, other| one.position.cmp(&other.position));
     entries.dedup_by(|one, other| one.position == other.position);
 }
 

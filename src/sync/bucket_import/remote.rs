@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::BodyExt as _;
 
 use quorate_base::env::{Clock, UnixMillis};
-use quorate_base::types::{BucketId, Key};
+use quorate_base::types::{BucketId, Key, SortSmall};
 use quorate_catalog::{CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject};
 use quorate_network::client::outbound::OutboundBody;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client, S3Request};
@@ -104,7 +104,7 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
         name != "x-amz-website-redirect-location"
             || ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
     });
-    headers.sort_unstable();
+    headers.sort_small();
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > HEADER_BYTES_MAX {
         let reason =

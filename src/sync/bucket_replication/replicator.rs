@@ -3,7 +3,6 @@
 //! The replicator looks the target up for every change, so a new address, secret or allow list
 //! applies to pending changes too.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
+use quorate_base::types::SortedMap;
 use quorate_catalog::{
     Catalog, Delivery, DeliveryError, DeliveryRequest, DigestScope, EntryDelivery, ObjectRecord,
     ReplicationStatus,
@@ -57,7 +57,7 @@ pub(super) struct Destination {
 pub struct Replicator {
     pub(super) catalog: Catalog,
     pub(super) connector: Arc<dyn Connector>,
-    destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
+    destinations: Mutex<SortedMap<String, Arc<Destination>>>,
     uploads: OpenUploads,
     pub(super) verifications: Verifications,
     /// The node's handle on the sites, which belongs to a higher layer.

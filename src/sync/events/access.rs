@@ -5,7 +5,7 @@
 //! 1. A read never waits for its event.
 //! 2. Each target has its own bounded queue, so a slow target delays no other target.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 
 use futures_util::FutureExt;
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
 use quorate_base::env::metrics;
+use quorate_base::types::SortedMap;
 use quorate_registry::settings::{Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, Target};
 
@@ -44,7 +45,7 @@ struct Queue {
 
 /// The queues of the targets that have events waiting or in flight.
 #[derive(Default)]
-pub(super) struct AccessQueues(Mutex<BTreeMap<String, Queue>>);
+pub(super) struct AccessQueues(Mutex<SortedMap<String, Queue>>);
 
 impl AccessQueues {
     /// Returns the next message for a target. Without one, the calling sender must end.

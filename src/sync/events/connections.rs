@@ -7,13 +7,13 @@
 //! 4. A connection that the broker has blocked is kept and receives no message. The broker would not
 //!    notice that it was closed, and would later deliver the messages of every such connection.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use quorate_base::env::{Clock, Monotonic, deadline_in, timeout_at};
+use quorate_base::types::SortedMap;
 use quorate_network::client::outbound::Connector;
 use quorate_registry::{Registry, Target, TargetKind};
 
@@ -63,7 +63,7 @@ pub(super) struct Connections {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) http: Arc<dyn Connector>,
     brokers: Arc<dyn BrokerConnector>,
-    slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    slots: Mutex<SortedMap<String, Arc<Slot>>>,
 }
 
 impl Connections {

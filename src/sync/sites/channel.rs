@@ -23,6 +23,7 @@ use serde_bytes::ByteBuf;
 use quorate_access::audit;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, metrics, timeout_at};
+use quorate_base::types::SortSmall;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 use quorate_network::client::TransportError;
@@ -124,7 +125,7 @@ impl Sites {
         endpoints.rotate_left(first);
         let (mut failed, now) = (self.state.failed_endpoints.lock(), self.clock().monotonic());
         failed.retain(|_, at| now.since(*at) < AVOIDANCE);
-        endpoints.sort_by_key(|endpoint| failed.get(*endpoint).copied());
+        endpoints.sort_small_by_key(|endpoint| failed.get(*endpoint).copied());
         endpoints
     }
 

@@ -11,12 +11,12 @@
 //! 2. A stored mark is replaced by compare-and-swap, and only by a site whose history contains it.
 //! 3. A node serves no client after its start until it has checked every site that responds.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, UnixMillis, log};
+use quorate_base::types::SortedMap;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 use quorate_registry::RESTORE_DOCUMENT;
@@ -56,7 +56,7 @@ pub(super) struct History {
     /// the site has recovered from its loss.
     settled_until: UnixMillis,
     /// The latest mark of each other site, by cluster ID.
-    others: BTreeMap<String, Mark>,
+    others: SortedMap<String, Mark>,
 }
 
 impl History {

@@ -8,6 +8,7 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Entropy, UnixMillis};
+use quorate_base::types::SortSmall;
 use quorate_registry::EntryDigest;
 
 use super::error::SiteError;
@@ -178,7 +179,7 @@ impl SiteList {
         self.removed.remove(&site.name);
         self.sites.retain(|other| other.name != site.name);
         self.sites.push(site);
-        self.sites.sort_by(|a, b| a.name.cmp(&b.name));
+        self.sites.sort_small_by(|a, b| a.name.cmp(&b.name));
     }
 
     /// Returns whether this list replaces `other`. If two sites were promoted for the same term, the

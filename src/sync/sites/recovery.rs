@@ -10,9 +10,10 @@
 //! The placement maintenance then delivers the pending changes and deletes the copies, and this module
 //! adds them again. Every step can be repeated, so another node can continue after a failure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_base::types::{SortSmall, SortedMap};
 use quorate_cluster::tables::Level;
 use serde::{Deserialize, Serialize};
 
@@ -188,7 +189,7 @@ impl Sites {
     /// Queries all other sites, because any of them may be the only one with a later change. Returns
     /// `None` if no site stores a lost mark.
     async fn find_witnesses(&self, own: &Membership) -> Result<Option<Witnesses>, SiteError> {
-        let (mut lost_until, mut registry_times) = (None, BTreeMap::new());
+        let (mut lost_until, mut registry_times) = (None, SortedMap::new());
         let (mut older_releases, mut restored) = (BTreeSet::new(), None);
         for site in own.others() {
             let Some(reply) = self.call_mark(own, site, None).await? else {
@@ -205,7 +206,7 @@ impl Sites {
             }
         }
         let mut sites: Vec<String> = registry_times.keys().cloned().chain(older_releases).collect();
-        sites.sort_by_key(|site| std::cmp::Reverse(registry_times.get(site).copied()));
+        sites.sort_small_by_key(|site| std::cmp::Reverse(registry_times.get(site).copied()));
         Ok(lost_until.map(|lost_until| Witnesses { sites, restored, lost_until }))
     }
 

@@ -1,6 +1,5 @@
 //! The handle on the sites, its lookups, and the table of routes that other sites can call.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Weak};
 
@@ -12,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Clock, Entropy, Monotonic};
+use quorate_base::types::SortedMap;
 use quorate_catalog::Catalog;
 use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
@@ -31,10 +31,10 @@ type Handler = Arc<
 pub(super) struct SitesState {
     catalog: Catalog,
     pub(super) connector: Arc<dyn Connector>,
-    routes: RwLock<BTreeMap<&'static str, Handler>>,
+    routes: RwLock<SortedMap<&'static str, Handler>>,
     pub(super) replays: Mutex<ReplayFilter>,
     /// The time of the latest failure of each endpoint that has not responded since.
-    pub(super) failed_endpoints: Mutex<BTreeMap<String, Monotonic>>,
+    pub(super) failed_endpoints: Mutex<SortedMap<String, Monotonic>>,
     /// The counter that spreads requests across endpoints.
     pub(super) turn: AtomicUsize,
     /// Whether this node has asked the other sites for their site lists since it started.

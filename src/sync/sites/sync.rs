@@ -8,7 +8,7 @@
 //! 3. A new principal decides nothing after a planned promotion until it has every entry of the
 //!    former principal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
+use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_registry::settings::Placement;
 use quorate_registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
@@ -79,14 +80,14 @@ pub(super) struct Contact {
 /// The results of this node's synchronizations.
 #[derive(Default)]
 pub(super) struct SyncState {
-    pub(super) contacts: BTreeMap<String, Contact>,
+    pub(super) contacts: SortedMap<String, Contact>,
     /// The checks for a restore of this site, by the cluster ID of the other site.
-    pub(super) checks: BTreeMap<String, Check>,
-    pub(super) check_locks: BTreeMap<String, Arc<CheckLock>>,
+    pub(super) checks: SortedMap<String, Check>,
+    pub(super) check_locks: SortedMap<String, Arc<CheckLock>>,
     /// The reason why the latest attempt to recover from a restore failed.
     pub(super) recovery_error: Option<SiteError>,
     /// The unverified keys that other sites claim to use.
-    pub(super) offered_keys: BTreeMap<String, SiteKey>,
+    pub(super) offered_keys: SortedMap<String, SiteKey>,
     /// The start of the latest synchronization that left no difference.
     pub(super) synced: Option<(Monotonic, UnixMillis)>,
     unapplied: Vec<String>,

@@ -8,12 +8,12 @@ mod credentials_file;
 mod refresh;
 mod web_identity;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use quorate_base::env::Clock;
+use quorate_base::types::SortedMap;
 use quorate_network::client::outbound::{Connector, InvalidCa, Outbound};
 use quorate_network::client::s3::{S3Client, SignerSource};
 use quorate_network::client::{Credentials, Endpoint, Signer};
@@ -75,7 +75,7 @@ pub(crate) fn s3_client(
 /// A cache with one S3 client for each target.
 pub(crate) struct S3Clients {
     connector: Arc<dyn Connector>,
-    known: Mutex<BTreeMap<String, (Target, S3Client)>>,
+    known: Mutex<SortedMap<String, (Target, S3Client)>>,
 }
 
 impl S3Clients {

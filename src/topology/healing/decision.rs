@@ -1,7 +1,7 @@
 //! The decision to mark members out or take them back in, as a pure function of one node's
 //! observations.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::catch_up::is_rebalancing;
@@ -9,7 +9,7 @@ use crate::range_planner::is_placement_plan;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Capacity, Layout, Member};
-use quorate_base::types::{NodeId, invariant};
+use quorate_base::types::{NodeId, SortSmall, SortedMap, invariant};
 
 use super::guards::{self, DiskUsage, Schemes};
 use super::hold::Hold;
@@ -26,9 +26,9 @@ pub(super) struct Situation<'a> {
     /// The members that lost their data directory and are being rebuilt.
     pub(super) rebuilding: BTreeSet<NodeId>,
     /// The views of the metadata voters that responded.
-    pub(super) views: BTreeMap<NodeId, VoterView>,
+    pub(super) views: SortedMap<NodeId, VoterView>,
     /// The disk space of the members that are up.
-    pub(super) disks: BTreeMap<NodeId, DiskUsage>,
+    pub(super) disks: SortedMap<NodeId, DiskUsage>,
     pub(super) schemes: Schemes,
     /// The name of a member whose release would reject an automatic plan.
     pub(super) older_member: Option<String>,
@@ -44,7 +44,7 @@ pub(super) type Planner<'a> = &'a dyn Fn(Vec<Member>) -> Result<Layout, String>;
 pub(super) struct Decision {
     pub(super) mark_out: BTreeSet<NodeId>,
     pub(super) take_in: BTreeSet<NodeId>,
-    pub(super) holds: BTreeMap<NodeId, Hold>,
+    pub(super) holds: SortedMap<NodeId, Hold>,
 }
 
 impl Decision {
@@ -101,7 +101,7 @@ impl Situation<'_> {
     /// Returns the failed members by server. They are marked out together, because the data of one
     /// disk moves mostly to the other disks of its server. Members in maintenance are kept apart.
     fn failures(&self) -> Vec<Vec<NodeId>> {
-        let mut servers = BTreeMap::<_, Vec<NodeId>>::new();
+        let mut servers = SortedMap::<_, Vec<NodeId>>::new();
         for node in failed_members(self.layout, &self.down) {
             let server = self.layout.target().member(node).map(Member::machine);
             let is_in_maintenance = self.layout.rebalance().healing.maintenance.contains_key(&node);
@@ -181,7 +181,7 @@ impl Situation<'_> {
             false => majority(self.layout.voters().nodes.len()),
         };
         let mut times: Vec<Duration> = self.views.values().filter_map(time_left).collect();
-        times.sort_unstable();
+        times.sort_small();
         match times.get(needed.saturating_sub(1)) {
             None => Some(Hold::NoMajority),
             Some(left) => (!left.is_zero()).then_some(Hold::Waiting(*left)),

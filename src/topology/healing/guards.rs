@@ -1,14 +1,14 @@
 //! The guards of self-healing that examine the layout. Each returns the reason why members must not
 //! be marked out, if there is one. This module performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::service::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::consensus::tolerated_failures;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{DomainLevel, FailureDomain, Layout, Member, Partition};
-use quorate_base::types::{Code, NodeId, Zone};
+use quorate_base::types::{Code, NodeId, SortedMap, SortedSet, Zone};
 use quorate_cluster::tables::ReplicaSet;
 
 use super::hold::Hold;
@@ -51,7 +51,7 @@ pub(super) fn on_stopped_servers(layout: &Layout, down: &BTreeSet<NodeId>) -> BT
         return BTreeSet::new();
     }
     let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
-    let running: BTreeSet<FailureDomain<'_>> =
+    let running: SortedSet<FailureDomain<'_>> =
         storage.clone().filter(|it| !down.contains(&it.node)).map(Member::machine).collect();
     storage.filter(|it| !running.contains(&it.machine())).map(|it| it.node).collect()
 }
@@ -61,8 +61,8 @@ pub(super) fn widespread_outage(layout: &Layout, down: &BTreeSet<NodeId>) -> Opt
     if down.len() < 2 || has_bug("out-during-outage") {
         return None;
     }
-    let mut zones: BTreeMap<&Zone, (usize, usize)> = BTreeMap::new();
-    let (stopped, mut servers) = (on_stopped_servers(layout, down), BTreeSet::new());
+    let mut zones: SortedMap<&Zone, (usize, usize)> = SortedMap::new();
+    let (stopped, mut servers) = (on_stopped_servers(layout, down), SortedSet::new());
     let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
     for member in storage.filter(|member| servers.insert(member.machine())) {
         let (failed, all) = zones.entry(&member.zone).or_default();
@@ -191,7 +191,7 @@ pub(super) fn weakens_code(layout: &Layout, target: &Layout, schemes: &Schemes) 
 pub(super) fn overfills_disk(
     (layout, target): (&Layout, &Layout),
     schemes: &Schemes,
-    disks: &BTreeMap<NodeId, DiskUsage>,
+    disks: &SortedMap<NodeId, DiskUsage>,
     down: &BTreeSet<NodeId>,
 ) -> Option<Hold> {
     if has_bug("out-onto-full-disks") {
@@ -202,7 +202,7 @@ pub(super) fn overfills_disk(
     let widths: BTreeSet<usize> =
         widths.chain([DEFAULT_REPLICATION_FACTOR, schemes.replicas_max]).collect();
     widths.into_iter().find_map(|width| {
-        let (mut held, mut gained) = (0_u128, BTreeMap::<NodeId, u128>::new());
+        let (mut held, mut gained) = (0_u128, SortedMap::<NodeId, u128>::new());
         for partition in layout.ring_partitions() {
             let (current, future) =
                 (ReplicaSet::of(layout, partition), ReplicaSet::of(target, partition));

@@ -1,6 +1,5 @@
 //! The operator-facing report and the metrics of self-healing.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::service::Topology;
 use quorate_base::env::metrics;
 use quorate_base::ring::{Layout, Member};
-use quorate_base::types::{ByteCount, NodeId, Zone};
+use quorate_base::types::{ByteCount, NodeId, SortSmall, SortedMap, Zone};
 use quorate_cluster::membership::Liveness;
 
 use super::hold::Hold;
@@ -81,7 +80,7 @@ impl Topology {
         let name = |node| quorate_base::types::name_of(&names, node);
         let (healing, now) =
             (&layout.rebalance().healing, self.coordinator.context().time_of_day().0);
-        let absences: BTreeMap<NodeId, String> = down
+        let absences: SortedMap<NodeId, String> = down
             .iter()
             .filter_map(|node| Some((*node, self.explain_absence(layout, *node)?)))
             .collect();
@@ -123,7 +122,7 @@ impl Topology {
             }
         };
         let mut members: Vec<HealingMember> = layout.members().iter().map(describe).collect();
-        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.sort_small_by(|a, b| a.name.cmp(&b.name));
         HealingReport {
             out_after_seconds: state.settings.out_after.as_secs(),
             in_after_seconds: state.settings.in_after.as_secs(),

@@ -1,7 +1,7 @@
 //! The timers with which one node measures how long members have been down or back. This module
 //! performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::Monotonic;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Layout;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::guards::{on_stopped_servers, widespread_outage};
 
@@ -53,9 +53,9 @@ pub(crate) struct VoterView {
     /// The members that the voter cannot reach.
     pub(super) down: BTreeSet<NodeId>,
     /// The time until the voter agrees to mark each of these members out.
-    pub(super) until_out: BTreeMap<NodeId, Duration>,
+    pub(super) until_out: SortedMap<NodeId, Duration>,
     /// The time until the voter agrees to take each returned member back in.
-    pub(super) until_in: BTreeMap<NodeId, Duration>,
+    pub(super) until_in: SortedMap<NodeId, Duration>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,11 +70,11 @@ struct Downtime {
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     observed_at: Option<Monotonic>,
-    down: BTreeMap<NodeId, Downtime>,
+    down: SortedMap<NodeId, Downtime>,
     /// The members whose whole server was down at the last observation.
     stopped: BTreeSet<NodeId>,
     /// The uptime of each member that is out.
-    returned: BTreeMap<NodeId, Duration>,
+    returned: SortedMap<NodeId, Duration>,
 }
 
 impl Timers {

@@ -1,7 +1,7 @@
 //! The self-healing worker. It observes the members, collects the views of the metadata voters, and
 //! commits the automatic plans that `decision` calls for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::proposal::TopologyError;
 use crate::service::Topology;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, LayoutVersion, Member, OutMember};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_cluster::membership::{Feature, PeerState, facts};
 
 use super::decision::{Decision, Situation, decide, failed_members, returned_members};
@@ -52,7 +52,7 @@ pub(super) struct HealerState {
     pub(super) checked_at: Option<Monotonic>,
     pub(super) timers: Timers,
     /// The holds of the last decision.
-    pub(super) holds: BTreeMap<NodeId, Hold>,
+    pub(super) holds: SortedMap<NodeId, Hold>,
     /// The published value of [`facts::OUT_REVISIONS`].
     out_revisions: String,
 }

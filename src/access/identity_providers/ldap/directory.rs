@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
+use quorate_base::types::SortSmall;
 use quorate_registry::ldap_names::{is_valid_dn, normalize_dn};
 
 use super::connection::{Connection, Entry, LdapConnector, LdapError, LdapTransport, NO_ATTRIBUTE};
@@ -172,7 +173,7 @@ impl LdapDirectory {
     async fn look_up(&self, lookup: &Lookup<'_>) -> Result<(Connection, LookupOutcome), LdapError> {
         let mut addresses = self.connector.resolve().await?;
         let preferred = *self.preferred.lock();
-        addresses.sort_by_key(|address| Some(*address) != preferred);
+        addresses.sort_small_by_key(|address| Some(*address) != preferred);
         let pause = FAILOVER_WINDOW / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
         let (mut addresses, mut attempts) = (addresses.into_iter(), FuturesUnordered::new());
         let mut failure = LdapError::Io(io::ErrorKind::AddrNotAvailable.into());

@@ -3,6 +3,8 @@
 //! A directory finds `ada` for `Ada` or for her mail address, but it compares `memberUid` exactly. The
 //! entered name therefore serves only to find the entry, and all later steps use the entry's names.
 
+use quorate_base::types::SortSmall;
+
 use super::filter::Placeholders;
 
 /// The attributes that hold a login name by convention, in lowercase.
@@ -22,7 +24,7 @@ impl NameAttribute {
     /// Returns the attributes of a valid filter in their order, except that login names come first.
     pub(super) fn all_in(filter: &str) -> Vec<Self> {
         let mut attributes: Vec<Self> = filter.split(['(', ')']).filter_map(Self::parse).collect();
-        attributes.sort_by_key(|it| !LOGIN_ATTRIBUTES.contains(&it.name.as_str()));
+        attributes.sort_small_by_key(|it| !LOGIN_ATTRIBUTES.contains(&it.name.as_str()));
         attributes
     }
 

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use futures_util::future::{try_join, try_join_all};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortSmall};
 use quorate_catalog::{
     Catalog, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
     VersionCoordinate, VersionDigest, VersionId, VersionStatus,
@@ -166,7 +166,7 @@ pub(crate) async fn compare_available(
         Some(_) if catalog.kv().has_entries_for(bucket, subscription).await? => {}
         Some(_) => obstacle = None,
     }
-    tally.result.differences.sort_by(|one, other| one.key.cmp(&other.key));
+    tally.result.differences.sort_small_by(|one, other| one.key.cmp(&other.key));
     Ok((tally, obstacle))
 }
 

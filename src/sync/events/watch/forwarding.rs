@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::change::{Change, Topic};
 use super::hub::{HubState, Request, TOPICS_MAX};
@@ -39,8 +39,8 @@ struct PeerQueue {
 pub(super) struct Leaseholders {
     /// The expiry of each lease, by topic and leaseholder.
     leases: BTreeMap<Topic, BTreeMap<NodeId, Monotonic>>,
-    lease_counts: BTreeMap<NodeId, usize>,
-    queues: BTreeMap<NodeId, PeerQueue>,
+    lease_counts: SortedMap<NodeId, usize>,
+    queues: SortedMap<NodeId, PeerQueue>,
 }
 
 impl Leaseholders {

@@ -1,7 +1,6 @@
 //! Operations that outlast the request that starts them. The caller repeats its request until the
 //! result is available, and an operation continues if its caller goes away.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use quorate_base::env::{Monotonic, deadline_in};
+use quorate_base::types::SortedMap;
 use quorate_cluster::tables::NodeContext;
 
 use super::{POLL_INTERVAL, PlacementError};
@@ -50,7 +50,7 @@ struct Job<T> {
 }
 
 /// The jobs of one kind, by name.
-pub(super) struct Jobs<T>(Mutex<BTreeMap<String, Arc<Job<T>>>>);
+pub(super) struct Jobs<T>(Mutex<SortedMap<String, Arc<Job<T>>>>);
 
 impl<T> Default for Jobs<T> {
     fn default() -> Self {

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
+use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, Purpose};
@@ -51,7 +52,7 @@ pub(super) struct AgedReport {
 
 /// The last report of each site that has sent one.
 #[derive(Default)]
-pub(super) struct Reports(BTreeMap<String, AgedReport>);
+pub(super) struct Reports(SortedMap<String, AgedReport>);
 
 /// Iterates over the sites that may have writes that `to` lacks.
 pub(super) fn senders<'a>(placement: &'a Placement, to: &'a str) -> impl Iterator<Item = &'a str> {

@@ -13,6 +13,7 @@ use prometheus::IntGaugeVec;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, metrics};
+use quorate_base::types::SortedMap;
 use quorate_cluster::membership::Feature;
 use quorate_registry::EntryDigest;
 use quorate_registry::settings::{Placement, Purpose};
@@ -100,7 +101,7 @@ struct Observation {
 /// This node's knowledge of the other sites.
 #[derive(Default)]
 pub(super) struct Monitor {
-    observations: Mutex<BTreeMap<String, Observation>>,
+    observations: Mutex<SortedMap<String, Observation>>,
     /// This site's report, with its time and the digest of the registry that it describes.
     own: Mutex<Option<(Monotonic, EntryDigest, StatusReport)>>,
     has_polled: AtomicBool,
