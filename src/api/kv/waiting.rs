@@ -25,7 +25,6 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{Catalog, CatalogError, KvTag, KvTags};
@@ -199,8 +198,7 @@ impl WaitingReads {
         })?;
         let (deadline, mut registration) = (deadline_in(self.clock(), wait), None);
         loop {
-            let is_last_read =
-                self.clock().monotonic() >= deadline || has_bug("wait-trusts-first-read");
+            let is_last_read = self.clock().monotonic() >= deadline;
             let ((unchanged, first_read), (changed, change)) =
                 (oneshot::channel(), oneshot::channel());
             let reader = Reader {
@@ -367,10 +365,7 @@ impl WaitingReads {
             Err(error) => (Err(error.clone()), Err(error.clone())),
         };
         let (response, not_modified) = (Arc::new(response), Arc::new(not_modified));
-        let isolation = (key.1.is_sloppy()
-            && self.is_cut_off()
-            && !has_bug("wait-trusts-first-read"))
-        .then(|| {
+        let isolation = (key.1.is_sloppy() && self.is_cut_off()).then(|| {
             Arc::new(Err(unavailable(
                 "cannot wait for a change, because this node does not reach a majority of the \
                  cluster; use another node",
@@ -383,10 +378,7 @@ impl WaitingReads {
             let condition = reader.if_none_match.as_ref();
             let is_waiting = match &observation {
                 Ok(observation) => observation.is_unchanged(condition),
-                Err(error) => {
-                    reader.unchanged.is_none()
-                        && (error.kind == Kind::SlowDown || has_bug("wait-trusts-first-read"))
-                }
+                Err(error) => reader.unchanged.is_none() && error.kind == Kind::SlowDown,
             };
             if !is_waiting {
                 finished.push((*id, &response));

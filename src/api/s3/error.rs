@@ -6,7 +6,6 @@ use std::fmt;
 use http::StatusCode;
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{BodyError, CatalogError};
 use quorate_cluster::tables::Outcome;
 use quorate_network::signature::{AuthCode, AuthError};
@@ -391,9 +390,6 @@ impl From<CatalogError> for S3Error {
             }
             CatalogError::Body(body) => return body.into(),
             CatalogError::Encryption(error) => return error.into(),
-            CatalogError::Unavailable { .. } if has_bug("outage-reported-as-absence") => {
-                Code::NoSuchKey
-            }
             CatalogError::Unavailable { outcome, .. } => {
                 let unavailable = Self::with(Code::ServiceUnavailable, message);
                 return Self { outcome: Some(outcome), ..unavailable };

@@ -12,7 +12,6 @@ use http::{Method, Response, StatusCode};
 use quorate_access::audit;
 use quorate_access::rate_limit::{RateLimiter, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use quorate_catalog::{BucketTraffic, Catalog, CatalogError};
 use quorate_cluster::tables::{Level, Outcome};
@@ -401,7 +400,7 @@ impl S3Frontend {
         request: http::Request<Body>,
     ) -> Result<http::Request<Body>, S3Error> {
         let (shared, registry) = (&self.shared, self.shared.catalog.registry());
-        if !registry.has_keys_disabled_here() || has_bug("disabled-key-forwarded") {
+        if !registry.has_keys_disabled_here() {
             return Ok(request);
         }
         let (parts, body) = request.into_parts();

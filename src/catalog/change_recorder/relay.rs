@@ -1,7 +1,6 @@
 //! The recording of a change that another site sent. The sender may fail before it has reached the
 //! remaining sites and the replication targets, so the receiver queues the change for them too.
 
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::{
     ChangeSource, EventKind, ObjectChange, Purpose, ReplicationRule, Subscription,
 };
@@ -50,9 +49,7 @@ impl ChangeRecorder {
             // A copy that is being removed must eventually have nothing left to deliver.
             _ if self.settings.is_leaving() => false,
             Purpose::Site if !matches!(draft.kind, EventKind::Delete | EventKind::Expire) => {
-                subscription.target != sender
-                    && draft.relay != Relay::Backfill
-                    && !has_bug("change-not-relayed")
+                subscription.target != sender && draft.relay != Relay::Backfill
             }
             Purpose::Site | Purpose::Import => subscription.selects(change),
             Purpose::Replication => {
@@ -81,10 +78,7 @@ impl ChangeRecorder {
         let received =
             event_of(draft.after, Some(outbox)).filter(|_| self.sending_site().is_some());
         let known = previous.max(received.unwrap_or(0));
-        if previous > 0
-            && received.is_some_and(|it| it <= previous)
-            && !has_bug("event-not-corrected")
-        {
+        if previous > 0 && received.is_some_and(|it| it <= previous) {
             draft.relay = Relay::Correction;
         }
         outbox.sequencer = outbox.sequencer.max(known);
@@ -117,7 +111,7 @@ fn is_replicated_at_origin(
                 || object.settings.written >= Some(rule.since))
     };
     match (draft.kind, draft.after) {
-        _ if has_bug("backup-not-inherited") || draft.relay == Relay::Sites => false,
+        _ if draft.relay == Relay::Sites => false,
         (EventKind::Expire | EventKind::ExpireMarker, _) => false,
         // A backfill does not tell whether a lifecycle rule created the marker.
         (EventKind::DeleteMarker, _) => draft.relay != Relay::Backfill,

@@ -1,6 +1,5 @@
 //! The records in a version's outbox that describe no event: withdrawals and pending links.
 
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::{ChangeSource, EventKind, Purpose, Subscription, SubscriptionId};
 
 use super::ChangeRecorder;
@@ -25,7 +24,6 @@ impl ChangeRecorder {
     ) {
         match note {
             VersionNote::Withdrawal(withdrawal) => outbox.withdrawal = withdrawal.map(Box::new),
-            VersionNote::PendingLink(_) if has_bug("link-not-recorded") => {}
             VersionNote::PendingLink(kind) => {
                 // A lane keeps working after its site has been removed, so any one of them will do.
                 let sites = self.settings.subscriptions.of(Purpose::Site);
@@ -39,7 +37,7 @@ impl ChangeRecorder {
     /// Queues the withdrawal of a deleted version for the replication targets that do not receive the
     /// deletion. The entry has the kind `Existing`, so no release and no later rule deletes because of it.
     pub(super) fn add_withdrawal(&self, outbox: &mut Outbox, version: Option<VersionId>) {
-        if self.context.source == ChangeSource::Replication || has_bug("version-not-withdrawn") {
+        if self.context.source == ChangeSource::Replication {
             return;
         }
         let needs_entry = |target: &&Subscription| {

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{Dot, HybridTime, VersionVector};
 use quorate_base::codec::{decode_message, murmur128};
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Version;
 use quorate_registry::settings::{EventKind, SubscriptionId};
 
@@ -81,7 +80,7 @@ impl DeliveryMarks {
 
     pub(crate) fn is_pending(&self, id: SubscriptionId, state: StateDigest) -> bool {
         match self.0.get(&id) {
-            Some((_, Mark::Delivered(it))) => *it != state && !has_bug("mark-covers-later-write"),
+            Some((_, Mark::Delivered(it))) => *it != state,
             Some((_, Mark::Queued)) => true,
             Some((_, Mark::Closed)) | None => false,
         }

@@ -48,7 +48,6 @@ impl Catalog {
     /// they expire (I13).
     pub(crate) fn is_expiring(&self) -> bool {
         self.context.as_ref().is_some_and(|it| it.source == ChangeSource::Lifecycle)
-            && !has_bug("expiry-ranked-by-time")
     }
 
     /// Returns the stamper for a write that started at `time`, or `None` if the bucket is not

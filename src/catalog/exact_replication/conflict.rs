@@ -62,7 +62,6 @@ impl Incoming {
     fn crosses_terms(&self, record: Option<&ObjectRow>) -> bool {
         let received = self.change.null_term.unwrap_or(self.term);
         record.and_then(null_term_of).is_some_and(|term| term != received)
-            && !has_bug("null-version-not-saved")
     }
 
     /// Returns whether the sender may lack the unversioned state or the `null` version of `record`.

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use quorate_base::compression::Compression;
-use quorate_base::env::mutation::has_bug;
 
 use crate::body::BodySource;
 use crate::encryption::error::EncryptionError;
@@ -150,7 +149,7 @@ impl ReplicaReceiver<'_> {
         let encryption = self.catalog.new_encryption(self.bucket, key, &requested).await?;
         let encryption = encryption.with_kms_attributes(attributes)?;
         Ok(Some(Box::new(match &object.encryption {
-            SourceEncryption::Named(name, attributes) if !has_bug("replica-forgets-key-name") => {
+            SourceEncryption::Named(name, attributes) => {
                 encryption.with_original_key(name, attributes)
             }
             _ => encryption,
@@ -181,8 +180,6 @@ impl ReplicaReceiver<'_> {
     fn is_being_restored(&self) -> bool {
         let subscriptions = self.bucket.settings.subscriptions.of(Purpose::Replication);
         let mut rules = subscriptions.flat_map(Subscription::replication_rules).peekable();
-        rules.peek().is_some()
-            && rules.all(|rule| !rule.enabled)
-            && !has_bug("restore-uses-default-key")
+        rules.peek().is_some() && rules.all(|rule| !rule.enabled)
     }
 }

@@ -27,7 +27,6 @@ use crate::service::{Catalog, ReplicationParams};
 use crate::versions::version_row;
 use quorate_base::codec::{decode_format, encode_message};
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_blob::{Availability, ExtentRef, RoutedExtent};
 use quorate_cluster::membership::Feature;
@@ -252,9 +251,8 @@ impl Catalog {
             let body = LocalBody::of_row(table, &sort, &record)?.filter(is_selected);
             listed.extend(body.map(|body| (position(sort), body)));
         }
-        let versions =
-            (!cursor.is_noncurrent && bucket.is_versioned() && !has_bug("noncurrent-not-healed"))
-                .then(|| DataCursor { is_noncurrent: true, ..DataCursor::default() });
+        let versions = (!cursor.is_noncurrent && bucket.is_versioned())
+            .then(|| DataCursor { is_noncurrent: true, ..DataCursor::default() });
         Ok((listed, page.next.map(position).or(versions)))
     }
 

@@ -30,7 +30,6 @@ use quorate_base::causality::HybridTime;
 use quorate_base::cipher::encrypt_body;
 use quorate_base::codec::{Md5, encode_message};
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_blob::Availability;
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::settings::StorageClass;
@@ -58,10 +57,8 @@ pub(super) fn own_encryption(object: &StoredObject) -> Option<Box<Encryption>> {
 
 /// Returns `object` with a new body, which was encrypted with the same data key.
 fn with_new_body(object: &StoredObject, new: &ReceivedBody) -> StoredObject {
-    let mut healed = StoredObject { body: new.location.clone(), ..object.clone() };
-    if !has_bug("healing-keeps-compression") {
-        healed.compression = new.compression.clone();
-    }
+    let (body, compression) = (new.location.clone(), new.compression.clone());
+    let mut healed = StoredObject { body, compression, ..object.clone() };
     if let (Some(encryption), Some(new)) = (&mut healed.encryption, &new.encryption) {
         (encryption.salts, encryption.sizes) = (new.salts.clone(), new.sizes.clone());
     }
@@ -337,7 +334,7 @@ impl ReplicaReceiver<'_> {
         healed: StoredObject,
         inline: Bytes,
     ) -> Result<(), ReplicaError> {
-        if matches!(self.sender, ReplicaSender::Site(_)) || has_bug("healing-trusts-client") {
+        if matches!(self.sender, ReplicaSender::Site(_)) {
             return Ok(());
         }
         if has_md5_etag(&healed) {

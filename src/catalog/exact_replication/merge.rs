@@ -95,7 +95,7 @@ impl Incoming {
 
     /// Returns the stamps of `local` at its source, if the change comes from a site of that source.
     pub(super) fn common_source<'a>(&self, local: &'a Stamps) -> Option<&'a SourceStamps> {
-        let is_comparable = !self.is_from_site() && !has_bug("backup-ignores-terms");
+        let is_comparable = !self.is_from_site();
         local.source.as_deref().filter(|it| is_comparable && Some(it.bucket) == self.change.origin)
     }
 
@@ -112,8 +112,7 @@ impl Incoming {
         let Some(source) = self.common_source(local) else {
             return Ok(self.aligned(received, local.data).cmp(&local.data));
         };
-        if self.repairs_abandoned(received, source.data) && !has_bug("repair-keeps-abandoned-write")
-        {
+        if self.repairs_abandoned(received, source.data) {
             return Ok(Ordering::Greater);
         }
         if received >= source.data || received.time <= source.data.time {
@@ -241,19 +240,14 @@ impl Incoming {
             return Ok(Some(Decision::Keep(ReplicaOutcome::Ignored)));
         }
         let mut missed = object.lock;
-        if self.is_from_site() && (!received.is_blind || has_bug("blind-deletion-ignores-locks")) {
+        if self.is_from_site() && !received.is_blind {
             let (seen, local) = (received.fields(), stamps.fields());
             missed.retention.take_if(|_| seen.retention.covers(&local.retention));
             missed.hold.take_if(|_| seen.hold.covers(&local.hold));
         }
         match missed.check_deletion(Bypass::Nothing, self.lock_time) {
             // An older release sends no origin, and would not restore the version.
-            Err(_)
-                if is_deletion
-                    && self.is_from_site()
-                    && self.change.origin.is_some()
-                    && !has_bug("locked-deletion-blocks") =>
-            {
+            Err(_) if is_deletion && self.is_from_site() && self.change.origin.is_some() => {
                 let stamps = Stamps {
                     survived: Some(received.data),
                     metadata: stamps.metadata.max(received.metadata).successor(),

@@ -6,7 +6,6 @@
 //! 2. A merged state that differs from an input has a greater metadata stamp than that input, so a
 //!    replication target, which compares only that stamp, ends up with the merged state.
 
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::EventKind;
 use quorate_registry::{Retention, RetentionMode};
 
@@ -122,9 +121,6 @@ impl Incoming {
         let received = &self.change.stamps;
         let (ours, theirs, is_latest) =
             (stamps.fields(), received.fields(), received.metadata >= stamps.metadata);
-        if has_bug("latest-lock-wins") {
-            return if is_latest { source } else { local };
-        }
         let merged = ObjectLock {
             retention: merge_lock(
                 (local.retention, &ours.retention),
@@ -162,16 +158,13 @@ impl Incoming {
             .is_some_and(|it| self.repairs_abandoned(received, it.metadata))
             && rights.may_tag
             && object.settings.tags != source.settings.tags
-            && !has_bug("repair-keeps-abandoned-tags")
         {
             object.settings.tags = source.settings.tags.clone();
             let metadata = stamps.metadata.successor();
             return Ok(Some(Stamps { metadata, fields: None, ..stamps.clone() }));
         }
         // The sites will merge the lock of a failed home, which may be lost before it returns.
-        if self.common_source(stamps).is_some_and(|it| received.term < it.metadata.term)
-            && !has_bug("backup-ignores-earlier-lock")
-        {
+        if self.common_source(stamps).is_some_and(|it| received.term < it.metadata.term) {
             let (lock, sent) = (&mut object.lock, source.lock);
             match self.change.kind {
                 EventKind::PutRetention => {

@@ -274,8 +274,7 @@ fn link_effect(
     let is_known = is_duplicate
         && incoming.is_from_site()
         && incoming.change.kind == EventKind::Existing
-        && pending_link(row).is_none()
-        && !has_bug("known-version-queued-again");
+        && pending_link(row).is_none();
     // A duplicate may follow an interrupted attempt, but must not circulate between sites forever.
     let relay = match is_duplicate && incoming.change.is_relayed {
         true => incoming.is_from_site().then_some(Relay::Backfill),

@@ -21,7 +21,6 @@ use crate::rows::{
 use crate::service::Catalog;
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReadDetail;
@@ -55,7 +54,7 @@ impl VersionRows {
     pub(super) fn withdrawal_for(&self, purpose: Purpose) -> Option<Withdrawal> {
         match purpose {
             Purpose::Site => self.row.as_ref()?.withdrawal(),
-            _ => self.noncurrent_withdrawal().filter(|_| !has_bug("withdrawal-not-restored")),
+            _ => self.noncurrent_withdrawal(),
         }
     }
 }

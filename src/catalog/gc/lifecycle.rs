@@ -44,7 +44,6 @@ use crate::rows::Succession;
 use crate::service::Catalog;
 use crate::uploads::{ListUploads, is_import_upload};
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, UnixMillis, log, metrics, probe};
 use quorate_base::ring::{Partition, ScanRange};
 use quorate_base::types::{BucketId, Key};
@@ -142,7 +141,7 @@ pub(super) fn rank_above_current(
     day: Duration,
 ) -> VersionPosition {
     let VersionPosition::Noncurrent { since, newer } = subject.rank else { return subject.rank };
-    if subject.object.is_none() || has_bug("withdrawal-starts-expiry") {
+    if subject.object.is_none() {
         return subject.rank;
     }
     let current = LifecycleSubject { rank: VersionPosition::Current, ..*subject };
@@ -182,8 +181,7 @@ pub(super) fn abort_time<'a>(
     day: Duration,
     default_expiry: Option<Duration>,
 ) -> Option<(UnixMillis, &'a str)> {
-    let by_rule = upload_expiry(&bucket.settings.lifecycle, (key, started), day);
-    by_rule.filter(|_| !has_bug("default-expiry-overrides-rule")).or_else(|| {
+    upload_expiry(&bucket.settings.lifecycle, (key, started), day).or_else(|| {
         let age = default_expiry.filter(|_| bucket.level == Level::Strong)?;
         let end = started.0.checked_add(u64::try_from(age.as_millis()).ok()?)?;
         Some((UnixMillis(end), "s3.abort_uploads_after"))

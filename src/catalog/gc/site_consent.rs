@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use quorate_base::env::deadline_in;
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::Purpose;
 
@@ -27,9 +26,7 @@ impl GarbageCollector {
         bucket: &BucketRecord,
         probe: &ListedVersion,
     ) -> Result<Option<String>, CatalogError> {
-        let placement =
-            bucket.settings.placement.as_deref().filter(|_| !has_bug("expiry-without-copies"));
-        let Some(placement) = placement else { return Ok(None) };
+        let Some(placement) = bucket.settings.placement.as_deref() else { return Ok(None) };
         if let Some(site) = placement.failed.keys().next() {
             return Ok(Some(site.clone()));
         }

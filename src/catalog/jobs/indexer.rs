@@ -15,7 +15,6 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
 use quorate_base::types::{BucketId, ByteCount};
@@ -130,8 +129,7 @@ impl JobIndex {
     /// Returns the key prefix of the open uploads, if the index lists all of them.
     pub(crate) fn open_uploads(&self) -> Option<&'static [u8]> {
         let state = self.state.lock();
-        let is_built = state.upload_position.is_none() || has_bug("upload-index-trusted-early");
-        (state.is_complete && is_built).then_some(OPEN_UPLOADS)
+        (state.is_complete && state.upload_position.is_none()).then_some(OPEN_UPLOADS)
     }
 
     /// Returns a value that changes with each rebuild and each verification.

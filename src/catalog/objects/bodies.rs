@@ -17,7 +17,6 @@ use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Encryptor;
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::compression::{Compression, Compressor, compress_body};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Key, Medium, boxed_future};
 use quorate_blob::{BlobWriteParams, BlobWriter, CHUNK_BYTES, ExtentRef};
@@ -297,9 +296,7 @@ impl Catalog {
             encrypt_into(&mut writer, encryptor.as_mut(), rest).await?;
             // A body that shrinks below one stripe must still survive as many failures as its code.
             let chunks = size.div_ceil(CHUNK_BYTES as u64);
-            if params.code.is_some_and(|code| chunks >= code.data() as u64)
-                && !has_bug("compression-drops-code")
-            {
+            if params.code.is_some_and(|code| chunks >= code.data() as u64) {
                 writer = writer.coding_short_extents();
             }
         }

@@ -13,7 +13,6 @@ use prometheus::IntCounterVec;
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::service::Catalog;
 use quorate_base::compression::Compression;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{metrics, probe};
 use quorate_cluster::membership::Feature;
 use quorate_registry::{BucketRecord, CompressionMode};
@@ -42,11 +41,9 @@ impl Catalog {
     ) -> bool {
         let is_selected = match self.registry.compression_of(&bucket.name) {
             CompressionMode::Off => false,
-            CompressionMode::On => encryption.is_none() || has_bug("encrypted-body-compressed"),
+            CompressionMode::On => encryption.is_none(),
             CompressionMode::All => encryption.is_none_or(|it| it.kept_by != MasterKeyRef::Client),
         };
-        is_selected
-            && (self.coordinator.supports(Feature::Compression)
-                || has_bug("compression-ignores-older-member"))
+        is_selected && self.coordinator.supports(Feature::Compression)
     }
 }

@@ -19,7 +19,6 @@ use crate::rows::{
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Partition, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_blob::{Availability, ExtentHealth, ExtentRef, ObjectName, RoutedExtent};
@@ -382,9 +381,7 @@ impl Catalog {
         stored: &StoredVersion,
         metadata: PartHealth,
     ) -> Option<PartHealth> {
-        if !matches!(stored.object.body, BodyLocation::Inline { .. })
-            || has_bug("corrupt-inline-uncounted")
-        {
+        if !matches!(stored.object.body, BodyLocation::Inline { .. }) {
             return None;
         }
         let copies = self.coordinator.copies_if_corrupt(&stored.row, bucket.n.into()).await?;

@@ -73,7 +73,7 @@ impl KeyDrain {
             self.try_deliver(&change, Some(name)).await?;
         }
         // The target may have expired this version while it was hidden.
-        if survivor.was_hidden && survivor.selected.is_some() && !has_bug("survivor-not-sent") {
+        if survivor.was_hidden && survivor.selected.is_some() {
             change.summary.version = survivor.selected;
             if !self.try_deliver(&change, None).await? {
                 self.record_failure(&change, Some(name)).await?;

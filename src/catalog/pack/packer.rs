@@ -19,7 +19,6 @@ use crate::error::CatalogError;
 use crate::jobs::{Follower, FormWatch, Pace, RowKind, stripe_bytes};
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
 use quorate_base::ring::ScanRange;
 use quorate_base::types::{BucketId, Code};
@@ -296,8 +295,7 @@ impl Packer {
         let storing = catalog.packing.storing_time.lock().saturating_sub(storing_before);
         let is_held_up =
             storing * 2 > catalog.monotonic().since(started) || !assignment.down().is_empty();
-        self.lacks_only_time =
-            moved.objects > 0 && (!is_held_up || has_bug("slow-peer-saturates-packer"));
+        self.lacks_only_time = moved.objects > 0 && !is_held_up;
         if moved.objects < members.len() as u64 {
             scan.due = 0;
         }

@@ -255,11 +255,7 @@ impl Catalog {
         begun: HybridTime,
     ) -> Result<StorageAmount, CatalogError> {
         let mut moved = StorageAmount::default();
-        let groups: Vec<&[PackMember]> = match has_bug("packer-pauses-per-member") {
-            true => members.chunks(SAMPLED_MEMBERS).collect(),
-            false => sample_first(members),
-        };
-        for members in groups {
+        for members in sample_first(members) {
             // A plan that removes nodes waits only briefly for references to extents that it makes
             // too wide.
             let placements = self.classes.placements(&*self.coordinator.layout()?);
@@ -340,10 +336,6 @@ impl Catalog {
         let (started, mut writer) = (self.monotonic(), self.blobs.writer(params.clone()));
         for piece in pieces {
             writer.push(piece).await?;
-            if has_bug("packer-pauses-per-member") {
-                let commits = self.coordinator.replica().rows().waiting() as u64;
-                self.coordinator.context().clock.sleep(Duration::from_millis(2 * commits)).await;
-            }
         }
         let written = writer.finish().await?;
         let stored = match written[..] {

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use crate::encryption::Encryption;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::Format;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{BucketId, UploadId};
 use quorate_cluster::tables::{InlineInfo, Record, TableId, Version, VersionOrder};
 use quorate_registry::BucketRecord;
@@ -144,7 +143,7 @@ impl Record for VersionRow {
 
     /// Demands the omitted data, so that no replica stores an abridged record.
     fn inline(&self) -> Option<InlineInfo> {
-        self.stored.as_ref()?.omitted_inline().filter(|_| !has_bug("version-stored-without-data"))
+        self.stored.as_ref()?.omitted_inline()
     }
 
     fn is_intact(&self) -> bool {

@@ -22,7 +22,6 @@ use crate::model::records::NewObject;
 use crate::object_record::RecordUpdate;
 use crate::objects::adopt_checksums;
 use crate::origin::{OriginObject, import_of};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log};
 use quorate_base::types::{Key, UploadId};
 use quorate_registry::BucketRecord;
@@ -69,7 +68,7 @@ impl BodySource for Chunks<'_> {
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        let is_due = self.clock.monotonic() >= self.deadline && !has_bug("import-in-one-write");
+        let is_due = self.clock.monotonic() >= self.deadline;
         if is_due && self.has_data && self.bytes_left > 0 {
             return Ok(None);
         }

@@ -136,7 +136,7 @@ impl Uploads<'_> {
             let scanned = parts.get(number);
             if let Some(part) = scanned.filter(|part| part.summary.etag == *etag) {
                 let age = Duration::from_millis(now.0.abs_diff(part.summary.modified.0));
-                if may_be_stale && age > RECENT_PART_AGE && !has_bug("minority-confirms-old-part") {
+                if may_be_stale && age > RECENT_PART_AGE {
                     doubtful.push((*number, part.order, Doubt::Old));
                 }
                 continue;
@@ -162,7 +162,7 @@ impl Uploads<'_> {
             }
             let are_superseded = try_join_all(checks).await?;
             for ((number, ..), is_superseded) in batch.iter().zip(are_superseded) {
-                if is_superseded && !has_bug("deleted-part-completes") {
+                if is_superseded {
                     parts.remove(number);
                 }
             }

@@ -23,7 +23,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, log, metrics, probe};
 use quorate_base::types::{NodeId, boxed_future};
 use quorate_cluster::membership::Feature;
@@ -94,7 +93,7 @@ impl Catalog {
             QuotaReservation { ledgers: Vec::new(), amount: amount_needed, clock };
         // Another site has acknowledged the write, so a rejection would only make the sites diverge.
         let source = self.context.as_ref().map(|context| &context.source);
-        if matches!(source, Some(ChangeSource::Site(_))) && !has_bug("quota-rejects-site") {
+        if matches!(source, Some(ChangeSource::Site(_))) {
             return Ok(reservation);
         }
         let quota = bucket.settings.quota;

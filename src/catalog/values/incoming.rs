@@ -128,7 +128,7 @@ fn admit_entry(
 /// vector, because they may still be on their way from a third site.
 fn without_unknown_restored(mut state: SiblingState, known: &VersionVector) -> SiblingState {
     state.restored.retain(|dot| !known.contains(*dot));
-    if state.restored.is_empty() || has_bug("restored-siblings-resent") {
+    if state.restored.is_empty() {
         return state;
     }
     state.siblings.retain(|it| !state.restored.contains(&it.dot));
@@ -279,7 +279,7 @@ impl<'a> KvStore<'a> {
         if is_deferred {
             row.deferred.merge(&std::mem::take(&mut seen));
             siblings.clear();
-        } else if siblings.iter().any(is_new) && !has_bug("recreated-entry-joins-replica") {
+        } else if siblings.iter().any(is_new) {
             seen.merge(&row.deferred);
         }
 

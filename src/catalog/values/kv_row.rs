@@ -323,7 +323,7 @@ impl Record for KvRow {
         // determines the actor of the new dot.
         let mut base = current.map_or_else(Version::unminted, |current| current.version.clone());
         base.stamp.time = base.stamp.time.max(context.stamp.time);
-        if !self.foreign.is_empty() && !has_bug("foreign-actor-writes") {
+        if !self.foreign.is_empty() {
             let own = base.seen.iter().filter(|(actor, _)| !self.foreign.contains(actor));
             base.seen = own.collect::<Vec<_>>().into();
         }

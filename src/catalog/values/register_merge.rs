@@ -12,7 +12,6 @@ use crate::changes::write_context::Requester;
 use crate::rows::{ChangeStamp, ChangeSummary, OutboxRow as _};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{RowKey, RowToChange, era_of};
 use quorate_registry::BucketRecord;
@@ -60,7 +59,7 @@ impl KvStore<'_> {
             requester: None,
             floor: ChangeStamp { term: term_of(name.0), time: context.now(), salt },
             now: context.clock.wall(),
-            is_expiry: *source == ChangeSource::Lifecycle && !has_bug("register-expiry-is-a-write"),
+            is_expiry: *source == ChangeSource::Lifecycle,
         }
     }
 }
@@ -113,7 +112,7 @@ impl RegisterRecorder {
         }
         let is_unsent =
             current.zip(sender).is_some_and(|(row, id)| row.pending_write(id).is_some());
-        if received.term > local.term && is_unsent && !has_bug("unsent-register-replaced") {
+        if received.term > local.term && is_unsent {
             return Err(EntryOutcome::Deferred(
                 "this site must first deliver its own write of the entry",
             ));
@@ -131,7 +130,7 @@ impl RegisterRecorder {
         let local = current.and_then(|row| row.stamp_in(0)).unwrap_or_default();
         let received = state.stamp.order;
         let aligned = ChangeStamp { term: local.order.term, ..received };
-        let wins = match local.source.filter(|_| !has_bug("register-replica-ignores-term")) {
+        let wins = match local.source {
             Some((bucket, known)) if bucket == state.bucket_created => {
                 // A later write of an earlier term comes from a failed home, or from a bucket that is no
                 // longer placed at sites. It must not count as delivered unless it is stored.

@@ -44,11 +44,10 @@ fn unconfirmed_sites(bucket: &BucketRecord, row: &KvRow, now: UnixMillis) -> Vec
 fn may_be_renewed_elsewhere(bucket: &BucketRecord, row: &KvRow, now: UnixMillis) -> bool {
     let Some(expiry) = row.renewable_expiry(now) else { return false };
     let is_failed_over = bucket.settings.placement.as_ref().is_some_and(|it| !it.failed.is_empty());
-    !has_bug("expiry-ignores-other-clusters")
-        && (is_failed_over
-            || !bucket.settings.is_home()
-            || now.0 < expiry.0.saturating_add(row.removal_delay_millis())
-            || !unconfirmed_sites(bucket, row, now).is_empty())
+    is_failed_over
+        || !bucket.settings.is_home()
+        || now.0 < expiry.0.saturating_add(row.removal_delay_millis())
+        || !unconfirmed_sites(bucket, row, now).is_empty()
 }
 
 impl<'a> KvStore<'a> {
@@ -125,7 +124,7 @@ impl<'a> KvStore<'a> {
     /// Brings `row` up to date if it may lack a renewal, and returns whether the values that are
     /// expired afterwards may be removed.
     async fn confirm_expiry(self, name: KeyInBucket<'_>, row: &mut KvRow, now: UnixMillis) -> bool {
-        if row.renewable_expiry(now).is_none() || has_bug("stale-read-removes-expired") {
+        if row.renewable_expiry(now).is_none() {
             return true;
         }
         if may_be_renewed_elsewhere(name.0, row, now) || !self.are_all_replicas_up(name) {

@@ -70,7 +70,7 @@ impl SiblingUpdate {
         let retained = self.retained.into_iter().map(|it| (it.dot, it));
         let mut values: Vec<_> = request.siblings.iter().map(|it| it.value.clone()).collect();
         let mut row = request.with_set(own.merge(Siblings::new(retained, seen)), version);
-        let removed = match self.has_lifetimes && !has_bug("stale-update-removes-expired") {
+        let removed = match self.has_lifetimes {
             true => row.disposable(self.now),
             false => row.expired(self.now).map(|it| it.dot).collect(),
         };

@@ -4,7 +4,6 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::error::CatalogError;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
@@ -46,13 +45,8 @@ pub(super) fn check_entry_write(
 /// Returns the level for a write of siblings. A switch asks only a majority of the replicas for
 /// pending changes, so a bucket with site copies acknowledges no write that a majority lacks.
 pub(super) fn write_level(bucket: &BucketRecord, level: Level) -> Level {
-    match bucket.settings.has_site_copies()
-        && level.is_sloppy()
-        && !has_bug("sloppy-write-with-copies")
-    {
-        false => level,
-        true => without_fallbacks(level, bucket.n.into()),
-    }
+    let is_raised = bucket.settings.has_site_copies() && level.is_sloppy();
+    if is_raised { without_fallbacks(level, bucket.n.into()) } else { level }
 }
 
 /// Returns the lowest level that satisfies `level` and writes to a majority of the `n` replicas.
@@ -81,8 +75,7 @@ impl KvStore<'_> {
         let n = usize::from(bucket.n);
         let mut targets = bucket.settings.subscriptions.of(Purpose::Replication);
         let is_raised = level.writes(n) < Level::Quorum.writes(n)
-            && targets.any(|it| selects_entry(it, key) && awaits_first_entry(it))
-            && !has_bug("first-entry-on-one-node");
+            && targets.any(|it| selects_entry(it, key) && awaits_first_entry(it));
         if is_raised { Level::Quorum } else { level }
     }
 
@@ -93,7 +86,6 @@ impl KvStore<'_> {
         source: &ChangeSource,
     ) -> Vec<SubscriptionId> {
         let is_passed_on = |it: &&Subscription| match source {
-            ChangeSource::Site(_) if has_bug("entry-not-relayed") => false,
             ChangeSource::Site(sender) => it.purpose() != Purpose::Site || it.target != *sender,
             ChangeSource::Replication => it.purpose() == Purpose::Site,
             _ => true,

@@ -10,7 +10,6 @@ use crate::error::CatalogError;
 use crate::rows::{ObjectRow, OutboxRow, VersionId, VersionName, VersionRow, VersionState};
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_registry::BucketRecord;
@@ -47,7 +46,7 @@ impl Catalog {
         };
         let may_exist =
             bucket.is_versioned() && is_replicated(bucket) && lead(name) <= LEAD_MILLIS_MAX;
-        if !may_exist || deletion.seen.is_some() || has_bug("absent-version-not-deleted") {
+        if !may_exist || deletion.seen.is_some() {
             return Ok(());
         }
         let row = self.read_row_of_version(bucket, &version_row(bucket, key, name)).await?;

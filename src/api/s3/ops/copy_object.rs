@@ -12,7 +12,6 @@ use crate::s3::request::Request;
 use crate::s3::request::conditions;
 use crate::s3::request::headers;
 use crate::s3::xml::Xml;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{
     ChecksumAlgorithm, NewObject, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
@@ -123,9 +122,7 @@ impl CopyObject {
         let (tags, copier, now) = (self.tags, call.clone(), call.shared.clock.wall());
         // The object or its tags may have changed since the source was opened.
         let change = move |current: &ObjectRecord| {
-            if !has_bug("self-copy-trusts-opened-source") {
-                check_conditions(&copier, current, now)?;
-            }
+            check_conditions(&copier, current, now)?;
             tags.settings(&copier, &current.settings)
         };
         let (headers, condition) = (object.headers.clone(), self.condition.clone());

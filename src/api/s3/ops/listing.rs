@@ -18,7 +18,6 @@ use crate::s3::reply;
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;
 use quorate_base::codec::Crc32c;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{ListEntry, ListObjects, ListPage, ObjectRecord, ObjectSettings};
 use quorate_cluster::tables::ServiceLevel;
 use quorate_registry::BucketRecord;
@@ -114,7 +113,7 @@ impl Listing {
             prefix: Bytes::from(self.prefix.clone()),
             delimiter: self.delimiter.clone().map(Bytes::from),
             after,
-            max: if has_bug("listing-ends-early") { 1 } else { self.max },
+            max: self.max,
         };
         Ok(call.catalog().list_objects(bucket, &request).await?)
     }

@@ -6,7 +6,6 @@ use http::HeaderMap;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{ExpectedAttributes, ObjectRecord, WriteCondition};
 use quorate_network::headers::HeaderLookup as _;
 
@@ -120,7 +119,6 @@ pub(crate) fn parse_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error
     match (text("if-match"), text("if-none-match")) {
         (None, None) => Ok(WriteCondition::Always),
         (Some(tags), None) => Ok(WriteCondition::Matches(parse_etags(tags))),
-        (None, Some(_)) if has_bug("if-none-match-ignored") => Ok(WriteCondition::Always),
         (None, Some(tags)) if tags.trim() == "*" => Ok(WriteCondition::Absent),
         (None, Some(tags)) => Ok(WriteCondition::Differs(parse_etags(tags))),
         (Some(_), Some(_)) => {
