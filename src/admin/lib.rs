@@ -4,3 +4,5 @@ pub mod admin_api;
 pub mod console;
 pub mod minio_admin;
 pub mod object_health;
+
+mod json;

@@ -2,6 +2,7 @@
 
 use serde::de::DeserializeOwned;
 
+use crate::json::decode_json;
 use quorate_access::audit;
 use quorate_network::signature::Query;
 use quorate_registry::identities::{
@@ -153,7 +154,7 @@ impl Call<'_> {
 
     /// Parses the request body as JSON.
     pub(super) fn document<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        serde_json::from_slice(&self.body).map_err(|error| {
+        decode_json(&self.body).map_err(|error| {
             ApiError::new(Code::InvalidBody, format!("the request body is invalid: {error}"))
         })
     }
