@@ -8,6 +8,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::types::{ByteCount, counted};
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::settings::{
     AccessLogging, KvMode, LogKeyFormat, RateLimits, StorageAmount, StorageClass,
 };
@@ -165,6 +166,7 @@ impl From<KvModeArg> for KvMode {
 }
 
 /// Runs `quorate bucket`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: BucketCommand,
@@ -197,17 +199,15 @@ pub(super) async fn run(
             placement::append(report, output, sites.apply(admin, &name).await?)
         }
         BucketCommand::Move { name, to, options } => {
-            Box::pin(placement::move_bucket(admin, (&name, &to), &options, output)).await
+            placement::move_bucket(admin, (&name, &to), &options, output).await
         }
         BucketCommand::SetOwner { name, owner } => {
             let request = SetOwnerRequest { access_key_id: owner };
             let report = admin.call(endpoints::SET_BUCKET_OWNER, [&name], &request).await?;
             Report::formatted(output, &report, render_owner)
         }
-        BucketCommand::Import(args) => {
-            Box::pin(super::bucket_import::run(admin, args, output)).await
-        }
-        BucketCommand::Restore(args) => Box::pin(super::restore::run(&args, output)).await,
+        BucketCommand::Import(args) => super::bucket_import::run(admin, args, output).await,
+        BucketCommand::Restore(args) => super::restore::run(&args, output).await,
         BucketCommand::Delete { name } => {
             admin.call(endpoints::DELETE_BUCKET, [&name], &()).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {

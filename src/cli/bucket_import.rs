@@ -11,6 +11,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::{ByteCount, counted};
+use quorate_macros::boxed;
 use quorate_sync::bucket_import::{CancelReport, ImportPhase, ImportStatus, PassCounts};
 
 use super::OutputFormat;
@@ -83,6 +84,7 @@ enum ImportCommand {
 }
 
 /// Runs `quorate bucket import`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: ImportArgs,

@@ -22,6 +22,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::NodeId;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -69,6 +70,7 @@ struct Summary {
 }
 
 /// Runs `quorate report`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: ReportArgs,

@@ -8,6 +8,7 @@ use clap::Args;
 
 use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, endpoints};
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 use quorate_topology::PlanPreview;
 
 use super::OutputFormat;
@@ -34,6 +35,7 @@ pub(super) struct CancelArgs {
 
 /// Runs `quorate layout cancel`. A safe cancellation never prompts, so scripts do not need `--yes`
 /// for it.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: CancelArgs,

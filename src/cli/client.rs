@@ -1,4 +1,6 @@
 //! HTTP client for the admin API.
+//!
+//! The generic methods only encode and decode JSON, so that the HTTP exchange is compiled once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +11,9 @@ use http::{Method, StatusCode, Uri};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use quorate_admin::admin_api::{self, AdminError, Input, InputKind, Operation};
+use quorate_admin::admin_api::{self, AdminError, Input, InputKind, Operation, decode_json};
 use quorate_base::env::OsClock;
+use quorate_macros::boxed;
 use quorate_network::client::{
     Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
     TrustError, encode_component,
@@ -81,7 +84,7 @@ impl AdminClient {
         &self,
         endpoint: admin_api::Endpoint<0, (), R>,
     ) -> anyhow::Result<R> {
-        self.call(endpoint, [], &()).await
+        self.decode(&self.printable_body(endpoint.operation, &[], Vec::new()).await?)
     }
 
     /// Calls an endpoint with its unencoded path parameters and its query or body. For table
@@ -93,13 +96,7 @@ impl AdminClient {
         input: &I::Value,
     ) -> anyhow::Result<R> {
         let input = serde_json::to_vec(input)?;
-        let mut body = self.request_body(endpoint.operation, &path, input).await?;
-        if self.output == OutputFormat::Table {
-            let mut response: Value = self.parse_response(body)?;
-            terminal::escape_strings(&mut response);
-            body = serde_json::to_vec(&response)?.into();
-        }
-        self.parse_response(body)
+        self.decode(&self.printable_body(endpoint.operation, &path, input).await?)
     }
 
     /// Works like [`Self::call`] without escaping, for a response that is stored or sent back.
@@ -110,16 +107,18 @@ impl AdminClient {
         input: &I::Value,
     ) -> anyhow::Result<R> {
         let input = serde_json::to_vec(input)?;
-        self.parse_response(self.request_body(endpoint.operation, &path, input).await?)
+        self.decode(&self.request_body(endpoint.operation, &path, input).await?)
     }
 
     /// Calls an endpoint without an input, and returns its response with all fields of any release.
+    #[boxed]
     pub(super) async fn json(&self, operation: &Operation, path: &[&str]) -> anyhow::Result<Value> {
-        self.parse_response(self.request_body(operation, path, Vec::new()).await?)
+        self.decode_value(&self.request_body(operation, path, Vec::new()).await?)
     }
 
     /// Returns the text of the monitoring endpoint at `path`. If a health check fails, the error
     /// gives the reason.
+    #[boxed]
     pub(super) async fn probe(&self, path: &str) -> anyhow::Result<String> {
         let response = self.send(Method::GET, path, Bytes::new()).await?;
         match String::from_utf8_lossy(&response.body).trim() {
@@ -133,16 +132,40 @@ impl AdminClient {
         }
     }
 
-    fn parse_response<T: DeserializeOwned>(&self, response: Bytes) -> anyhow::Result<T> {
-        serde_json::from_slice(&response).with_context(|| {
-            format!(
-                "cannot parse the response from {}; the node may run a different release",
-                self.endpoint
-            )
-        })
+    fn decode<T: DeserializeOwned>(&self, body: &[u8]) -> anyhow::Result<T> {
+        decode_json(body).map_err(|error| self.undecodable(error))
+    }
+
+    fn decode_value(&self, body: &[u8]) -> anyhow::Result<Value> {
+        serde_json::from_slice(body).map_err(|error| self.undecodable(error))
+    }
+
+    fn undecodable(&self, error: serde_json::Error) -> anyhow::Error {
+        anyhow::Error::new(error).context(format!(
+            "cannot parse the response from {}; the node may run a different release",
+            self.endpoint
+        ))
+    }
+
+    /// Works like [`Self::request_body`], and escapes the strings of the body for table output.
+    #[boxed]
+    async fn printable_body(
+        &self,
+        operation: &Operation,
+        path: &[&str],
+        input: Vec<u8>,
+    ) -> anyhow::Result<Bytes> {
+        let body = self.request_body(operation, path, input).await?;
+        if self.output == OutputFormat::Json {
+            return Ok(body);
+        }
+        let mut response = self.decode_value(&body)?;
+        terminal::escape_strings(&mut response);
+        Ok(serde_json::to_vec(&response)?.into())
     }
 
     /// Sends a request and returns the response body, or the API's error if the request failed.
+    #[boxed]
     async fn request_body(
         &self,
         operation: &Operation,
@@ -158,7 +181,7 @@ impl AdminClient {
         if response.status.is_success() {
             return Ok(response.body);
         }
-        match serde_json::from_slice::<AdminError>(&response.body) {
+        match decode_json::<AdminError>(&response.body) {
             Ok(mut error) => {
                 error.message = terminal::escape(&error.message);
                 Err(error.into())

@@ -12,6 +12,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::env::{Clock, OsClock};
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -57,6 +58,7 @@ pub(super) enum ClusterCommand {
 }
 
 /// Runs `quorate cluster`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: ClusterCommand,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
+use quorate_macros::boxed;
 use quorate_node::config::ConfigError;
 use quorate_node::preflight;
 use quorate_supervisor::{ConfigSource, ExistingNode, ResolvedConfig};
@@ -29,9 +30,10 @@ pub(super) enum ConfigCommand {
 }
 
 /// Runs `quorate config`.
+#[boxed]
 pub(super) async fn run(global: &GlobalArgs, command: ConfigCommand) -> anyhow::Result<Report> {
     match command {
-        ConfigCommand::Check { file } => Box::pin(check(file)).await,
+        ConfigCommand::Check { file } => check(file).await,
         ConfigCommand::Show(args) => settings::show(&global.admin()?, args, global.output).await,
         ConfigCommand::Reload => {
             if global.admin_url.is_none() && global.token.is_none() {
@@ -42,6 +44,7 @@ pub(super) async fn run(global: &GlobalArgs, command: ConfigCommand) -> anyhow::
     }
 }
 
+#[boxed]
 async fn check(file: PathBuf) -> anyhow::Result<Report> {
     let source = ConfigSource::from_file(file.clone());
     let ResolvedConfig { config, .. } =

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use quorate_base::types::Medium;
+use quorate_macros::boxed;
 
 use quorate_admin::admin_api::{
     DiskChange, DiskInfo, DiskOverview, DisksOverview, MediumUsage, UsageReport, endpoints,
@@ -65,6 +66,7 @@ pub(super) enum DiskCommand {
 }
 
 /// Runs `quorate disk`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: DiskCommand,
@@ -85,7 +87,7 @@ pub(super) async fn run(
             });
         }
         DiskCommand::Add { directory, confirmation } => match Server::find(admin, output).await? {
-            Some(server) => return Box::pin(server.add(&directory, &confirmation)).await,
+            Some(server) => return server.add(&directory, &confirmation).await,
             None => anyhow::bail!(
                 "cannot add a disk online, because this node was started with one directory\n\
                  Next: add the directory to node.disks and restart the node; for redundancy \
@@ -98,7 +100,7 @@ pub(super) async fn run(
                     "a server retires a disk with a plan, which you can cancel only as a whole\n\
                  Next: quorate layout cancel"
                 ),
-                Some(server) => return Box::pin(server.retire(&disk, &confirmation)).await,
+                Some(server) => return server.retire(&disk, &confirmation).await,
                 None if cancel => (DiskChange::Keep(disk), confirmation.wait_args),
                 None => (DiskChange::Retire(disk), confirmation.wait_args),
             }
@@ -107,7 +109,7 @@ pub(super) async fn run(
             let policy = if force { DangerPolicy::Accepted } else { DangerPolicy::Refused };
             let wait = WaitArgs { wait, timeout };
             match Server::find(admin, output).await? {
-                Some(server) => return Box::pin(server.replace(&folder, policy, &wait)).await,
+                Some(server) => return server.replace(&folder, policy, &wait).await,
                 None => (DiskChange::Replace(folder), wait),
             }
         }

@@ -12,6 +12,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::types::counted;
 use quorate_catalog::{Dependents, KeyGeneration, KeySource};
+use quorate_macros::boxed;
 use quorate_registry::KeyName;
 
 use super::OutputFormat;
@@ -91,6 +92,7 @@ struct KeyListing {
 }
 
 /// Runs `quorate encryption`.
+#[boxed]
 pub(super) async fn run(
     admin: AdminClient,
     command: EncryptionCommand,

@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use clap::Args;
 use http::Uri;
 
+use quorate_macros::boxed;
 use quorate_network::client::Trust;
 
 use super::client::AdminClient;
@@ -28,6 +29,7 @@ pub(super) struct HealthArgs {
 }
 
 /// Checks whether the node is ready.
+#[boxed]
 pub(super) async fn run(
     args: HealthArgs,
     admin: Option<String>,

@@ -2,6 +2,7 @@
 
 use quorate_admin::admin_api::{HintsReport, endpoints};
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -9,6 +10,7 @@ use super::report::Report;
 use super::table::{Table, format_duration, or_dash};
 
 /// Runs `quorate hints`.
+#[boxed]
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let report = admin.get(endpoints::HINTS).await?;
     Report::formatted(output, &report, render)

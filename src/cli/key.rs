@@ -6,6 +6,7 @@ use clap::Subcommand;
 use quorate_admin::admin_api::{
     CreateKeyRequest, DeleteQuery, GrantRequest, KeyCreated, KeyReport, SetKeyRequest, endpoints,
 };
+use quorate_macros::boxed;
 use quorate_registry::settings::{Right, Rights};
 
 use super::OutputFormat;
@@ -95,6 +96,7 @@ pub(super) enum KeyCommand {
 }
 
 /// Runs `quorate key`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: KeyCommand,

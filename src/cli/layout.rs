@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use quorate_admin::admin_api::{CommitRequest, endpoints};
 use quorate_base::types::{ByteCount, Zone, counted};
+use quorate_macros::boxed;
 use quorate_topology::{
     DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanPreview, PlanReport, StageRequest, StagedChange,
     StagedInfo, is_placement,
@@ -122,6 +123,7 @@ impl StageCommand {
 }
 
 /// Runs `quorate layout`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: LayoutCommand,

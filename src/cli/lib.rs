@@ -309,7 +309,7 @@ fn execute(cli: Cli) -> anyhow::Result<Report> {
     // Client commands use one thread. That is cheaper, and a benchmark must leave the other cores
     // to the server that it measures.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the async runtime")?.block_on(Box::pin(dispatch(cli)))
+    runtime.context("cannot start the async runtime")?.block_on(dispatch(cli))
 }
 
 async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
@@ -345,21 +345,21 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
         Command::Replication(command) => replication::run(&admin()?, command, output).await,
-        Command::Target(command) => Box::pin(target::run(&admin()?, command, output)).await,
+        Command::Target(command) => target::run(&admin()?, command, output).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
         Command::Identity(command) => identity::run(&admin()?, command, output).await,
         Command::ImportIam(args) => iam_import::run(&admin()?, args, output).await,
         Command::Encryption(command) => encryption::run(admin()?, command, output).await,
-        Command::Site(command) => Box::pin(site::run(admin()?, command, output)).await,
+        Command::Site(command) => site::run(admin()?, command, output).await,
         Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
-        Command::Kv(command) => Box::pin(kv::run(command, output)).await,
+        Command::Kv(command) => kv::run(command, output).await,
         Command::Config(command) => config::run(&global, command).await,
-        Command::Report(args) => Box::pin(bug_report::run(&admin()?, args, output)).await,
-        Command::Bench(args) => Box::pin(bench::run(args, output)).await,
-        Command::Check(command) => Box::pin(check::run(command, output)).await,
+        Command::Report(args) => bug_report::run(&admin()?, args, output).await,
+        Command::Bench(args) => bench::run(args, output).await,
+        Command::Check(command) => check::run(command, output).await,
         Command::Completions(args) => Ok(manual::completions(&args)),
         Command::Manual(args) => manual::write(&args),
     }?;

@@ -6,6 +6,7 @@ use anyhow::bail;
 use clap::Args;
 
 use quorate_admin::admin_api::{LinkFault, LinksReport, endpoints};
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -23,6 +24,7 @@ pub(super) struct LinksArgs {
 }
 
 /// Runs `quorate node links`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: LinksArgs,

@@ -4,6 +4,7 @@ use clap::Subcommand;
 
 use quorate_admin::admin_api::{LossReport, Losses, endpoints};
 use quorate_base::types::counted;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -19,6 +20,7 @@ pub(super) enum LossCommand {
 }
 
 /// Runs `quorate loss`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: LossCommand,

@@ -7,6 +7,7 @@ use clap::Args;
 
 use quorate_admin::admin_api::{MaintenanceRequest, endpoints};
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 use quorate_node::config::parse_duration;
 use quorate_topology::{HealingMember, HealingReport};
 
@@ -40,6 +41,7 @@ pub(super) async fn list(admin: &AdminClient, output: OutputFormat) -> anyhow::R
 }
 
 /// Runs `quorate node maintenance`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     MaintenanceArgs { node, zone, period, end }: MaintenanceArgs,

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 
 use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, RebuildApproval, endpoints};
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 use quorate_topology::{LayoutInfo, PlanPreview, PlanReport, StageRequest, StagedChange};
 
 use super::OutputFormat;
@@ -112,6 +113,7 @@ pub(super) struct ConfirmationArgs {
 }
 
 /// Runs `quorate node`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: NodeCommand,

@@ -6,6 +6,7 @@ use quorate_admin::admin_api::{
     BytesReport, ExtentReplica, HistoryQuery, HistoryReport, WriteInfo, endpoints,
 };
 use quorate_base::types::counted;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -34,6 +35,7 @@ pub(super) enum ObjectCommand {
 }
 
 /// Runs `quorate object`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: ObjectCommand,

@@ -5,6 +5,7 @@ use clap::Args;
 use quorate_admin::admin_api::{ListedObject, ObjectList, ObjectListQuery, ObjectPart, endpoints};
 use quorate_base::types::counted;
 use quorate_blob::Availability;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -48,6 +49,7 @@ impl StateArgs {
 }
 
 /// Runs `quorate object list`. The exit code is 3 if some shards could not be examined.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: ListArgs,

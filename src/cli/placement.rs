@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 
 use quorate_admin::admin_api::{Body, Endpoint, endpoints};
+use quorate_macros::boxed;
 use quorate_node::config::parse_duration;
 use quorate_registry::settings::PlacementMode;
 use quorate_sync::sites::{
@@ -207,6 +208,7 @@ impl SwitchArgs {
 }
 
 /// Runs `quorate bucket move`.
+#[boxed]
 pub(super) async fn move_bucket(
     admin: &AdminClient,
     (bucket, to): (&str, &str),
@@ -220,6 +222,7 @@ pub(super) async fn move_bucket(
 }
 
 /// Runs the subcommands of `quorate site` that concern buckets.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: PlacementCommand,

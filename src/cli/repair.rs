@@ -11,6 +11,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::env::{Clock, Monotonic, OsClock};
 use quorate_base::types::{ByteCount, counted};
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -57,6 +58,7 @@ pub(super) struct StartArgs {
 }
 
 /// Runs `quorate repair`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: RepairCommand,

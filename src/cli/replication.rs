@@ -8,6 +8,7 @@ use clap::Subcommand;
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
+use quorate_macros::boxed;
 use quorate_sync::bucket_replication::{
     ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationCondition, ReplicationMode,
     ReplicationReport, ReplicationState, ResyncRequest, VerifyReplicasRequest,
@@ -57,6 +58,7 @@ pub(super) enum ReplicationCommand {
 }
 
 /// Runs a `quorate replication` command.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: ReplicationCommand,

@@ -7,6 +7,7 @@ use quorate_admin::admin_api::{
     LocateQuery, Location, ReplicaContent, RingReport, Role, endpoints,
 };
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -22,12 +23,14 @@ pub(super) struct LocateArgs {
 }
 
 /// Runs `quorate ring`.
+#[boxed]
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let ring = admin.get(endpoints::RING).await?;
     Report::formatted(output, &ring, render_ring)
 }
 
 /// Runs `quorate locate`.
+#[boxed]
 pub(super) async fn locate(
     admin: &AdminClient,
     args: LocateArgs,

@@ -8,6 +8,7 @@ use clap::Subcommand;
 use quorate_admin::admin_api::{
     CREDENTIALS_SEALED, RotationStage, SecretChange, SecretReport, endpoints,
 };
+use quorate_macros::boxed;
 use quorate_registry::{EncryptedRowSet, SecretState};
 
 use super::OutputFormat;
@@ -31,6 +32,7 @@ pub(super) enum SecretCommand {
 }
 
 /// Runs `quorate secret`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: SecretCommand,

@@ -229,7 +229,7 @@ async fn serve(args: ServerArgs, role: NodeRole, tasks: Arc<dyn Tasks>) -> anyho
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = Box::pin(quorate_node::serve(options)) => result?,
+        result = quorate_node::serve(options) => result?,
         Some(failed) = Box::pin(printing) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}

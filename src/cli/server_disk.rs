@@ -15,6 +15,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::env::{Clock, OsClock};
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 use quorate_topology::{DangerPolicy, StagedChange};
 
 use super::OutputFormat;
@@ -121,6 +122,7 @@ impl<'a> Server<'a> {
     }
 
     /// Runs `quorate disk replace`.
+    #[boxed]
     pub(super) async fn replace(
         mut self,
         name: &str,
@@ -213,6 +215,7 @@ impl<'a> Server<'a> {
     }
 
     /// Runs `quorate disk add`.
+    #[boxed]
     pub(super) async fn add(
         mut self,
         path: &str,
@@ -238,6 +241,7 @@ impl<'a> Server<'a> {
     }
 
     /// Runs `quorate disk retire`. The server releases the disk only once it is no longer a member.
+    #[boxed]
     pub(super) async fn retire(
         mut self,
         name: &str,

@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use quorate_admin::admin_api::{
     PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation, endpoints,
 };
+use quorate_macros::boxed;
 use quorate_network::client::Trust;
 use quorate_node::config::Secret;
 use quorate_sync::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
@@ -130,6 +131,7 @@ fn read_ca(file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
 }
 
 /// Runs `quorate site`.
+#[boxed]
 pub(super) async fn run(
     admin: AdminClient,
     command: SiteCommand,
@@ -140,7 +142,7 @@ pub(super) async fn run(
         SiteCommand::Add(args) => add(&admin, args).await?,
         SiteCommand::List => admin.get(endpoints::LIST_SITES).await?,
         SiteCommand::Placement(command) => {
-            return Box::pin(super::placement::run(&admin, command, output)).await;
+            return super::placement::run(&admin, command, output).await;
         }
         SiteCommand::Invite => {
             return Report::formatted(output, &invite(&admin).await?, |it| {

@@ -5,6 +5,7 @@ use quorate_admin::admin_api::{
     endpoints,
 };
 use quorate_cluster::membership::Liveness;
+use quorate_macros::boxed;
 use quorate_topology::HealingMember;
 
 use super::OutputFormat;
@@ -16,6 +17,7 @@ use super::table::{Table, format_duration, or_dash, percent};
 use super::transfers::progress_line;
 
 /// Runs `quorate status`.
+#[boxed]
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let status = admin.get(endpoints::STATUS).await?;
     let exit = match status.health.level {

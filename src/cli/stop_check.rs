@@ -7,6 +7,7 @@ use clap::{ArgGroup, Args};
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, StopReport, StopRequest, endpoints};
 use quorate_base::env::{Clock, OsClock};
+use quorate_macros::boxed;
 use quorate_node::config::parse_duration;
 
 use super::OutputFormat;
@@ -41,6 +42,7 @@ pub(super) struct StopCheckArgs {
 }
 
 /// Runs `quorate node ok-to-stop`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: StopCheckArgs,

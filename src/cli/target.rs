@@ -10,6 +10,7 @@ use quorate_admin::admin_api::{
     DeleteQuery, TargetChange, TargetInfo, TargetReport, TargetRequest, TargetTest, endpoints,
 };
 use quorate_base::types::decode_text;
+use quorate_macros::boxed;
 use quorate_registry::{OverflowPolicy, PayloadFormat, TargetKind};
 
 use super::OutputFormat;
@@ -214,6 +215,7 @@ impl TargetArgs {
 }
 
 /// Runs `quorate target`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: TargetCommand,

@@ -11,6 +11,7 @@ use quorate_admin::admin_api::trace::{
 };
 use quorate_base::env::{Clock as _, Entropy as _, OsClock, OsEntropy};
 use quorate_base::types::ByteCount;
+use quorate_macros::boxed;
 use quorate_node::config::parse_duration;
 
 use super::OutputFormat;
@@ -126,6 +127,7 @@ fn parse_interval(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Runs `quorate trace`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: TraceArgs,
@@ -196,6 +198,7 @@ fn render_request(request: &TracedRequest, filter: &TraceFilter) -> String {
 }
 
 /// Runs `quorate top`.
+#[boxed]
 pub(super) async fn top(
     admin: &AdminClient,
     args: TopArgs,

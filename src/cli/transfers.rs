@@ -9,6 +9,7 @@ use clap::Args;
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock, Monotonic, OsClock};
 use quorate_base::types::ByteCount;
+use quorate_macros::boxed;
 use quorate_topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers, is_placement};
 
 use super::OutputFormat;
@@ -79,6 +80,7 @@ impl Sample {
 }
 
 /// Runs `quorate transfers`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: TransfersArgs,

@@ -3,6 +3,7 @@
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{FinalizeRequest, UpgradeReport, endpoints};
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -27,6 +28,7 @@ pub(super) enum UpgradeCommand {
 }
 
 /// Runs `quorate upgrade`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: UpgradeCommand,

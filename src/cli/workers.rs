@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use quorate_admin::admin_api::{BacklogInfo, WorkerActivity, WorkerInfo, WorkersReport, endpoints};
 use quorate_base::types::{ByteCount, counted};
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -20,6 +21,7 @@ struct Overview {
 }
 
 /// Runs `quorate workers`.
+#[boxed]
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let workers = admin.get(endpoints::WORKERS).await?;
     let backlogs = admin.get(endpoints::BACKLOGS).await.ok().map(|it| it.backlogs);

@@ -32,6 +32,7 @@ use serde::Serialize;
 
 use quorate_base::env::{OsClock, TokioTasks};
 use quorate_base::types::ByteCount;
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::bucket::KvModeArg;
@@ -160,6 +161,7 @@ impl Operation {
 }
 
 /// Runs `quorate bench`.
+#[boxed]
 pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let clock = Arc::new(OsClock::new());
     let bucket = (args.api, args.bucket.as_str());

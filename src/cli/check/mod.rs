@@ -25,6 +25,7 @@ use serde::Serialize;
 
 use quorate_base::env::{Entropy, OsEntropy};
 use quorate_base::types::with_causes;
+use quorate_macros::boxed;
 use quorate_store::raise_descriptor_limit;
 
 use super::OutputFormat;
@@ -76,6 +77,7 @@ struct CasReport {
 }
 
 /// Runs `quorate check`.
+#[boxed]
 pub(super) async fn run(command: CheckCommand, output: OutputFormat) -> anyhow::Result<Report> {
     let CheckCommand::S3Cas(args) = command;
     // Each client needs its own connection.

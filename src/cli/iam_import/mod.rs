@@ -24,6 +24,7 @@ use clap::Args;
 use serde::Serialize;
 
 use quorate_admin::admin_api::{AccountInfo, ImportedKind, RejectedEntity, endpoints};
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -69,6 +70,7 @@ struct Outcome {
 }
 
 /// Runs `quorate import-iam`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     args: ImportArgs,

@@ -14,6 +14,7 @@ use quorate_admin::admin_api::{
     Endpoint, Query, SetAccessKeyRequest, endpoints,
 };
 use quorate_base::env::{Clock, OsClock, UnixMillis};
+use quorate_macros::boxed;
 use quorate_node::config::parse_duration;
 
 use super::document::read_policy;
@@ -147,6 +148,7 @@ fn parse_expiry(text: &str) -> Result<Expiry, String> {
 }
 
 /// Runs `quorate user key`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: AccessKeyCommand,

@@ -7,6 +7,7 @@ use crate::table::{Table, format_time};
 use quorate_admin::admin_api::{
     CreateGroupRequest, DeleteQuery, Endpoint, GroupInfo, Query, SetGroupRequest, endpoints,
 };
+use quorate_macros::boxed;
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::{AccountClient, Force, Resource, printable, render_fields};
@@ -72,6 +73,7 @@ pub(crate) enum GroupCommand {
 }
 
 /// Runs `quorate group`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: GroupCommand,

@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use quorate_admin::admin_api::{DEFAULT_ACCOUNT, DeleteQuery, Endpoint, Input, Query};
+use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -48,6 +49,7 @@ pub(super) struct InAccount<C: Subcommand> {
 }
 
 /// Runs `quorate user`, `group`, `policy`, `role` or `session`.
+#[boxed]
 pub(super) async fn run(
     admin: &AdminClient,
     command: IdentityCommand,
@@ -55,21 +57,11 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let client = |account: Option<String>| AccountClient { admin, account, output };
     match command {
-        IdentityCommand::User(args) => {
-            Box::pin(user::run(&client(args.account), args.command)).await
-        }
-        IdentityCommand::Group(args) => {
-            Box::pin(group::run(&client(args.account), args.command)).await
-        }
-        IdentityCommand::Policy(args) => {
-            Box::pin(policy::run(&client(args.account), args.command)).await
-        }
-        IdentityCommand::Role(args) => {
-            Box::pin(role::run(&client(args.account), args.command)).await
-        }
-        IdentityCommand::Session(args) => {
-            Box::pin(session::run(&client(args.account), args.command)).await
-        }
+        IdentityCommand::User(args) => user::run(&client(args.account), args.command).await,
+        IdentityCommand::Group(args) => group::run(&client(args.account), args.command).await,
+        IdentityCommand::Policy(args) => policy::run(&client(args.account), args.command).await,
+        IdentityCommand::Role(args) => role::run(&client(args.account), args.command).await,
+        IdentityCommand::Session(args) => session::run(&client(args.account), args.command).await,
     }
 }
 

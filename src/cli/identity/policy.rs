@@ -11,6 +11,7 @@ use quorate_admin::admin_api::{
     CreatePolicyRequest, DeleteQuery, Endpoint, PolicyInfo, PolicyVersionInfo, Query,
     SetPolicyRequest, endpoints,
 };
+use quorate_macros::boxed;
 
 use super::document::read_policy;
 use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
@@ -80,6 +81,7 @@ pub(crate) enum PolicyCommand {
 }
 
 /// Runs `quorate policy`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: PolicyCommand,

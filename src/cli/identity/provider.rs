@@ -8,6 +8,7 @@ use quorate_admin::admin_api::{
     CreateProviderRequest, DeleteQuery, Endpoint, ProviderInfo, Query, SetProviderRequest,
     endpoints,
 };
+use quorate_macros::boxed;
 
 use super::{AccountClient, Force, Resource, printable, render_fields};
 
@@ -50,6 +51,7 @@ pub(crate) enum ProviderCommand {
 }
 
 /// Runs `quorate role provider`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: ProviderCommand,

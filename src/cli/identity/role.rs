@@ -9,6 +9,7 @@ use crate::table::{Table, format_duration, format_time};
 use quorate_admin::admin_api::{
     CreateRoleRequest, DeleteQuery, Endpoint, Query, RoleInfo, SetRoleRequest, endpoints,
 };
+use quorate_macros::boxed;
 use quorate_node::config::parse_duration;
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
@@ -85,6 +86,7 @@ fn parse_seconds(text: &str) -> Result<u32, String> {
 }
 
 /// Runs `quorate role`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: RoleCommand,

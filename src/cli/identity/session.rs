@@ -4,6 +4,7 @@ use clap::Subcommand;
 
 use crate::report::Report;
 use quorate_admin::admin_api::{RevokeSessionsRequest, SessionsRevoked, endpoints};
+use quorate_macros::boxed;
 
 use super::{AccountClient, printable};
 
@@ -23,6 +24,7 @@ pub(crate) enum SessionCommand {
 }
 
 /// Runs `quorate session`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: SessionCommand,

@@ -8,6 +8,7 @@ use quorate_admin::admin_api::{
     AccessKeyInfo, CreateUserRequest, DeleteQuery, Endpoint, Query, SetUserRequest, UserInfo,
     endpoints,
 };
+use quorate_macros::boxed;
 
 use super::access_key::{self, AccessKeyCommand};
 use super::bindings::{BindingCommand, policy_names, render_inline};
@@ -66,6 +67,7 @@ pub(crate) enum UserCommand {
 }
 
 /// Runs `quorate user`.
+#[boxed]
 pub(super) async fn run(
     client: &AccountClient<'_>,
     command: UserCommand,

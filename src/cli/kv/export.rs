@@ -17,9 +17,11 @@ use serde_json::json;
 
 use crate::OutputFormat;
 use crate::report::Report;
+use quorate_admin::admin_api::decode_json;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_network::client::KvPrecondition;
 
 use super::client::{ClientArgs, KvApiError, KvClient, KvRequest};
@@ -106,6 +108,17 @@ pub(super) async fn call_bucket<T: DeserializeOwned>(
     query: &[(&'static str, String)],
     body: Bytes,
 ) -> anyhow::Result<T> {
+    decode_json(&send_to_bucket(client, bucket, query, body).await?)
+        .context("cannot parse the response; the node may run a different release")
+}
+
+#[boxed]
+async fn send_to_bucket(
+    client: &KvClient,
+    bucket: &str,
+    query: &[(&'static str, String)],
+    body: Bytes,
+) -> anyhow::Result<Bytes> {
     let is_busy = |error: &anyhow::Error| {
         error.downcast_ref::<KvApiError>().is_some_and(|error| error.code == "slow_down")
     };
@@ -121,17 +134,14 @@ pub(super) async fn call_bucket<T: DeserializeOwned>(
         };
         match client.send(request).await {
             Err(error) if attempt < ATTEMPTS_MAX && is_busy(&error) => back_off(attempt).await,
-            response => {
-                return serde_json::from_slice(&response?.body)
-                    .context("cannot parse the response; the node may run a different release");
-            }
+            response => return Ok(response?.body),
         }
         attempt += 1;
     }
 }
 
 /// Writes all records to `out` and returns their number.
-async fn write_records(args: &ExportArgs, out: impl Write) -> anyhow::Result<u64> {
+async fn write_records(args: &ExportArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<u64> {
     let (client, mut out) = (KvClient::new(&args.client)?, BufWriter::new(out));
     let (mut keys, mut token) = (0, None);
     loop {
@@ -162,7 +172,7 @@ async fn write_file(args: &ExportArgs, path: &Path) -> anyhow::Result<u64> {
     let partial = path.with_added_extension(format!("{}.partial", std::process::id()));
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial);
     let file: File = file.with_context(|| format!("cannot create '{}'", partial.display()))?;
-    let written = write_records(args, &file).await.and_then(|keys| {
+    let written = write_records(args, &mut &file).await.and_then(|keys| {
         let stored = file.sync_all().and_then(|()| std::fs::rename(&partial, path));
         stored.map(|()| keys).with_context(|| format!("cannot write '{}'", path.display()))
     });
@@ -170,9 +180,10 @@ async fn write_file(args: &ExportArgs, path: &Path) -> anyhow::Result<u64> {
 }
 
 /// Runs `quorate kv export`.
+#[boxed]
 pub(super) async fn run(args: &ExportArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let Some(path) = &args.file else {
-        write_records(args, std::io::stdout()).await?;
+        write_records(args, &mut std::io::stdout()).await?;
         return Ok(Report::text(""));
     };
     let keys = write_file(args, path).await?;

@@ -22,6 +22,7 @@ use crate::OutputFormat;
 use crate::report::{Exit, Report};
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::counted;
+use quorate_macros::boxed;
 use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient};
@@ -267,6 +268,7 @@ fn render(totals: &Totals) -> String {
 }
 
 /// Runs `quorate kv import`.
+#[boxed]
 pub(super) async fn run(args: &ImportArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let input: Box<dyn std::io::Read + Send> = match &args.file {
         Some(path) => {

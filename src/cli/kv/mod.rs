@@ -18,8 +18,10 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
+use quorate_admin::admin_api::decode_json;
 use quorate_base::types::counted;
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_network::client::{HttpResponse, KvPrecondition};
 
 use super::OutputFormat;
@@ -178,6 +180,7 @@ pub(super) struct ListArgs {
 }
 
 /// Runs `quorate kv`.
+#[boxed]
 pub(super) async fn run(command: KvCommand, output: OutputFormat) -> anyhow::Result<Report> {
     match command {
         KvCommand::Get { key, reads, waits } => get(&key, (&reads, &waits), output).await,
@@ -245,7 +248,7 @@ async fn get(
     if response.header("x-quorate-type").is_some() {
         return operations::report_typed(&response, output);
     }
-    let values: Values = serde_json::from_slice(&response.body)
+    let values: Values = decode_json(&response.body)
         .context("cannot parse the response; the node may run a different release")?;
     let exit = if values.siblings.len() > 1 { Exit::Warn } else { Exit::Ok };
     match (output, values.siblings.as_slice()) {
@@ -400,7 +403,7 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
             return Ok(Report::text("").exit(Exit::Warn));
         };
         etag = etag.or(response.header("etag"));
-        let page: Page = serde_json::from_slice(&response.body)
+        let page: Page = decode_json(&response.body)
             .context("cannot parse the response; the node may run a different release")?;
         all.entries.extend(page.entries);
         all.next = page.next;

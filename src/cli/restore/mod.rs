@@ -23,6 +23,7 @@ use http::Method;
 
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::{ByteCount, ExponentialBackoff};
+use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 use quorate_network::client::{TransportError, Trust, outbound};
 
@@ -94,6 +95,7 @@ struct Restore<'a> {
 }
 
 /// Runs `quorate bucket restore`.
+#[boxed]
 pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Result<Report> {
     ensure!(
         (5 << 20..=5 << 30).contains(&args.part_size.0),
