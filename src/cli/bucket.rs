@@ -4,7 +4,8 @@ use clap::Subcommand;
 
 use quorate_admin::admin_api::{
     BucketCreation, BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary,
-    OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest, endpoints,
+    CompressionReport, OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest,
+    endpoints,
 };
 use quorate_base::types::{ByteCount, counted};
 use quorate_cluster::tables::Level;
@@ -176,7 +177,7 @@ pub(super) async fn run(
         BucketCommand::Create { name, level, n, owner, kv } => {
             let request = BucketCreation { name, level, n, owner, kv: kv.map(KvMode::from) };
             let bucket = admin.call(endpoints::CREATE_BUCKET, [], &request).await?;
-            Report::formatted(output, &bucket, |it| render_bucket(it, &RateLimits::default()))
+            Report::formatted(output, &bucket, |it| render_bucket(it, &RateLimits::default(), None))
         }
         BucketCommand::List => {
             let buckets = admin.get(endpoints::LIST_BUCKETS).await?;
@@ -192,9 +193,10 @@ pub(super) async fn run(
                 summary = admin.call(endpoints::SET_BUCKET_RATE_LIMITS, [&name], &change).await?;
             }
             let render = if level.is_some() { render_level_change } else { render_bucket };
-            let report =
-                Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))?;
             let compressed = compression::apply(admin, &name, mode).await?;
+            let report = Report::formatted(output, &summary, |it| {
+                render(&it.bucket, &it.rate_limits, compressed.as_ref())
+            })?;
             let report = compression::append(report, output, compressed)?;
             placement::append(report, output, sites.apply(admin, &name).await?)
         }
@@ -221,6 +223,7 @@ async fn info(admin: &AdminClient, name: &str, output: OutputFormat) -> anyhow::
     let overview = admin.call(endpoints::GET_BUCKET, [name], &()).await?;
     // The request fails on an earlier release.
     let servers = admin.call(endpoints::BUCKET_SURVIVAL, [name], &()).await.unwrap_or_default();
+    let compressed = compression::report_of(admin, name).await;
     let report = Report::formatted(output, &overview, |BucketOverview { report, values }| {
         let BucketReport { details, rate_limits, logging, website } = report;
         let BucketDetails { bucket, redundancy } = details;
@@ -229,11 +232,10 @@ async fn info(admin: &AdminClient, name: &str, output: OutputFormat) -> anyhow::
         let logging = logging.as_ref().map(render_logging).unwrap_or_default();
         let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
         let settings = logging + &website.unwrap_or_default();
-        render_details(bucket, rate_limits, *values, replica_unit(&servers))
+        render_details(bucket, rate_limits, compressed.as_ref(), *values, replica_unit(&servers))
             + &settings
             + &survival.unwrap_or_default()
     })?;
-    let compressed = compression::report_of(admin, name).await;
     let report = compression::append(report, output, compressed)?;
     placement::append(report, output, placement::placement_of(admin, name).await)
 }
@@ -283,8 +285,12 @@ const fn describe_kv_mode(kv: KvMode) -> &'static str {
 }
 
 /// Renders the details of one bucket.
-pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
-    render_details(bucket, rate_limits, None, "replica")
+pub(super) fn render_bucket(
+    bucket: &BucketInfo,
+    rate_limits: &RateLimits,
+    compressed: Option<&CompressionReport>,
+) -> String {
+    render_details(bucket, rate_limits, compressed, None, "replica")
 }
 
 /// Renders the usage of a bucket. `values` is the part of it that belongs to the key-value API.
@@ -303,10 +309,12 @@ fn render_usage(total: StorageAmount, values: Option<StorageAmount>) -> String {
 fn render_details(
     bucket: &BucketInfo,
     rate_limits: &RateLimits,
+    compressed: Option<&CompressionReport>,
     values: Option<StorageAmount>,
     unit: &str,
 ) -> String {
-    let lines = [
+    let line = |(name, value): (&str, String)| format!("  {name:<13} {value}\n");
+    let storage = [
         ("Level", bucket.level.to_string()),
         ("Guarantees", bucket.label.clone()),
         (
@@ -319,6 +327,8 @@ fn render_details(
             ),
         ),
         ("Class", format!("{}, stored as {}", bucket.class, bucket.kept_as)),
+    ];
+    let settings = [
         ("Quota", bucket.quota.to_string()),
         ("Rate limits", rate_limits.to_string()),
         ("KV mode", describe_kv_mode(bucket.kv).to_owned()),
@@ -329,7 +339,9 @@ fn render_details(
         ("Public", if bucket.public { "yes, through its policy or ACL" } else { "no" }.into()),
         ("ID", bucket.id.to_string()),
     ];
-    let lines = lines.map(|(name, value)| format!("  {name:<13} {value}\n"));
+    let lines = storage.map(line).concat()
+        + &compression::render(compressed)
+        + &settings.map(line).concat();
     let usage = bucket.holds.map_or_else(String::new, |total| render_usage(total, values));
     let uploads =
         bucket.open_uploads.filter(|open| open.uploads > 0).map_or_else(String::new, |open| {
@@ -359,7 +371,7 @@ fn render_details(
         ),
         false => String::new(),
     };
-    format!("Bucket {}\n{}{usage}{uploads}{grants}{next}", bucket.name, lines.concat())
+    format!("Bucket {}\n{lines}{usage}{uploads}{grants}{next}", bucket.name)
 }
 
 /// Renders the line about server access logs.
@@ -389,8 +401,12 @@ fn render_packing(bucket: &BucketInfo) -> String {
 }
 
 /// Renders a bucket after a change of its consistency level.
-fn render_level_change(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
-    let mut text = render_bucket(bucket, rate_limits);
+fn render_level_change(
+    bucket: &BucketInfo,
+    rate_limits: &RateLimits,
+    compressed: Option<&CompressionReport>,
+) -> String {
+    let mut text = render_bucket(bucket, rate_limits, compressed);
     text.push_str(
         "All replicas now reject writes that started at the old level. Writes acknowledged \
          earlier may be missing from some replicas\n\

@@ -42,25 +42,22 @@ pub(super) async fn report_of(admin: &AdminClient, bucket: &str) -> Option<Compr
     admin.call(endpoints::GET_COMPRESSION, [bucket], &()).await.ok()
 }
 
-/// Adds the compression to the report about a bucket.
+/// Adds the compression to the JSON report about a bucket. A table has the lines of [`render`].
 pub(super) fn append(
-    mut report: Report,
+    report: Report,
     output: OutputFormat,
     compression: Option<CompressionReport>,
 ) -> anyhow::Result<Report> {
-    let Some(compression) = compression else { return Ok(report) };
-    if output == OutputFormat::Table {
-        let position = report.text.find("\n  Quota ").map_or(report.text.len(), |at| at + 1);
-        report.text.insert_str(position, &render(&compression));
-        return Ok(report);
-    }
+    let (Some(compression), OutputFormat::Json) = (compression, output) else { return Ok(report) };
     let mut fields: serde_json::Map<String, serde_json::Value> =
         serde_json::from_str(&report.text)?;
     fields.insert("compression".to_owned(), serde_json::to_value(compression)?);
     Report::formatted(output, &fields, |_| String::new())
 }
 
-fn render(report: &CompressionReport) -> String {
+/// Renders the lines about compression, which are empty without a report.
+pub(super) fn render(report: Option<&CompressionReport>) -> String {
+    let Some(report) = report else { return String::new() };
     let mode = match report.mode {
         CompressionMode::Off => "off",
         CompressionMode::On => "on",

@@ -280,12 +280,17 @@ fn render_changes(staged: &[StagedInfo]) -> String {
     staged.iter().map(|staged| format!("  {}\n", staged.what)).collect()
 }
 
+/// Returns the warning that advises doubling the ring. Nodes of all releases send their warnings only
+/// as text, so the warning is recognized by the command with which it ends.
+fn doubling_advice(warnings: &[String]) -> Option<&String> {
+    warnings.iter().find(|warning| warning.ends_with(DOUBLING_COMMAND))
+}
+
 /// Renders a plan: the effect on each node, the data to move, and any warnings and dangers.
 pub(super) fn render_plan(PlanPreview { report: plan, outlook }: &PlanPreview) -> String {
     if plan.staged.is_empty() {
-        let advice = plan.warnings.iter().find(|warning| warning.ends_with(DOUBLING_COMMAND));
-        let advice = advice.map(|advice| format!("Warning: {advice}\n")).unwrap_or_default();
-        return staged(&plan.staged) + &advice;
+        let advice = doubling_advice(&plan.warnings).map(|advice| format!("Warning: {advice}\n"));
+        return staged(&plan.staged) + &advice.unwrap_or_default();
     }
     let mut text = format!("Plan:\n{}", render_changes(&plan.staged));
     let columns = ["Name", "Zone", ">Capacity", ">Partitions", ">After", "", "ID"];
@@ -392,6 +397,16 @@ mod tests {
             staged: Vec::new(),
             history: Vec::new(),
         }
+    }
+
+    #[test]
+    fn doubling_advice_is_recognized_by_its_command() {
+        let warnings =
+            ["n2 is down", "to double them, run: quorate layout stage double-partitions"]
+                .map(String::from);
+
+        assert_eq!(super::doubling_advice(&warnings), Some(&warnings[1]));
+        assert_eq!(super::doubling_advice(&warnings[..1]), None);
     }
 
     #[test]

@@ -24,22 +24,32 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Reason why a request failed.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The request failed with this kind of error. Failures are counted by kind.
-    Request(String),
+    /// The request failed.
+    Request {
+        /// The description by which failures are counted.
+        kind: String,
+        /// The status of the error response, if there was one.
+        status: Option<StatusCode>,
+    },
     /// The request succeeded, but returned data that differs from the data written.
     Corruption(String),
 }
 
 impl Failure {
+    /// Returns the failure that an error response reports.
+    fn of_response(response: &HttpResponse) -> Self {
+        Self::Request { kind: failure_kind(response), status: Some(response.status) }
+    }
+
     /// Returns whether the response had the status 404.
     pub(super) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Request(kind) if kind.starts_with("404"))
+        matches!(self, Self::Request { status: Some(StatusCode::NOT_FOUND), .. })
     }
 }
 
 impl From<TransportError> for Failure {
     fn from(error: TransportError) -> Self {
-        Self::Request(error.to_string())
+        Self::Request { kind: error.to_string(), status: None }
     }
 }
 
@@ -137,7 +147,7 @@ impl BenchClient {
         let request = ClientRequest { target: self.path(key), ..ClientRequest::default() };
         let response = self.client.send(self.endpoint(), request).await?;
         if !response.status().is_success() {
-            return Err(Failure::Request(failure_kind(&HttpResponse::of(response).await?)));
+            return Err(Failure::of_response(&HttpResponse::of(response).await?));
         }
         let mut position = 0;
         let mut body = response.into_body();
@@ -210,7 +220,7 @@ impl BenchClient {
         let response = self.send(request).await?;
         match response.status.is_success() {
             true => Ok(response),
-            false => Err(Failure::Request(failure_kind(&response))),
+            false => Err(Failure::of_response(&response)),
         }
     }
 }

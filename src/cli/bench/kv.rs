@@ -70,7 +70,9 @@ impl BenchClient {
         let (method, target) = (Method::HEAD, self.path(key));
         let request = ClientRequest { method, target, ..ClientRequest::default() };
         let response = self.send_expecting_success(request).await?;
-        response.header(CONTEXT).ok_or_else(|| Failure::Request("no context".to_owned()))
+        response
+            .header(CONTEXT)
+            .ok_or_else(|| Failure::Request { kind: "no context".to_owned(), status: None })
     }
 
     /// Writes `key` with `context`, which is a compare-and-swap in a strong bucket. Returns the

@@ -74,7 +74,7 @@ impl RunResults {
                 }
                 "damaged".to_owned()
             }
-            Failure::Request(kind) => kind,
+            Failure::Request { kind, .. } => kind,
         };
         let known = self.errors.contains_key(&kind) || self.errors.len() < MAX_ERROR_KINDS;
         *self.errors.entry(if known { kind } else { "other".to_owned() }).or_default() += 1;

@@ -248,11 +248,11 @@ impl<'a> Phase<'a> {
                     self.timeline.lock().record(now, latency);
                     return Ok(());
                 }
-                Err(Failure::Request(kind)) => {
+                Err(Failure::Request { kind, status }) => {
                     let Some(delay) = delays.next() else {
                         bail!("requests for {} keep failing: {kind}", slot.key(&self.args.prefix));
                     };
-                    self.results.lock().record_failure(Failure::Request(kind));
+                    self.results.lock().record_failure(Failure::Request { kind, status });
                     self.clock.sleep(Duration::from_millis(delay)).await;
                 }
                 Err(corruption) => {
