@@ -6,6 +6,9 @@
 #
 # Zig compiles and links, so that programs run with the C library of systems since 2019, whatever is installed here.
 # PROGRAM=FILE packs a program that is there, to try the packages without the hours that a build takes.
+#
+# Several machines can share a build. COMPILE_ONLY=1 writes only dist/quorate-linux-ARCHITECTURE, and BINARIES=DIRECTORY
+# packs the files with those names instead of compiling.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -13,6 +16,7 @@ GLIBC=2.28
 MEBIBYTES_MAX=96
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 export CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_INCREMENTAL=false CARGO_PROFILE_RELEASE_STRIP=symbols
+export CARGO_PROFILE_RELEASE_LTO=fat
 # Inside the checkout, Zig would report relative header paths, which RocksDB's build script cannot resolve.
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/package-tools
 export PATH=$TOOLS/bin:$PATH
@@ -25,11 +29,11 @@ fail() {
 }
 
 install_tools() {
-    [[ -n "${PROGRAM:-}" && ${#architectures[@]} == 1 || -x "$TOOLS/bin/cargo-zigbuild" ]] ||
+    [[ -n "${PROGRAM:-}" && ${#architectures[@]} == 1 || -n "${BINARIES:-}" || -x "$TOOLS/bin/cargo-zigbuild" ]] ||
         { scripts/install-deps.sh venv && python3 -m venv "$TOOLS" &&
             "$TOOLS/bin/pip" install --quiet ziglang==0.17.1 cargo-zigbuild==0.24.1; } ||
         fail "Zig cannot be installed; needed are Python 3 with venv, and PyPI"
-    [[ -x "$TOOLS/bin/nfpm" ]] ||
+    [[ -n "${COMPILE_ONLY:-}" || -x "$TOOLS/bin/nfpm" ]] ||
         GOBIN=$TOOLS/bin go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3 ||
         fail "nfpm cannot be installed; needed is Go 1.25 or later"
 }
@@ -47,6 +51,18 @@ adopt_program() {
     [[ "$printed" == "quorate $VERSION "* ]] || fail "$PROGRAM is '$printed', but this checkout has version $VERSION"
     strip -o "$WORK/quorate" "$PROGRAM"
     PROGRAM=$WORK/quorate
+}
+
+# Copies the files of BINARIES, because they may be in dist/, and a download may have dropped their permissions.
+adopt_binaries() {
+    local architecture printed
+    [[ -z "${PROGRAM:-}${COMPILE_ONLY:-}" ]] || fail "BINARIES cannot be combined with PROGRAM or COMPILE_ONLY"
+    [[ "${architectures[0]}" == "$own" ]] || fail "the first architecture must be $own, whose binary writes the manual"
+    for architecture in "${architectures[@]}"; do
+        install -m 755 "$BINARIES/quorate-linux-$architecture" "$WORK/" || fail "$BINARIES has no binary for $architecture"
+    done
+    printed=$("$WORK/quorate-linux-$own" --version)
+    [[ "$printed" == "quorate $VERSION "* ]] || fail "$BINARIES has '$printed', but this checkout has version $VERSION"
 }
 
 # Sets the dependencies in nfpm.yaml. A binary that Zig did not link needs a newer C library and GCC's libraries.
@@ -115,7 +131,6 @@ pack() {
     local program=$1 format
     export ARCHITECTURE=$2
     echo "package: packing for $ARCHITECTURE"
-    install -m 755 "$program" "dist/quorate-linux-$ARCHITECTURE"
     install -m 755 "$program" "$WORK/share/quorate"
     export_dependencies "$program"
     for format in deb rpm; do
@@ -144,16 +159,21 @@ if ((${#architectures[@]} == 0)); then
     done
 fi
 
+[[ -z "${BINARIES:-}" ]] || adopt_binaries
 [[ -z "${PROGRAM:-}" ]] || adopt_program
 install_tools
 rm -rf dist
 mkdir dist
-scripts/package/sbom.py >dist/quorate.cdx.json
+[[ -n "${COMPILE_ONLY:-}" ]] || scripts/package/sbom.py >dist/quorate.cdx.json
 for architecture in "${architectures[@]}"; do
-    if [[ -z "${PROGRAM:-}" || "$architecture" != "${architectures[0]}" ]]; then
+    if [[ -n "${BINARIES:-}" ]]; then
+        PROGRAM=$WORK/quorate-linux-$architecture
+    elif [[ -z "${PROGRAM:-}" || "$architecture" != "${architectures[0]}" ]]; then
         has_library "$architecture" || fail "this Rust has no standard library for $architecture"
         compile "$architecture"
     fi
+    install -m 755 "$PROGRAM" "dist/quorate-linux-$architecture"
+    [[ -z "${COMPILE_ONLY:-}" ]] || continue
     # The first one runs here.
     [[ -d "$WORK/share" ]] || write_manual "$PROGRAM"
     pack "$PROGRAM" "$architecture"

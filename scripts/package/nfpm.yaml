@@ -1,5 +1,6 @@
 # Packages for Debian and Red Hat and what descends from them, made by build.sh in a folder with these files.
 name: quorate
+# nfpm turns 0.4.0-dev into 0.4.0~dev, which both package managers order before 0.4.0.
 version: ${VERSION}
 arch: ${ARCHITECTURE}
 section: net
