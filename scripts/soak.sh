@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs fresh simulation seeds for a third of the given time, and then the slow tests that have waited longest.
 # A failure does not stop the later parts. `make soak` builds the binaries and calls this script.
+# SOAK_PART=seeds or SOAK_PART=tests gives all the time to one part, so that two machines can share a run.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -13,6 +14,15 @@ h) seconds=$((BASH_REMATCH[1] * 3600)) ;;
 m) seconds=$((BASH_REMATCH[1] * 60)) ;;
 *) seconds=${BASH_REMATCH[1]} ;;
 esac
+case ${SOAK_PART:-} in
+'') seed_seconds=$((seconds / 3)) ;;
+seeds) seed_seconds=$seconds ;;
+tests) seed_seconds=0 ;;
+*)
+    echo "soak: invalid part '$SOAK_PART'; use SOAK_PART=seeds or SOAK_PART=tests" >&2
+    exit 2
+    ;;
+esac
 first=$((SRANDOM + 1000000))
 failed=()
 
@@ -20,11 +30,15 @@ sweep() {
     "${CARGO_TARGET_DIR:-target}/release/quorate-simulation" --seeds 1000000 --no-shrink "$@"
 }
 
-echo "soak: the seeds start at $first"
-sweep --first "$first" --within $((seconds * 2 / 9)) --scenario sites || failed+=("the combined simulation")
-sweep --first $((first + 1000000)) --within $((seconds / 9)) || failed+=("the sweep of all scenarios")
-tests/e2e/run.sh --suite soak --seconds $((seconds * 2 / 3)) || failed+=("the slow tests")
-echo "soak: commit tests/e2e/last_passed.json, so that the next run takes other tests"
+if [[ ${SOAK_PART:-} != tests ]]; then
+    echo "soak: the seeds start at $first"
+    sweep --first "$first" --within $((seed_seconds * 2 / 3)) --scenario sites || failed+=("the combined simulation")
+    sweep --first $((first + 1000000)) --within $((seed_seconds / 3)) || failed+=("the sweep of all scenarios")
+fi
+if [[ ${SOAK_PART:-} != seeds ]]; then
+    tests/e2e/run.sh --suite soak --seconds $((seconds - seed_seconds)) || failed+=("the slow tests")
+    echo "soak: commit tests/e2e/last_passed.json, so that the next run takes other tests"
+fi
 for part in "${failed[@]}"; do
     echo "soak: $part failed" >&2
 done

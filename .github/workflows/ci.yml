@@ -11,24 +11,26 @@ permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   ci:
+    name: ${{ matrix.group }}
+    strategy:
+      fail-fast: false
+      matrix:
+        group: [lint, rust, clients]
     runs-on: ubuntu-24.04
+    # One group has this time on four cores, which is about what all groups together need on two cores without a cache.
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-          # The rolling upgrades build earlier commits.
+          # The planted bugs are selected by the files that recent commits changed.
           fetch-depth: 0
-      # Ubuntu 24.04 restricts the unprivileged namespaces in which the fault injection tests run.
-      - name: Allow user namespaces
-        run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
-      # Tests that mount file systems or create network namespaces need root, and fail in CI without it.
-      - name: Run all checks
-        run: |
-          git config --global --add safe.directory "$PWD"
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - uses: ./.github/actions/setup
+        with:
+          cache: ${{ matrix.group }}
+      - run: .github/as-root.sh .ci/run ${{ matrix.group }}

@@ -17,17 +17,21 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: ./.github/actions/setup
       - run: make advisories
 
   oldest-rust:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - name: Build with the oldest supported Rust
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          RUSTUP_TOOLCHAIN=$version make build
+      - name: Read the oldest supported Rust version
+        id: oldest
+        run: sed -n 's/^rust-version = "\(.*\)"$/version=\1/p' Cargo.toml | grep . >>"$GITHUB_OUTPUT"
+      - uses: ./.github/actions/setup
+        with:
+          cache: oldest-rust
+          rust: ${{ steps.oldest.outputs.version }}
+      - run: make build

@@ -13,25 +13,67 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
 
-  package:
+  # These checks fail within minutes, before anything is compiled for the packages.
+  preconditions:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
-    env:
-      RUSTUP_TOOLCHAIN: 1.95.0
+    timeout-minutes: 20
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      # A version with the suffix -dev has no section of that name, so it is never published.
       - name: Check that the tag names the version
         if: github.event_name == 'push'
         run: |
           grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -qxF "## ${GITHUB_REF_NAME#v}" CHANGELOG.md
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
+      - uses: ./.github/actions/setup
+      - run: make advisories
+
+  # One architecture takes over two CPU hours, and the training build of x86-64 adds another, so each has its own job.
+  # These jobs use no cache, so that a published binary depends only on its sources.
+  compile:
+    needs: preconditions
+    strategy:
+      matrix:
+        architecture: [x86_64, aarch64]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      # Without this component, the build would silently omit profile-guided optimization.
+      - run: rustup component add llvm-tools
+      - run: make package COMPILE_ONLY=1 ARCHITECTURES=${{ matrix.architecture }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: binary-${{ matrix.architecture }}
+          path: dist/quorate-linux-${{ matrix.architecture }}
+          if-no-files-found: error
+
+  package:
+    needs: compile
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.25"
+          cache: false
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: binary-*
+          merge-multiple: true
+          path: ${{ runner.temp }}/binaries
       # The images take their C libraries from APT.
       - run: sudo apt-get update
-      - run: make advisories
-      - run: make package ARCHITECTURES="x86_64 aarch64"
+      - run: make package BINARIES="$RUNNER_TEMP/binaries" ARCHITECTURES="x86_64 aarch64"
       - uses: actions/upload-artifact@v4
         with:
           name: dist
@@ -41,29 +83,30 @@ jobs:
   test:
     needs: package
     strategy:
+      fail-fast: false
       matrix:
         include:
-          - { runner: ubuntu-24.04, target: release-test }
-          - { runner: ubuntu-24.04-arm, target: package-test }
+          - { runner: ubuntu-24.04, target: release-test, cache: clients }
+          - { runner: ubuntu-24.04-arm, target: package-test, cache: "" }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
           # The rolling upgrade builds the previous version.
           fetch-depth: 0
+      - uses: ./.github/actions/setup
+        with:
+          cache: ${{ matrix.cache }}
       - uses: actions/download-artifact@v4
         with:
           name: dist
           path: dist
-      - name: Allow user namespaces
-        run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - name: Test the files that will be published
         run: |
           chmod +x dist/quorate-linux-*
-          git config --global --add safe.directory "$PWD"
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
+          .github/as-root.sh make ${{ matrix.target }}
 
   publish:
     if: github.event_name == 'push'
