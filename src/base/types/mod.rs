@@ -17,6 +17,7 @@ mod network;
 mod plural;
 mod reencoding;
 mod replica_failures;
+mod sorted;
 mod user_input;
 mod zone;
 
@@ -36,5 +37,6 @@ pub use network::{Network, ParseNetworkError};
 pub use plural::counted;
 pub use reencoding::ReencodingProgress;
 pub use replica_failures::{FailureCause, ReplicaFailures};
+pub use sorted::{SortSmall, SortedEntry, SortedMap, SortedSet};
 pub use user_input::{StringOrNumber, TextDecodeError, decode_text, scale_decimal, trim_value};
 pub use zone::Zone;
