@@ -37,6 +37,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("quorate_access::identity_providers", "quorate::federation"),
     ("quorate_access", "quorate"),
     ("quorate_admin::admin_api", "quorate::admin"),
+    ("quorate_admin::backend", "quorate::node::admin"),
     ("quorate_admin", "quorate"),
     ("quorate_api", "quorate"),
     ("quorate_base", "quorate"),
@@ -47,6 +48,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("quorate_catalog::outbox", "quorate::catalog::dispatch"),
     ("quorate_catalog::usage::quotas", "quorate::catalog::quotas"),
     ("quorate_catalog", "quorate::catalog"),
+    ("quorate_cli", "quorate::cli"),
     ("quorate_cluster::tables", "quorate::replication"),
     ("quorate_cluster", "quorate"),
     ("quorate_network::signature", "quorate::auth"),
@@ -60,7 +62,9 @@ const TARGETS: &[(&str, &str)] = &[
     ("quorate_node", "quorate::node"),
     ("quorate_registry::identities", "quorate::registry::iam"),
     ("quorate_registry", "quorate::registry"),
+    ("quorate_salvage", "quorate::cli::salvage"),
     ("quorate_store", "quorate::store"),
+    ("quorate_supervisor", "quorate::cli::supervisor"),
     ("quorate_sync::bucket_import", "quorate::import"),
     ("quorate_sync", "quorate"),
     ("quorate_topology", "quorate::topology"),
@@ -177,6 +181,10 @@ mod tests {
             ("quorate_catalog::usage::quotas", "quorate::catalog::quotas"),
             ("quorate_node::cluster::rebuild", "quorate::node::rebuild"),
             ("quorate::cli::server", "quorate::cli::server"),
+            ("quorate_cli::server", "quorate::cli::server"),
+            ("quorate_supervisor", "quorate::cli::supervisor"),
+            ("quorate_salvage::export", "quorate::cli::salvage::export"),
+            ("quorate_admin::backend::repair", "quorate::node::admin::repair"),
         ] {
             assert_eq!(Target::of(module).as_str(), target);
         }
