@@ -29,6 +29,7 @@ mod offline_meta;
 mod os_disk;
 mod page_cache;
 mod rocks;
+mod rocks_messages;
 mod rocks_options;
 mod rocks_stats;
 mod rocks_tuner;

@@ -35,6 +35,7 @@ use super::meta::{
 };
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
+use super::rocks_messages::{is_corruption, is_disk_full, is_lock_conflict, is_wal_failure};
 use super::rocks_options::{
     InlineStorage, MetaOptions, database_options, family_options, recovery_buffer,
 };
@@ -48,8 +49,6 @@ use quorate_base::types::ByteCount;
 
 /// Bytes reserved in a write batch for the framing of each row, and for the header and the marker.
 const FRAMING_BYTES: usize = 34;
-/// The prefix of RocksDB's error messages for a bad checksum or format.
-const CORRUPTION_PREFIX: &str = "Corruption: ";
 /// The remedy that is appended to corruption errors.
 const REBUILD_ADVICE: &str = "Keep this node's directories, because 'quorate salvage' can export their data. \
      Only if other nodes hold replicas, start it once with --rebuild on empty directories";
@@ -170,10 +169,10 @@ impl RocksMeta {
         let path = self.path.clone();
         // RocksDB recovers from a full disk automatically, but it treats an exceeded quota as a
         // disk failure.
-        if reason.contains("No space left") && !is_wal_failure(&reason) {
+        if is_disk_full(&reason) && !is_wal_failure(&reason) {
             return StoreError::Full { path };
         }
-        let reason = match reason.starts_with(CORRUPTION_PREFIX) {
+        let reason = match is_corruption(&reason) {
             // A compaction found the corruption, and the first compaction after every restart will
             // find it again.
             true => format!(
@@ -539,19 +538,6 @@ pub(super) fn synced_through(directory: &Path, markers: WalMarkers) -> Result<u6
     Ok(through)
 }
 
-/// Returns whether `reason` describes a WAL failure, which must stop the store even if the cause is
-/// a full disk.
-///
-/// If RocksDB could not sync the WAL or its directory, the rows may or may not be in the WAL, so
-/// the write was not cleanly rejected. Some disks report a lack of space only at that point. If
-/// RocksDB could not create a new WAL file, it rejects all writes until it is reopened, even after
-/// space is freed.
-fn is_wal_failure(reason: &str) -> bool {
-    let calls = ["While fdatasync: ", "While fsync: ", "While open a file for appending: "];
-    let target = calls.into_iter().find_map(|call| reason.split_once(call));
-    target.is_some_and(|(_, file)| file.contains(".log: ") || file.starts_with("a directory"))
-}
-
 /// Returns read options that stop an iterator at the end of `range`.
 fn bounded_read_options(range: &KeyRange) -> ReadOptions {
     let mut options = ReadOptions::default();
@@ -573,7 +559,7 @@ fn seek_ahead(rows: &mut DBRawIterator<'_>, target: &[u8]) {
 fn open_error(path: &Path, error: &rocksdb::Error) -> StoreError {
     let path = path.to_owned();
     let reason = error.to_string();
-    if reason.contains("lock") && error.kind() == ErrorKind::IOError {
+    if is_lock_conflict(&reason) {
         let reason = format!(
             "another process holds the lock; stop that node first, or give this node its own \
              directory ({reason})"
@@ -751,6 +737,20 @@ mod tests {
             );
             assert!(has_remedy, "start {start}: {open_failure:?}");
         }
+    }
+
+    #[test]
+    fn missing_file_below_blockstorage_is_not_reported_as_a_lock_conflict() {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("blockstorage");
+        std::fs::create_dir(&directory).unwrap();
+        drop(open(&directory).unwrap());
+        std::fs::write(directory.join("CURRENT"), "MANIFEST-999999\n").unwrap();
+
+        let message = open(&directory).map(drop).unwrap_err().to_string();
+
+        assert!(message.contains("MANIFEST-999999"), "{message}");
+        assert!(!message.contains("holds the lock"), "{message}");
     }
 
     #[test]
