@@ -15,6 +15,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::types::invariant;
+
 use super::dot::Dot;
 use super::vector::VersionVector;
 
@@ -48,6 +50,7 @@ impl<T> Siblings<T> {
         self.seen.merge(context);
         self.seen.add(dot);
         self.values.insert(dot, value);
+        self.check_coverage();
     }
 
     /// Merges two sets. If both contain the same dot, the value from `self` is retained.
@@ -73,7 +76,17 @@ impl<T> Siblings<T> {
         }
         let mut seen = own_seen;
         seen.merge(&other_seen);
-        Self { values, seen }
+        let merged = Self { values, seen };
+        merged.check_coverage();
+        merged
+    }
+
+    /// Asserts invariant 1.
+    fn check_coverage(&self) {
+        invariant!(
+            self.values.keys().all(|dot| self.seen.contains(*dot)),
+            "the version vector does not cover a sibling"
+        );
     }
 
     /// Iterates over the current values in dot order.

@@ -4,6 +4,10 @@
 //! entry in `simulation/src/bugs/`. Release binaries are built without the `mutations` feature,
 //! which makes that check the constant `false`. With the feature, the simulation enables one bug
 //! per thread, and `QUORATE_PLANT` enables one for an entire test binary.
+//!
+//! Only the bugs of the exported [`Mutation`] and a few that guard consensus, quorums, repair,
+//! collection and time are planted. Any other test is proven by running it without its fix, and
+//! [`invariant!`](crate::types::invariant) asserts the documented invariants.
 
 pub use super::exported_mutations::Mutation;
 

@@ -20,6 +20,7 @@ use super::replica_placement::{self, BALANCED_SLOTS};
 use super::roster::{Rank, Roster};
 use super::tail;
 use super::token::{PartitionCount, Token};
+use crate::types::invariant;
 
 /// The marker for an unassigned slot. `MEMBERS_MAX` keeps every real rank (index of a storage node)
 /// below this value.
@@ -85,7 +86,16 @@ pub(super) fn place(
 ) -> PlacementTable {
     let tokens: Vec<Token> = partitions.iter().map(|it| partitions.start_of(it)).collect();
     let previous = previous.unwrap_or_else(|| PlacementTable::vacant(partitions.get(), 1));
-    place_rows(roster, &tokens, previous, LIST_LENGTH_MAX)
+    let table = place_rows(roster, &tokens, previous, LIST_LENGTH_MAX);
+    invariant!(
+        (0..partitions.get()).all(|partition| has_distinct_nodes(table.row(partition))),
+        "a preference list names a node twice"
+    );
+    table
+}
+
+fn has_distinct_nodes(row: &[Rank]) -> bool {
+    row.iter().enumerate().all(|(slot, rank)| *rank == VACANT || !row[..slot].contains(rank))
 }
 
 /// Places one row of up to `width` nodes for each token, changing `previous` as little as possible.
