@@ -215,11 +215,6 @@ impl<V: Content> Acceptor<V> {
         self.accepted.as_ref().filter(|accepted| !is_purged(accepted, partition_state))
     }
 
-    #[doc(hidden)]
-    pub fn standing(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
-        self.current_value(partition_state)
-    }
-
     /// Returns the reason to reject a prepare or accept request, if there is one.
     fn rejection_reason(
         &self,

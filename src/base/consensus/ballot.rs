@@ -84,11 +84,6 @@ impl BallotGenerator {
         self.serial = self.serial.saturating_add(1);
         Ballot { era, time, node: self.node, boot: self.boot, serial: self.serial }
     }
-
-    #[doc(hidden)]
-    pub fn draw(&mut self, era: u32, now: HybridTime, above: HybridTime) -> Ballot {
-        self.generate(era, now, above)
-    }
 }
 
 #[cfg(test)]

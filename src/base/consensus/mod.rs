@@ -22,6 +22,7 @@ mod acceptor;
 mod backoff;
 mod ballot;
 mod cell;
+mod compat;
 mod history;
 mod label;
 mod message;

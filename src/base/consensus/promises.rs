@@ -1,10 +1,10 @@
 //! The promises collected in the prepare phase. They determine the base value, and provide evidence
 //! about earlier attempts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::causality::HybridTime;
-use crate::types::NodeId;
+use crate::types::{NodeId, SortedMap};
 
 use super::acceptor::Accepted;
 use super::ballot::Ballot;
@@ -17,7 +17,7 @@ use super::voter_config::VoterConfig;
 /// The accepted value that each node reported with its promise.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct AcceptedValues<V> {
-    by_node: BTreeMap<NodeId, Option<Accepted<V>>>,
+    by_node: SortedMap<NodeId, Option<Accepted<V>>>,
 }
 
 impl<V: Clone> AcceptedValues<V> {
@@ -104,15 +104,15 @@ impl Attempt {
 pub(super) struct Promises<V> {
     pub(super) accepted: AcceptedValues<V>,
     /// Each node's evidence about the operation's earlier attempts.
-    evidence_by_node: BTreeMap<NodeId, AttemptReport>,
+    evidence_by_node: SortedMap<NodeId, AttemptReport>,
     /// A node that showed the first attempt to no other operation.
     pub(super) unobserved: Option<NodeId>,
 }
 
 impl<V: Clone> Promises<V> {
     pub(super) fn none() -> Self {
-        let accepted = AcceptedValues { by_node: BTreeMap::new() };
-        Self { accepted, evidence_by_node: BTreeMap::new(), unobserved: None }
+        let accepted = AcceptedValues { by_node: SortedMap::new() };
+        Self { accepted, evidence_by_node: SortedMap::new(), unobserved: None }
     }
 
     /// Records a promise, ignoring duplicates from the same node. A promise without the requested

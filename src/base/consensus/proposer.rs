@@ -162,11 +162,6 @@ where
         &self.voter_config
     }
 
-    #[doc(hidden)]
-    pub fn electorate(&self) -> &VoterConfig {
-        self.voter_config()
-    }
-
     /// Sends an unconditional write without a prepare phase (R1). Starts a full round instead if
     /// the operation is of another kind or was already sent.
     pub fn write_blind(&mut self, ballot: Ballot) -> Step<V> {

@@ -12,6 +12,7 @@ mod blocking_pool;
 pub mod build_info;
 mod bulk_runtime;
 mod clock;
+mod compat;
 mod cpu;
 mod deferred_wake;
 mod entropy;

@@ -4,7 +4,6 @@
 //! that outlives the request stops recording. Without a timeline, [`wait`] reads no clock and
 //! allocates nothing.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,7 +12,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::futures::TaskLocalFuture;
 
-use crate::types::{DiskId, NodeId};
+use crate::types::{DiskId, NodeId, SortedMap};
 
 use super::clock::Monotonic;
 
@@ -73,7 +72,7 @@ impl Waited {
 pub struct Timeline {
     stopwatch: Arc<dyn Stopwatch>,
     /// The waits for any resource, and for each one.
-    waits: Mutex<(Waited, BTreeMap<Resource, Waited>)>,
+    waits: Mutex<(Waited, SortedMap<Resource, Waited>)>,
 }
 
 impl fmt::Debug for Timeline {

@@ -85,11 +85,6 @@ impl NextStep {
         Self { error: result.as_ref().err().map(ToString::to_string), ..self }
     }
 
-    #[doc(hidden)]
-    pub fn telling<T, E: Display>(self, result: &Result<T, E>) -> Self {
-        self.with_error_of(result)
-    }
-
     async fn wait(&self, clock: &dyn Clock) {
         let pause = async {
             match self.pause {

@@ -105,11 +105,6 @@ impl ReplicaAssignments {
         VoterConfig::new(self.number(), nodes(&self.owners))
     }
 
-    #[doc(hidden)]
-    pub fn electorate(&self) -> VoterConfig {
-        self.voter_config()
-    }
-
     /// Returns the number of this epoch's voter configuration.
     #[must_use]
     pub const fn number(&self) -> VoterConfigNumber {
@@ -121,11 +116,6 @@ impl ReplicaAssignments {
     #[doc(hidden)]
     pub fn assignment(&self, node: NodeId) -> Option<&ReplicaAssignment> {
         self.owners.iter().find(|assignment| assignment.node == node)
-    }
-
-    #[doc(hidden)]
-    pub fn seat(&self, node: NodeId) -> Option<&ReplicaAssignment> {
-        self.assignment(node)
     }
 
     /// Returns the assignments for the next epoch, `epoch`. Paxos must decide them as the direct

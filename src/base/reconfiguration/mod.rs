@@ -71,6 +71,7 @@
 //!   until it holds no row.
 
 mod assignments;
+mod compat;
 mod protection;
 mod range_steps;
 mod reencoder;

@@ -78,11 +78,6 @@ impl ReplicaState {
         &self.assignments
     }
 
-    #[doc(hidden)]
-    pub const fn seats(&self) -> &ReplicaAssignments {
-        self.assignments()
-    }
-
     /// Adopts decided assignments, unless they belong to an earlier epoch. Within the same epoch,
     /// only the set of former replicas can shrink.
     pub fn follow(&mut self, decided: &ReplicaAssignments) {

@@ -85,11 +85,6 @@ impl ReplicaAssignments {
         )
     }
 
-    #[doc(hidden)]
-    pub fn of_deciders(voters: &VoterSet) -> Self {
-        Self::of_voters(voters)
-    }
-
     fn from_replicas(replicas: &[NodeId], reassignment: Option<&Reassignment>, n: usize) -> Self {
         let Some(reassignment) = reassignment else { return Self::first(replicas) };
         let slot = |node: NodeId, since| ReplicaAssignment { node, disk: None, since };

@@ -9,21 +9,19 @@
 //! 3. A voter is moved only if the voters will survive the loss of more domains, or to even out the
 //!    servers of its zone, so the set is stable.
 
-use std::collections::BTreeMap;
-
 use crate::consensus::majority;
 use crate::env::mutation::has_bug;
 use crate::ring::{
     DomainLevel, FailureDomain, Layout, METADATA_VOTERS_MAX, Member, domains_survived,
 };
-use crate::types::NodeId;
+use crate::types::{NodeId, SortedMap};
 
 /// The smallest number of domains in which a majority can survive the loss of any domain.
 const DOMAINS_MIN: usize = 3;
 
 /// The members that may be voters once the running plan has finished.
 pub struct VoterCandidates<'a> {
-    members: BTreeMap<NodeId, &'a Member>,
+    members: SortedMap<NodeId, &'a Member>,
     level: DomainLevel,
     storage_domains: usize,
     /// The number of voters that invariant 2 requires.

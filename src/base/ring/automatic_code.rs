@@ -11,7 +11,7 @@ use super::fragments::FragmentPlacement;
 use super::member::{Capacity, Member};
 use super::roster::Roster;
 use super::share::FairShares;
-use crate::types::Code;
+use crate::types::{Code, SortSmall};
 
 /// The candidates, in order of preference.
 const CODES: [(u8, u8); 8] = [(12, 4), (10, 4), (8, 4), (6, 3), (4, 2), (3, 2), (4, 4), (2, 2)];
@@ -38,7 +38,7 @@ impl MemberSpace {
     pub(super) fn of(members: &[Member]) -> Self {
         let mut capacities: Vec<Capacity> =
             members.iter().map(|it| it.capacity).filter(|it| it.owns()).collect();
-        capacities.sort_unstable();
+        capacities.sort_small();
         let cap = capacities.into_iter().nth_back(OUTLIERS).unwrap_or(Capacity(u32::MAX));
         let capped = |it: &Member| Member { capacity: it.capacity.min(cap), ..it.clone() };
         let roster = Roster::of(&members.iter().map(capped).collect::<Vec<_>>());

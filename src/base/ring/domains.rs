@@ -1,12 +1,12 @@
 //! Nested failure domains. A zone contains servers, and a server contains nodes. A member that names
 //! no server is a server of its own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::layout::Layout;
 use super::member::Member;
-use crate::types::{NodeId, Zone};
+use crate::types::{NodeId, SortSmall, SortedMap, Zone};
 
 /// A set of members that can fail together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +50,7 @@ impl DomainLevel {
 
     /// Returns the number of `members` in each domain that has any.
     pub fn loads<'a>(self, members: impl Iterator<Item = &'a Member>) -> Vec<usize> {
-        let mut loads = BTreeMap::new();
+        let mut loads = SortedMap::new();
         members.for_each(|member| *loads.entry(self.of(member)).or_default() += 1);
         loads.into_values().collect()
     }
@@ -104,7 +104,7 @@ impl FailuresSurvived {
 /// Returns how many domains can fail, largest first, if `spare` nodes may be lost. `loads` has the
 /// number of nodes in each domain.
 pub(crate) fn domains_survived(mut loads: Vec<usize>, spare: usize) -> usize {
-    loads.sort_unstable();
+    loads.sort_small();
     let survived = loads.iter().rev().scan(spare, |left, load| {
         *left = left.checked_sub(*load)?;
         Some(())
@@ -166,7 +166,7 @@ impl Layout {
     /// Returns the servers whose members name different zones.
     #[must_use]
     pub fn servers_across_zones(&self) -> BTreeSet<&str> {
-        let mut zones = BTreeMap::new();
+        let mut zones = SortedMap::new();
         let named = self.members().iter().filter_map(|it| Some((it.server()?, &it.zone)));
         let divided = named.filter(|&(server, zone)| *zones.entry(server).or_insert(zone) != zone);
         divided.map(|(server, _)| server).collect()

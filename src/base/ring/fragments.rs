@@ -1,14 +1,12 @@
 //! Erasure code placement checks: whether a code fits a layout and survives the loss of a zone.
 //! In a cluster with one zone, named servers take the place of zones throughout this module.
 
-use std::collections::BTreeMap;
-
 use super::automatic_code::MemberSpace;
 use super::domains::DomainLevel;
 use super::layout::Layout;
 use super::member::Member;
 use super::token::Partition;
-use crate::types::Code;
+use crate::types::{Code, SortedMap};
 
 /// The replication factor used as the baseline. If this many replicas of a partition would survive
 /// the loss of a zone, a code must survive it too.
@@ -113,7 +111,7 @@ impl Layout {
         } else {
             return vec![0; members.len()];
         };
-        let (mut counts, mut highest) = (BTreeMap::<_, usize>::new(), 0);
+        let (mut counts, mut highest) = (SortedMap::<_, usize>::new(), 0);
         let mut loads = Vec::with_capacity(members.len());
         for member in members {
             let count = counts.entry(level.of(member)).or_default();

@@ -16,7 +16,7 @@ use super::roster::Roster;
 use super::splits::RangeIndex;
 use super::token::{Partition, PartitionCount};
 use crate::codec::encode_message;
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, NodeId, SortSmall};
 
 /// The maximum number of members in a layout, including gateways.
 pub const MEMBERS_MAX: usize = 10_000;
@@ -159,21 +159,11 @@ impl Layout {
         &self.rebalance
     }
 
-    #[doc(hidden)]
-    pub const fn course(&self) -> &Rebalance {
-        self.rebalance()
-    }
-
     /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
     #[doc(hidden)]
     pub fn reassignment(&self, partition: Partition) -> Option<&Reassignment> {
         self.rebalance.shifts.get(&partition)
-    }
-
-    #[doc(hidden)]
-    pub fn shift(&self, partition: Partition) -> Option<&Reassignment> {
-        self.reassignment(partition)
     }
 
     /// Returns the current epoch of a partition.
@@ -195,11 +185,6 @@ impl Layout {
                 .collect(),
             shift: Reassignment::default(),
         })
-    }
-
-    #[doc(hidden)]
-    pub fn deciders(&self) -> VoterSet {
-        self.voters()
     }
 
     /// Returns the ID of the cluster that this layout belongs to.
@@ -494,7 +479,7 @@ fn sort_and_validate_members(mut members: Vec<Member>) -> Result<Vec<Member>, La
     if members.len() > MEMBERS_MAX {
         return Err(LayoutError::TooManyMembers { count: members.len(), limit: MEMBERS_MAX });
     }
-    members.sort_by_key(|member| member.node);
+    members.sort_small_by_key(|member| member.node);
     if let Some(pair) = members.windows(2).find(|pair| pair[0].node == pair[1].node) {
         return Err(LayoutError::DuplicateNode(pair[0].node));
     }

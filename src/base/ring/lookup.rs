@@ -9,6 +9,7 @@ use super::layout::Layout;
 use super::shared::{SharedInterval, SharedPool};
 use super::splits::{ScanRange, ShardRange, Splits};
 use super::token::{Partition, Token};
+use crate::types::SortSmall;
 
 /// The keys that a partition stores within its home.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,11 +143,6 @@ impl Layout {
         })
     }
 
-    #[doc(hidden)]
-    pub fn segment_of_key(&self, routing: &Bytes, key: &[u8]) -> ScanRange {
-        self.scan_range_of_key(routing, key)
-    }
-
     /// Returns the scan ranges of an index shard in key order. A shard that is not split has one.
     #[must_use]
     #[doc(hidden)]
@@ -155,11 +151,6 @@ impl Layout {
             Some(shard) => (0..shard.ranges.len()).filter_map(|it| shard.scan_range(it)).collect(),
             None => vec![self.scan_range_of_key(routing, b"")],
         }
-    }
-
-    #[doc(hidden)]
-    pub fn segments_of_shard(&self, routing: &Bytes) -> Vec<ScanRange> {
-        self.scan_ranges_of_shard(routing)
     }
 
     /// Returns the partitions that store the rows of an index shard, apart from its extents.
@@ -211,7 +202,7 @@ impl Layout {
                 split_shards.retain(|routing| !routing.starts_with(&prefix));
                 split_shards.push(Bytes::copy_from_slice(&prefix));
             }
-            split_shards.sort();
+            split_shards.sort_small();
         }
         Some(bounds)
     }

@@ -24,6 +24,7 @@
 
 mod absences;
 mod automatic_code;
+mod compat;
 mod domains;
 mod encoding;
 mod error;

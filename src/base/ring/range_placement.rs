@@ -5,8 +5,6 @@
 //! been divided because of its size. A small range exists only to give its shard more replicas, and
 //! must not offset a large one.
 
-use std::collections::BTreeMap;
-
 use super::error::LayoutError;
 use super::layout::Layout;
 use super::placement::{self, PlacementTable, VACANT};
@@ -16,7 +14,7 @@ use super::roster::Roster;
 use super::shared::SharedInterval;
 use super::splits::Splits;
 use super::token::Token;
-use crate::types::NodeId;
+use crate::types::{NodeId, SortSmall, SortedMap};
 
 /// The number of fallback nodes that placement gives a range.
 const FALLBACKS: usize = 4;
@@ -68,7 +66,7 @@ impl Layout {
             let mut placed = placed.clone();
             let is_usable =
                 |node: &NodeId| is_available(*node) || range.replica_nodes().contains(node);
-            placed.nodes.sort_by_key(|node| !is_usable(node));
+            placed.nodes.sort_small_by_key(|node| !is_usable(node));
             match !is_valid || placed.replica_nodes().iter().all(is_usable) {
                 true => *range = placed,
                 false => range.nodes.retain(stores),
@@ -81,7 +79,7 @@ impl Layout {
 
 /// Returns `splits` with all ranges placed on the nodes of `roster`.
 pub(super) fn place_ranges(roster: &Roster, splits: &Splits) -> Splits {
-    let mut classes: BTreeMap<RangeClass, Vec<(usize, usize)>> = BTreeMap::new();
+    let mut classes: SortedMap<RangeClass, Vec<(usize, usize)>> = SortedMap::new();
     for (shard_index, shard) in splits.shards.iter().enumerate() {
         let replicas = usize::from(shard.wanted_replicas).min(roster.len()).min(LIST_LENGTH_MAX);
         let is_shared = SharedInterval::of_shard(shard).is_some();

@@ -8,7 +8,7 @@ use super::layout::{Layout, LayoutVersion};
 use super::member::Capacity;
 use super::roster::Roster;
 use super::share::FairShares;
-use crate::types::{NodeId, Zone};
+use crate::types::{NodeId, SortedSet, Zone};
 
 /// The replication factor used for per-node statistics, which is the default for new buckets.
 const DEFAULT_REPLICATION_FACTOR: usize = 3;
@@ -118,7 +118,7 @@ impl Layout {
     /// Returns the smallest number of zones that the replicas of any partition span.
     fn zone_spread(&self, n: usize) -> usize {
         let zone = |index: &u16| &self.members()[usize::from(*index)].zone;
-        let spread = |row: &[u16]| row.iter().take(n).map(zone).collect::<BTreeSet<_>>().len();
+        let spread = |row: &[u16]| row.iter().take(n).map(zone).collect::<SortedSet<_>>().len();
         self.rows().map(spread).min().unwrap_or(0)
     }
 

@@ -1,11 +1,9 @@
 //! A dense numbering of a layout's storage nodes, servers and zones, which placement uses as array
 //! indexes.
 
-use std::collections::BTreeMap;
-
 use super::member::Member;
 use super::vnodes::VnodeRing;
-use crate::types::{Code, NodeId, Zone};
+use crate::types::{Code, NodeId, SortSmall, SortedMap, Zone};
 
 /// The index of a storage node among a layout's storage nodes, sorted by node ID.
 pub(super) type Rank = u16;
@@ -50,8 +48,8 @@ impl Roster {
             server_indexes: Vec::new(),
             servers: Vec::new(),
         };
-        let mut zone_numbers: BTreeMap<&Zone, u16> = BTreeMap::new();
-        let mut server_numbers = BTreeMap::new();
+        let mut zone_numbers: SortedMap<&Zone, u16> = SortedMap::new();
+        let mut server_numbers = SortedMap::new();
         for (index, member) in (0..).zip(members) {
             if !member.capacity.owns() {
                 continue;
@@ -168,7 +166,7 @@ impl Roster {
     /// quarters of a unit count as a whole one.
     fn full_servers(&self) -> Option<usize> {
         let mut capacities: Vec<u64> = self.servers.iter().map(|it| it.capacity).collect();
-        capacities.sort_unstable();
+        capacities.sort_small();
         let unit = *capacities.iter().nth_back(2)?;
         usize::try_from((capacities.iter().sum::<u64>() + unit / 4) / unit).ok()
     }

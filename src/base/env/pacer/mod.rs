@@ -14,7 +14,6 @@ mod latency;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,6 +23,7 @@ use parking_lot::Mutex;
 use quorate_macros::boxed;
 
 use super::clock::{Clock, Monotonic};
+use crate::types::SortedMap;
 use backlog::Trend;
 pub use backlog::{Backlog, BacklogReport, BacklogStatus};
 use latency::Latency;
@@ -40,7 +40,7 @@ pub struct Pacer {
     clock: Arc<dyn Clock>,
     reads: Mutex<Latency>,
     writes: Mutex<Latency>,
-    backlogs: Mutex<BTreeMap<Backlog, Trend>>,
+    backlogs: Mutex<SortedMap<Backlog, Trend>>,
     /// Whether any backlog may delay writes. It keeps the lock off the path of ordinary requests.
     is_throttling: AtomicBool,
 }
