@@ -201,20 +201,31 @@ impl Rows {
                     break self.queue(decided, &observed, permit)?;
                 }
             }
-            // Load the rows into the cache without holding the key lock or a queue permit.
             drop(permit);
-            let (key, second) = (key.clone(), second.map(|(family, key)| (family, key.clone())));
-            let committer = Arc::clone(committer);
-            let loaded = self.scan_with(move |meta| {
-                committer.wait_for_key_lock(&key);
-                meta.get(family, &key)?;
-                second.map_or(Ok(None), |(family, key)| meta.get(family, &key))
-            });
-            Box::pin(loaded).await?;
+            self.load_into_cache(family, &key, second).await?;
             is_fetched = true;
         };
         wait.done().await?;
         Ok(outcome)
+    }
+
+    /// Loads the rows of an update into the cache. The caller holds neither the key lock nor a queue
+    /// permit, because the disk may be slow.
+    #[boxed]
+    async fn load_into_cache(
+        &self,
+        family: Family,
+        key: &Bytes,
+        second: Option<(Family, &Bytes)>,
+    ) -> Result<(), StoreError> {
+        let (key, second) = (key.clone(), second.map(|(family, key)| (family, key.clone())));
+        let committer = Arc::clone(&self.inner.committer);
+        let loaded = self.scan_with(move |meta| {
+            committer.wait_for_key_lock(&key);
+            meta.get(family, &key)?;
+            second.map_or(Ok(None), |(family, key)| meta.get(family, &key))
+        });
+        loaded.await.map(drop)
     }
 
     /// Queues the batch that was computed from `observed`, and returns the commit to wait for. The
