@@ -30,6 +30,7 @@ use quorate_base::codec::Crc32c;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{LOCK_WAIT_MAX, leave_runtime, log};
+use quorate_base::types::{SortedMap, invariant};
 
 /// Number of striped key locks. Updates of two keys on the same stripe wait for each other.
 const LOCK_STRIPES: usize = 256;
@@ -100,10 +101,10 @@ struct QueuedBatch {
 #[derive(Default)]
 struct State {
     queue: VecDeque<QueuedBatch>,
-    overlay: BTreeMap<Family, BTreeMap<Bytes, PendingRow>>,
+    overlay: SortedMap<Family, BTreeMap<Bytes, PendingRow>>,
     /// For each column family, the number of the last batch that wrote to it or depended on one of
     /// its rows.
-    touched: BTreeMap<Family, u64>,
+    touched: SortedMap<Family, u64>,
     scan_cache: ScanSummaries,
     watchers: Vec<(u64, Reply)>,
     /// The callers whose batches are durable, until they are woken.
@@ -301,7 +302,9 @@ impl Committer {
         state.enqueued += 1;
         let number = state.enqueued;
         state.add_to_overlay(number, &batch);
-        state.touched.extend(observed.map(|observed| (observed.family, number)));
+        if let Some(observed) = observed {
+            state.touched.insert(observed.family, number);
+        }
         state.queue.push_back(QueuedBatch { number, batch, reply, _permit: permit });
         COMMIT_QUEUE.inc();
         let was_running = std::mem::replace(&mut state.running, true);
@@ -339,6 +342,7 @@ impl Committer {
                 break;
             }
             let Some(next) = state.queue.pop_front() else { break };
+            invariant!(next.number > group.through, "batch {} is out of order", next.number);
             group.through = next.number;
             group.batches.push(next.batch);
             group.waiting.push((next.reply, next._permit));
@@ -350,10 +354,19 @@ impl Committer {
     fn finish(&self, group: Group) {
         record_group_metrics(&group);
         let mut state = self.state.lock();
+        invariant!(
+            state.durable < group.through && group.through <= state.enqueued,
+            "the group through batch {} was committed out of order",
+            group.through
+        );
         state.durable = group.through;
         for batch in &group.batches {
             state.remove_from_overlay(group.through, batch);
         }
+        invariant!(
+            state.durable < state.enqueued || state.overlay.values().all(BTreeMap::is_empty),
+            "the overlay retains a row although every batch is durable"
+        );
         state.committed = group.waiting;
     }
 

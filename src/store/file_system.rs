@@ -4,7 +4,6 @@
 //! although it takes its space from a pool. The mount table names that pool. Without `/proc`, only
 //! the device number is used.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
@@ -14,6 +13,7 @@ use rustix::fs::{major, minor};
 
 use crate::disk::DiskSpace;
 use quorate_base::codec::Crc32c;
+use quorate_base::types::SortedSet;
 
 /// The bit that separates the IDs of pools from device numbers, of which Linux uses 32 bits.
 const POOL_ID_BIT: u64 = 1 << 48;
@@ -106,8 +106,8 @@ impl FileSystem {
 /// The combined space of directories that may share file systems.
 #[derive(Default)]
 pub struct SpaceSum {
-    file_systems: BTreeSet<u64>,
-    datasets: BTreeSet<u64>,
+    file_systems: SortedSet<u64>,
+    datasets: SortedSet<u64>,
     free: u64,
     total: u64,
 }

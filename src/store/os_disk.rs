@@ -21,6 +21,7 @@ use super::file_system::FileSystem;
 use super::page_cache::{self, DiskActivity};
 use super::scratch::Scratch;
 use quorate_base::env::note_disk_call;
+use quorate_base::types::SortSmall;
 
 /// Maximum number of buffers that Linux accepts in one call (`IOV_MAX`).
 const BUFFERS_PER_CALL: usize = 1024;
@@ -82,7 +83,7 @@ impl OsDisk {
             // program.
             file_names.extend(entry.file_name().into_string().ok());
         }
-        file_names.sort_unstable();
+        file_names.sort_small();
         Ok(file_names)
     }
 }

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::meta::{Family, KeyRange};
+use quorate_base::types::SortedMap;
 
 /// Maximum bytes of all entries and their keys. Exceeding it clears the cache.
 const BYTES_MAX: usize = 16 << 20;
@@ -76,7 +77,7 @@ impl Scan {
 #[derive(Default)]
 pub(super) struct ScanSummaries {
     /// The entries of each column family, keyed by their first row.
-    summaries: BTreeMap<Family, BTreeMap<Bytes, ScanSummary>>,
+    summaries: SortedMap<Family, BTreeMap<Bytes, ScanSummary>>,
     bytes: usize,
     scans: BTreeMap<ScanNumber, Scan>,
     scans_started: u64,
@@ -125,7 +126,7 @@ impl ScanSummaries {
         let (family, bytes) = (scan.family, entry_bytes(&first, &summary));
         self.invalidate_range(family, &first, &summary.last);
         if self.bytes + bytes > BYTES_MAX {
-            (self.summaries, self.bytes) = (BTreeMap::new(), 0);
+            (self.summaries, self.bytes) = (SortedMap::new(), 0);
         }
         self.bytes += bytes;
         self.summaries.entry(family).or_default().insert(first, summary);

@@ -36,7 +36,7 @@ use crate::error::StoreError;
 use crate::metrics::{BYTES_FREED, SEGMENTS_REMOVED};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log, probe};
-use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
+use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId, SortSmall};
 
 /// Maximum number of extents moved in one step.
 const EXTENTS_MAX: usize = 4096;
@@ -408,7 +408,7 @@ impl CompactionState {
             })
             .copied()
             .collect();
-        due.sort_by_key(|(_, segment)| {
+        due.sort_small_by_key(|(_, segment)| {
             std::cmp::Reverse((schedule.should_zero(segment), segment.dead()))
         });
         let (mut victims, mut copied) = (BTreeSet::new(), 0_u64);

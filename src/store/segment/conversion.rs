@@ -11,7 +11,6 @@ use super::shared_index::SharedIndex;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 
 /// The key in `Family::Local` that exists once the conversion has started. Its value is [`DONE`], or
 /// the key at which the conversion continues.
@@ -65,7 +64,7 @@ impl SharedIndex {
         for (key, disk) in keys.iter().copied().zip(disks) {
             // A deletion that commits now would be undone, and one that fails leaves its disk key.
             if self.pending_deletion(key).is_some() {
-                next = if has_bug("conversion-skips-deleting-row") { next } else { Some(key) };
+                next = Some(key);
                 break;
             }
             if let Some(current) = locations.get(key, disk)? {

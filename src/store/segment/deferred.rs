@@ -9,6 +9,8 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::types::invariant;
+
 use super::FragmentKey;
 use super::record::HEADER_BYTES;
 use super::request::{Action, Request, Work};
@@ -78,11 +80,13 @@ impl DeferredChunks {
                 self.release(0, due);
             }
         }
+        invariant!(self.bytes <= self.bytes_max, "{} waiting bytes exceed the budget", self.bytes);
     }
 
     fn release(&mut self, index: usize, due: &mut VecDeque<Request>) {
         if let Some(run) = self.runs.remove(index) {
             self.bytes -= run.bytes;
+            invariant!(self.runs.is_empty() == (self.bytes == 0), "waiting bytes were miscounted");
             due.extend(run.chunks);
         }
     }

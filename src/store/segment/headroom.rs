@@ -28,7 +28,6 @@ use tokio::sync::OwnedMutexGuard;
 use super::files::SegmentFiles;
 use crate::disk::DiskSpace;
 use crate::error::StoreError;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Tasks, blocking, log};
 
 /// The reserve is capped at the disk size divided by this value, so that a small disk remains
@@ -138,9 +137,6 @@ impl Headroom {
 
     /// Starts a measurement on a blocking thread, unless one is in progress.
     pub(super) fn refresh(self: &Arc<Self>) {
-        if has_bug("space-measured-inline") {
-            drop(self.measure());
-        }
         if let Ok(guard) = Arc::clone(&self.measuring).try_lock_owned() {
             self.tasks.run_blocking(Box::new(Arc::clone(self).measurement(guard)));
         }

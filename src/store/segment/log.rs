@@ -371,11 +371,6 @@ impl SegmentLog {
         self.inner.usage.stats(self.inner.segment_size)
     }
 
-    #[doc(hidden)]
-    pub fn figures(&self) -> SegmentStats {
-        self.stats()
-    }
-
     /// Returns the disk's size and free space, including the reserve.
     ///
     /// # Errors

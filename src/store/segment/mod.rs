@@ -90,6 +90,7 @@
 
 mod cache_eviction;
 mod compaction;
+mod compat;
 mod conversion;
 mod deferred;
 mod disks;

@@ -16,7 +16,7 @@ use crate::error::StoreError;
 use crate::meta::{Family, KeyRange, MetaStore, Visit};
 use crate::metrics::EXTENTS_RECOUNTED;
 use quorate_base::env::log;
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedMap};
 
 /// Number of index rows in a page. Writers wait while a page is read.
 const PAGE_ROWS: usize = 256;
@@ -55,7 +55,7 @@ fn count_page(meta: &dyn MetaStore, trackers: &[Arc<UsageTracker>]) -> Result<()
         Some(CountedKeys::None) => Vec::new(),
         Some(CountedKeys::Through(key)) => extent_key(key).to_vec(),
     };
-    let mut found: BTreeMap<DiskId, BTreeMap<FragmentKey, Runs>> = BTreeMap::new();
+    let mut found: SortedMap<DiskId, BTreeMap<FragmentKey, Runs>> = SortedMap::new();
     let (mut rows, mut reached) = (0, CountedKeys::All);
     meta.scan(Family::Chunks, &KeyRange { start, end: None }, &mut |key, row| {
         let Some(Location { key, disk, row, .. }) = Location::parse(key, row) else {

@@ -19,7 +19,6 @@ use super::usage::Move;
 use super::{FragmentKey, SegmentNumber, saturating_u64};
 use crate::error::StoreError;
 use crate::metrics::BYTES_COMPACTED;
-use quorate_base::env::mutation::has_bug;
 
 /// Maximum number of moved extents that share one sync.
 const MOVES_PER_SYNC: usize = 256;
@@ -61,7 +60,6 @@ impl Inner {
         // No row has ever pointed to the copies of an extent that was not moved, for example because
         // it was deleted meanwhile. No change of a row will therefore schedule their zeroing.
         if !is_complete
-            && !has_bug("unused-copy-not-zeroed")
             && let (Some(before), Some(after)) = (before, end())
             && before != after
         {

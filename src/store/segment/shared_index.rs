@@ -29,7 +29,7 @@ use super::{FragmentKey, saturating_u64, stored_totals};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedMap};
 
 /// The state that a log shares with the other logs of its node.
 #[derive(Clone)]
@@ -96,7 +96,7 @@ pub(super) struct SharedIndex {
     pub(super) locks: ExtentLocks,
     /// Shared by the logs while they write rows. It is taken after `locks`.
     pub(super) fence: RwLock<()>,
-    trackers: Mutex<BTreeMap<DiskId, Arc<UsageTracker>>>,
+    trackers: Mutex<SortedMap<DiskId, Arc<UsageTracker>>>,
     deletions: Arc<Deletions>,
 }
 

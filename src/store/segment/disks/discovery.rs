@@ -4,7 +4,6 @@
 //! point. An unmounted disk leaves an empty directory behind. An empty directory is therefore
 //! initialized as a new disk only if it has never held a disk and no disk is missing.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -18,7 +17,7 @@ use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family};
 use crate::segment::SegmentNumber;
 use quorate_base::env::{blocking, log};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortSmall, SortedMap};
 
 pub(super) const LABEL_FILE: &str = "disk.json";
 const LABEL_TEMP_FILE: &str = "disk.json.new";
@@ -61,7 +60,7 @@ pub(super) struct Discovery {
     pub(super) disks: Vec<DiscoveredDisk>,
     /// Unused directories, each with the reason why it is unused. The directory of a missing disk
     /// is not included.
-    pub(super) unused: BTreeMap<String, String>,
+    pub(super) unused: SortedMap<String, String>,
 }
 
 /// Examines every configured directory, initializes new disks and updates the roster.
@@ -92,7 +91,7 @@ fn update_roster(
     // If the roster is empty after this start, no later step would clear this flag.
     changes.delete(Family::Local, UNFLAGGED_KEY);
     let home = home(dependencies, roster.remove(&dependencies.home_id), &mut changes)?;
-    let (mut disks, mut others) = (vec![home], BTreeMap::new());
+    let (mut disks, mut others) = (vec![home], SortedMap::new());
     for (name, contents) in dependencies.folders.others().zip(contents) {
         match contents {
             DirectoryContents::Known(id, directory) => {
@@ -111,7 +110,7 @@ fn update_roster(
     disks.extend(missing_disks(dependencies, roster, &mut others, &mut changes));
     let is_missing = |disk: &&DiscoveredDisk| disk.found.is_err() && disk.entry.role == Role::InUse;
     let missing = disks.iter().find(is_missing).map(|disk| disk.entry.directory.clone());
-    let mut unused = BTreeMap::new();
+    let mut unused = SortedMap::new();
     for (name, found) in others {
         let initialized = match (found, &missing) {
             (DirectoryContents::Blank(directory), None) => {
@@ -159,12 +158,12 @@ fn home(
 fn missing_disks(
     dependencies: &DisksDependencies,
     roster: Roster,
-    others: &mut BTreeMap<String, DirectoryContents>,
+    others: &mut SortedMap<String, DirectoryContents>,
     changes: &mut Batch,
 ) -> Vec<DiscoveredDisk> {
     let mut entries: Vec<(DiskId, Entry)> = roster.into_iter().collect();
     // If two disks shared a directory, the one in use is the more recent, so it is matched first.
-    entries.sort_by_key(|(_, entry)| entry.role);
+    entries.sort_small_by_key(|(_, entry)| entry.role);
     let mut disks = Vec::new();
     for (id, entry) in entries {
         let reason = match others.remove(&entry.directory) {

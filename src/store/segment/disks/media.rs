@@ -7,7 +7,6 @@
 //! The medium is part of the extent ID, which is known before the first chunk arrives. Repair and
 //! handoff therefore need no extra field, but an object changes its medium only by being copied.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Disks;
@@ -15,7 +14,7 @@ use super::misplaced::MisplacedIndex;
 use crate::disk::DiskSpace;
 use crate::segment::SegmentLog;
 use crate::segment::headroom::{WriteSource, free_bytes};
-use quorate_base::types::{DiskId, Medium};
+use quorate_base::types::{DiskId, Medium, SortedSet};
 
 /// The usage, in percent, up to which a fast disk accepts extents. The rest is left to the metadata
 /// store, and keeps the node below the usage at which it counts as nearly full.
@@ -33,7 +32,7 @@ const EVICTED_PERCENT: u64 = 70;
 
 /// The media of a node that has fast disks.
 pub(super) struct Media {
-    fast_directories: BTreeSet<String>,
+    fast_directories: SortedSet<String>,
     /// The misplaced extents, or `None` if the node is configured without regular disks.
     misplaced: Option<Arc<MisplacedIndex>>,
 }
@@ -57,7 +56,7 @@ impl Disks {
         if directories.is_empty() {
             return;
         }
-        let fast_directories: BTreeSet<String> = directories.iter().cloned().collect();
+        let fast_directories: SortedSet<String> = directories.iter().cloned().collect();
         let named = &self.inner.dependencies.folders.named;
         let has_regular = named.iter().any(|name| !fast_directories.contains(name));
         let misplaced = has_regular

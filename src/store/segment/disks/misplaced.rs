@@ -10,7 +10,7 @@
 //!   *survey* compares the whole chunk index with this index, and resumes after a restart.
 //! - *A crash loses the latest notes.* The survey is repeated once per scrub interval.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::segment::locations::{Location, Locations};
 use crate::segment::{FragmentKey, StoredExtent};
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{DiskId, ExtentId, Medium};
+use quorate_base::types::{DiskId, ExtentId, Medium, SortedMap, SortedSet};
 
 /// The key of the [`Summary`] in `Family::Local`.
 const SUMMARY_KEY: &[u8] = b"media|summary";
@@ -54,7 +54,7 @@ fn decode_length(value: &[u8]) -> u64 {
 /// The totals of the index, and the conditions under which the index was built.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Summary {
-    fast_directories: BTreeSet<String>,
+    fast_directories: SortedSet<String>,
     /// The last boot that maintained the index.
     boot: u64,
     /// The bytes that belong on each medium and are stored on the other one.
@@ -81,7 +81,7 @@ pub(super) struct MisplacedIndex {
 impl MisplacedIndex {
     pub(super) fn open(
         meta: &dyn MetaStore,
-        fast_directories: &BTreeSet<String>,
+        fast_directories: &SortedSet<String>,
         boot: u64,
     ) -> Self {
         // An unreadable summary must not prevent startup, because it only schedules work.
@@ -113,7 +113,7 @@ impl Drop for DeletionGuard {
 }
 
 /// The medium of each online disk. An extent on an offline disk is fetched instead of moved.
-type DiskMedia = BTreeMap<DiskId, Medium>;
+type DiskMedia = SortedMap<DiskId, Medium>;
 
 impl Disks {
     /// Notes that an extent was sealed on `disk`, if that can change the index.

@@ -64,7 +64,7 @@ use crate::meta::MetaStore;
 use capacity::CapacityLimit;
 use discovery::{DiscoveredDisk, Discovery};
 use quorate_base::env::{Entropy, Tasks, blocking, log};
-use quorate_base::types::{ByteCount, DiskId, Medium};
+use quorate_base::types::{ByteCount, DiskId, Medium, SortedMap};
 use roster::{Entry, Role};
 use slot::{Fault, Slot};
 use write::Route;
@@ -125,11 +125,11 @@ struct Inner {
     only_log: Option<SegmentLog>,
     slots: RwLock<Vec<Slot>>,
     /// Configured directories that are not in use, with the reason for each.
-    unused: Mutex<BTreeMap<String, String>>,
+    unused: Mutex<SortedMap<String, String>>,
     /// The target disk of each extent that is being written.
     routes: Mutex<BTreeMap<FragmentKey, Route>>,
     /// Per-disk limits on concurrent reads.
-    reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
+    reads: Mutex<SortedMap<DiskId, Arc<Semaphore>>>,
     /// The limit on concurrent lookups that wait for the metadata store.
     lookups: Arc<Semaphore>,
     /// The online disks that currently do not respond.
@@ -328,11 +328,6 @@ impl Disks {
             all.open_extents += one.open_extents;
         }
         all
-    }
-
-    #[doc(hidden)]
-    pub fn figures(&self) -> SegmentStats {
-        self.stats()
     }
 
     /// Returns the combined size and free space of all disks that accept writes. The result is

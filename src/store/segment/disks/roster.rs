@@ -1,20 +1,18 @@
 //! The disk roster: the list of a node's disks, stored in its metadata store.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::error::StoreError;
 use crate::meta::{Batch, Family, KeyRange, MetaStore, Visit};
 use crate::offline_meta::OfflineMeta;
 use quorate_base::codec::{Format, decode_format, encode_format};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedMap};
 
 /// The key prefix in `Family::Local`. It is followed by the disk id.
 const PREFIX: &[u8] = b"disk|";
 
 /// All disks by id. The data directory has an entry only if an operator has started to retire it.
-pub(super) type Roster = BTreeMap<DiskId, Entry>;
+pub(super) type Roster = SortedMap<DiskId, Entry>;
 
 /// The roster entry of one disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use crate::disk::DiskSpace;
 use crate::error::StoreError;
 use crate::segment::headroom::WriteSource;
 use crate::segment::{SegmentLog, SegmentStats};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortSmall};
 
 /// The reported state of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -196,7 +196,7 @@ impl Disks {
             figures: None,
             extents_left: None,
         }));
-        all.sort_by(|one, other| one.folder.cmp(&other.folder));
+        all.sort_small_by(|one, other| one.folder.cmp(&other.folder));
         all
     }
 }

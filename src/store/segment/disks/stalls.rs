@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::Disks;
 use crate::segment::SegmentLog;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::DiskId;
 
 impl Disks {
@@ -40,7 +39,7 @@ impl Disks {
     /// Removes the stalled disks from `logs`, unless no other disk has free space.
     pub(super) fn avoid_stalled(&self, logs: &mut Vec<SegmentLog>) {
         let stalled = self.inner.stalled.lock();
-        if stalled.is_empty() || has_bug("hung-disk-takes-writes") {
+        if stalled.is_empty() {
             return;
         }
         let responds = |log: &SegmentLog| !stalled.contains(&log.disk());
