@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use quorate_base::types::invariant;
 
 /// A pool of resource units that are accounted by caller. `K` identifies a caller.
 pub struct PermitPool<K> {
@@ -82,6 +83,7 @@ impl<K: Ord + Clone> PermitPool<K> {
 impl<K: Ord> Drop for Permit<K> {
     fn drop(&mut self) {
         let Usage { by_caller, total } = &mut *self.pool.in_use.lock();
+        invariant!(*total >= self.units, "a permit releases more units than are in use");
         *total = total.saturating_sub(self.units);
         if let Some(usage) = by_caller.get_mut(&self.caller) {
             *usage = usage.saturating_sub(self.units);

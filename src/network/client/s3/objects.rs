@@ -134,7 +134,7 @@ impl S3Client {
             S3Request::new(request.method.clone(), &request.key).headers(request.headers.clone());
         again.query.clone_from(&request.query);
         let has_body = request.method == Method::GET;
-        let response = Box::pin(self.send(request)).await?;
+        let response = self.send(request).await?;
         let is_transformed =
             text(response.headers(), "etag").is_some_and(|it| it.starts_with("W/"));
         if !is_transformed && !is_decompressed(response.headers()) {
@@ -142,7 +142,7 @@ impl S3Client {
             return Ok(response);
         }
         drop(response);
-        let response = Box::pin(self.send(again.header("accept-encoding", "gzip"))).await?;
+        let response = self.send(again.header("accept-encoding", "gzip")).await?;
         check_origin(response.headers())?;
         match has_body && is_decompressed(response.headers()) {
             true => Err(RemoteError::malformed("the object is only served decompressed")),
