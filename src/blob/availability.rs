@@ -1,10 +1,8 @@
 //! Availability of an extent, computed from what its replicas report. The module performs no I/O.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
-use quorate_base::types::Code;
+use quorate_base::types::{Code, SortedSet};
 
 /// How well stored data can be served. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,7 +59,7 @@ impl ExtentHealth {
         let count = |fragment_of: fn(&LocalState) -> Option<u8>| {
             let fragments = states.iter().filter_map(fragment_of);
             match code {
-                Some(_) => fragments.filter(|it| *it > 0).collect::<BTreeSet<u8>>().len(),
+                Some(_) => fragments.filter(|it| *it > 0).collect::<SortedSet<u8>>().len(),
                 None => fragments.count(),
             }
         };

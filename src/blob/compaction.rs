@@ -12,7 +12,6 @@
 //! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
 //!   repair.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -22,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use quorate_base::env::{Backlog, Monotonic, NextStep, Step, TaskHandle, Worker, blocking, log};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedMap};
 use quorate_macros::boxed;
 use quorate_store::{
     CompactionLimits, CompactionStep, DiskSpace, SETTLED_DEAD_PERCENT, SegmentLog, StoreError,
@@ -64,7 +63,7 @@ pub(super) struct Compactor {
     shared: Arc<DiskCompactor>,
     /// The node's live bytes, and the time since which that number has not changed.
     live: Option<(u64, Monotonic)>,
-    runs: BTreeMap<DiskId, Run>,
+    runs: SortedMap<DiskId, Run>,
 }
 
 /// A task that compacts one disk until that disk is idle.
@@ -79,7 +78,7 @@ struct DiskCompactor {
     registrar: ExtentRegistrar,
     /// Whether the node's live bytes have not changed for `QUIET_PERIOD`.
     is_quiet: AtomicBool,
-    trends: Mutex<BTreeMap<DiskId, DiskTrend>>,
+    trends: Mutex<SortedMap<DiskId, DiskTrend>>,
 }
 
 impl Compactor {
@@ -91,7 +90,7 @@ impl Compactor {
             is_quiet: AtomicBool::new(false),
             trends: Mutex::default(),
         };
-        Self { shared: Arc::new(shared), live: None, runs: BTreeMap::new() }
+        Self { shared: Arc::new(shared), live: None, runs: SortedMap::new() }
     }
 
     /// Returns the compaction worker.

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 
 use quorate_base::codec::decode_format;
 use quorate_base::env::Clock;
-use quorate_base::types::{ByteCount, Code, ExtentId, NodeId};
+use quorate_base::types::{ByteCount, Code, ExtentId, NodeId, SortedSet};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Coordinator, Level, ReplicaPlan, ReplicationError};
 use quorate_store::{CheckedChunk, Disks, Family, StoreError};
@@ -130,7 +130,7 @@ impl BlobContext {
         let former = reassignment.iter().flat_map(|reassignment| &reassignment.leaving).copied();
         // The layout does not record the former partitions of a member that is written off.
         let written_off = layout.iter().flat_map(|layout| &layout.absences().written_off).copied();
-        let former: BTreeSet<NodeId> =
+        let former: SortedSet<NodeId> =
             former.chain(written_off).filter(|node| !plan.keepers.all().contains(node)).collect();
         list.extend(former);
         self.live_nodes(&list)

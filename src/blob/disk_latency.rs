@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate_base::env::{Clock, Monotonic};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortSmall, SortedMap};
 
 /// The shortest measuring period. A period lasts until it has [`READS_MIN`] reads.
 const PERIOD: Duration = Duration::from_secs(20);
@@ -105,7 +105,7 @@ impl DiskReads {
 /// The timer of the reads from this node's disks.
 pub(super) struct LatencyMonitor {
     clock: Arc<dyn Clock>,
-    disks: Mutex<BTreeMap<DiskId, DiskReads>>,
+    disks: Mutex<SortedMap<DiskId, DiskReads>>,
 }
 
 /// A read in flight, which ends when this guard is dropped.
@@ -139,7 +139,7 @@ impl LatencyMonitor {
         let now = self.clock.monotonic();
         let mut means: Vec<_> =
             disks.iter().filter_map(|(disk, it)| Some((it.mean?, *disk))).collect();
-        means.sort_unstable();
+        means.sort_small();
         disks.retain(|disk, reads| {
             let others: Vec<_> = means.iter().filter(|(_, other)| other != disk).collect();
             reads.end_period(now, others.get(others.len() / 2).map_or(Duration::ZERO, |it| it.0));

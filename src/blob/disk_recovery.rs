@@ -10,7 +10,6 @@
 //! - *The other disks fill up, or the node crashes.* The position of a pass is not stored. The
 //!   index shows the remaining extents, and the next pass continues with them.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use prometheus::IntCounter;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe};
-use quorate_base::types::ExtentId;
+use quorate_base::types::{ExtentId, SortedMap};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{DrainingDisk, Family, StoreError, StoredExtent};
@@ -71,7 +70,7 @@ struct DrainPass {
     due: Option<Monotonic>,
 }
 
-type DrainPasses = BTreeMap<DrainingDisk, DrainPass>;
+type DrainPasses = SortedMap<DrainingDisk, DrainPass>;
 
 /// The state of the disk that an extent leaves.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -137,8 +136,7 @@ impl DiskRecovery {
 
     fn is_conversion_due(&self) -> bool {
         !self.context.segments.is_index_converted()
-            && (self.context.coordinator.supports(Feature::ChunkIndex)
-                || has_bug("index-converted-before-upgrade"))
+            && self.context.coordinator.supports(Feature::ChunkIndex)
     }
 
     /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next

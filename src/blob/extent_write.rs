@@ -2,7 +2,7 @@
 //! parallel, and waits until enough replicas have sealed (durably committed) the extent. The stream
 //! to one node is called a lane.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -13,9 +13,8 @@ use tokio::sync::mpsc;
 
 use quorate_base::codec::{Crc32c, encode_format};
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, metrics, timeout_at};
-use quorate_base::types::{Code, ExtentId, FailureCause, NodeId};
+use quorate_base::types::{Code, ExtentId, FailureCause, NodeId, SortedMap, invariant};
 use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
 
 use super::context::BlobContext;
@@ -110,9 +109,8 @@ impl ExtentWrite {
             let is_enough = placement.plan.owners.len() == code.fragments()
                 && placement.usable(context) >= wanted;
             let quorum = fragment_write_quorum(code, params.level);
-            let needed = if has_bug("coded-write-fails-with-node") { quorum } else { code.data() };
             let pacing = code.fragments() - usize::from(params.level != Level::All);
-            let counts = LaneCounts { needed, quorum, wanted, pacing };
+            let counts = LaneCounts { needed: code.data(), quorum, wanted, pacing };
             Ok::<_, BlobError>(is_enough.then_some((
                 placement,
                 counts,
@@ -128,6 +126,7 @@ impl ExtentWrite {
                 (placement, LaneCounts { needed: quorum, quorum, wanted: quorum, pacing }, None)
             }
         };
+        invariant!(counts.needed <= counts.quorum, "an extent needs more lanes than its quorum");
         let fallbacks = context.live_nodes(&plan.fallbacks).into();
         let replay = plan.level.is_sloppy().then(Vec::new);
         let mut write = Self {
@@ -230,7 +229,7 @@ impl ExtentWrite {
         let coded = self.encoder.as_ref().map(StripeEncoder::parameters);
         let record = self.context.record(self.length, self.id.as_bytes(), params);
         let record = ExtentRecord { coded, ..record };
-        let mut seals = BTreeMap::new();
+        let mut seals = SortedMap::new();
         let mut add = |hinted_for, fragment, chunks| {
             let record = ExtentRecord { hinted_for, fragment, ..record.clone() };
             let record = encode_format(&record);
@@ -297,7 +296,7 @@ impl ExtentWrite {
     }
 
     async fn resume_reserve(&mut self) -> Option<Lane> {
-        let reserve = self.reserve.take().filter(|_| !has_bug("slow-lane-never-resumed"))?;
+        let reserve = self.reserve.take()?;
         let lane = Box::pin(reserve.resume(&self.context)).await?;
         self.errors.retain(|(node, _)| *node != lane.node);
         Some(lane)
@@ -361,7 +360,7 @@ impl ExtentWrite {
                 && lane.delay.add((start, clock.monotonic()), taken) > grace;
             match sent {
                 Some(sent) => return sent.is_ok(),
-                None if is_too_slow && !has_bug("write-waits-for-slow-lane") => {
+                None if is_too_slow => {
                     self.leave_behind(node);
                     return false;
                 }

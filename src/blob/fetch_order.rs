@@ -1,10 +1,10 @@
 //! The order in which partitions are repaired: the least redundant partitions come first. This
 //! module performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedSet};
 use quorate_cluster::tables::ReplicaSet;
 
 /// The number of list positions that store object records and replicated data by default.
@@ -32,14 +32,14 @@ impl RepairOrder {
     /// Ranks the partitions of `layout`. The ranking is trivial if all members are up.
     pub fn of(layout: &Layout, is_up: impl Fn(NodeId) -> bool) -> Self {
         let members = layout.members().iter().map(|member| member.node);
-        let down: BTreeSet<NodeId> = members.filter(|node| !is_up(*node)).collect();
+        let down: SortedSet<NodeId> = members.filter(|node| !is_up(*node)).collect();
         if down.is_empty() {
             return Self::default();
         }
         let rank = |partition| {
             let replica_set = ReplicaSet::of(layout, partition);
             let former = layout.reassignment(partition).into_iter().flat_map(|it| &it.leaving);
-            let holders: BTreeSet<NodeId> =
+            let holders: SortedSet<NodeId> =
                 replica_set.all().iter().chain(former).copied().collect();
             let replicas = replica_set.owners(REPLICA_POSITIONS).iter();
             let urgency = Urgency {
@@ -59,7 +59,7 @@ impl RepairOrder {
     /// Returns every urgency that a partition can have, the highest first.
     pub(super) fn levels(&self) -> Vec<Urgency> {
         let levels = self.degraded.values().copied().chain([Urgency::default()]);
-        levels.collect::<BTreeSet<_>>().into_iter().rev().collect()
+        levels.collect::<SortedSet<_>>().into_iter().rev().collect()
     }
 }
 

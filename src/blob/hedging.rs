@@ -11,11 +11,10 @@
 //! - *A peer delivers every chunk slowly, but within the delay.* Downloads move to a peer that was
 //!   much faster, or whose pace is unknown.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::stragglers::{CHUNK_TIME_MAX, STRAGGLER_PERIOD};
 
@@ -43,9 +42,9 @@ pub(super) struct HedgePolicy {
     delay: Duration,
     budget: u32,
     /// Each node's number of consecutive lost races, and the time of the last one.
-    losses: BTreeMap<NodeId, (u32, Monotonic)>,
+    losses: SortedMap<NodeId, (u32, Monotonic)>,
     /// Each peer's latest mean wait per chunk, and the time of that measurement.
-    paces: BTreeMap<NodeId, (Duration, Monotonic)>,
+    paces: SortedMap<NodeId, (Duration, Monotonic)>,
 }
 
 impl Default for HedgePolicy {
@@ -53,8 +52,8 @@ impl Default for HedgePolicy {
         Self {
             delay: DELAY_MIN,
             budget: BUDGET_MAX,
-            losses: BTreeMap::new(),
-            paces: BTreeMap::new(),
+            losses: SortedMap::new(),
+            paces: SortedMap::new(),
         }
     }
 }

@@ -8,7 +8,7 @@
 //! - *An extent moves during the probe.* Data moves from former replicas to current ones, so a
 //!   second pass queries the former replicas first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use quorate_base::codec::{decode_format, decode_message, encode_message};
 use quorate_base::env::deadline_in;
 use quorate_base::ring::{Layout, Reassignment};
-use quorate_base::types::{ExtentId, NodeId};
+use quorate_base::types::{ExtentId, NodeId, SortSmall, SortedMap};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Level, ReadDetail, ReplicationError};
 use quorate_macros::boxed;
@@ -64,7 +64,7 @@ struct Probe {
     /// Former replicas and fallback nodes.
     others: Vec<NodeId>,
     is_moving: bool,
-    states: BTreeMap<NodeId, LocalState>,
+    states: SortedMap<NodeId, LocalState>,
 }
 
 impl Probe {
@@ -245,14 +245,14 @@ impl ExtentProber {
             others.extend(plan.keepers.fallbacks(width));
         }
         others.retain(|node| !plan.is_owner(*node));
-        others.sort_unstable();
+        others.sort_small();
         others.dedup();
         Ok(Probe {
             extent: routed.extent,
             replicas: plan.owners,
             others,
             is_moving: !reassignment.is_none_or(Reassignment::is_over),
-            states: BTreeMap::new(),
+            states: SortedMap::new(),
         })
     }
 
@@ -264,7 +264,7 @@ impl ExtentProber {
         probes: &mut [&mut Probe],
         select: fn(&Probe) -> &Vec<NodeId>,
     ) {
-        let mut by_node: BTreeMap<NodeId, Vec<(usize, ExtentId)>> = BTreeMap::new();
+        let mut by_node: SortedMap<NodeId, Vec<(usize, ExtentId)>> = SortedMap::new();
         for (index, probe) in probes.iter().enumerate() {
             for node in select(probe) {
                 by_node.entry(*node).or_default().push((index, probe.extent.id));

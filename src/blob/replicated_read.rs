@@ -6,7 +6,6 @@
 //! 1. A hedge does not cancel the earlier request, so it never makes a read slower or fail.
 //! 2. A read fails only after every source has failed twice for the same chunk.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -15,9 +14,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
-use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortSmall, SortedSet};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::ReplicaPlan;
 use quorate_store::CheckedChunk;
@@ -62,7 +60,7 @@ struct Race {
     failed: Vec<NodeId>,
     failures: ReplicaFailures,
     /// The nodes that reported the chunk as absent or corrupt.
-    lacking: BTreeSet<NodeId>,
+    lacking: SortedSet<NodeId>,
 }
 
 impl Race {
@@ -161,10 +159,7 @@ impl<'a> ReplicatedRead<'a> {
 
     /// Ends a complete measurement of the pace of `node`, and returns whether to try another peer.
     fn is_outpaced(&mut self, node: NodeId) -> bool {
-        if self.waited.0 < PACE_CHUNKS
-            || !self.rivals.contains(&node)
-            || has_bug("download-stays-with-slow-peer")
-        {
+        if self.waited.0 < PACE_CHUNKS || !self.rivals.contains(&node) {
             return false;
         }
         let (chunks, wait) = std::mem::take(&mut self.waited);
@@ -271,7 +266,7 @@ impl<'a> ReplicatedRead<'a> {
     }
 
     fn demote(&mut self, node: NodeId) {
-        self.sources.sort_by_key(|source| *source == node);
+        self.sources.sort_small_by_key(|source| *source == node);
     }
 
     fn read_error(&self, race: &Race) -> BlobError {

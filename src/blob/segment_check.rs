@@ -9,7 +9,6 @@
 //! - *A disk hangs or fails.* It is skipped once it is offline, because disk recovery then fetches
 //!   all its extents.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +18,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use quorate_base::env::{Clock, Monotonic, NextStep, Step, Worker, deadline_in, timeout_at};
-use quorate_base::types::{DiskId, ExtentId};
+use quorate_base::types::{DiskId, ExtentId, SortedMap};
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{SegmentLog, StoreError, SuspectSegments};
 
@@ -52,7 +51,7 @@ struct FileCursor {
 pub(super) struct SegmentCheck {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
-    cursors: BTreeMap<DiskId, FileCursor>,
+    cursors: SortedMap<DiskId, FileCursor>,
     /// The segments of the pass in progress, and its position in the index.
     pass: Option<(SuspectSegments, Vec<u8>)>,
 }
@@ -60,7 +59,7 @@ pub(super) struct SegmentCheck {
 impl SegmentCheck {
     pub(super) fn worker(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Worker {
         let (context, registrar) = (Arc::clone(context), registrar.clone());
-        let state = Self { context, registrar, cursors: BTreeMap::new(), pass: None };
+        let state = Self { context, registrar, cursors: SortedMap::new(), pass: None };
         let step: Step<Self> = |check| check.step().map(Some).boxed();
         Worker::new("segment check", NextStep::now(), state, step)
     }

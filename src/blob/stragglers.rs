@@ -4,7 +4,6 @@
 //! Under full load, some node is always the slowest. Leaving it behind would only create a repair
 //! backlog, so a node that keeps up with [`CHUNK_TIME_MAX`] still applies backpressure.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 /// The time per chunk up to which a node counts as busy rather than slow. It equals about 32 MB/s.
 pub(super) const CHUNK_TIME_MAX: Duration = Duration::from_millis(8);
@@ -56,7 +55,7 @@ struct NodeState {
 /// One gateway's recent experience with each node.
 #[derive(Default)]
 pub(super) struct Stragglers {
-    nodes: Mutex<BTreeMap<NodeId, NodeState>>,
+    nodes: Mutex<SortedMap<NodeId, NodeState>>,
     late_chunks: LateBudget<LATE_CHUNKS_MAX>,
 }
 

@@ -15,7 +15,6 @@
 //!   another peer, and finally decodes locally. Only the local attempt can declare an extent lost.
 //! - *The peer runs an earlier release.* It is not asked.
 
-use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ use crate::sink::PlacedExtent;
 use crate::wire::{BLOB_SERVICE, BlobRequest, DecodeRequest, PieceHeader, STALL_MAX};
 use quorate_base::codec::encode_message;
 use quorate_base::env::{deadline_in, metrics, timeout_at};
-use quorate_base::types::{ByteCount, NodeId};
+use quorate_base::types::{ByteCount, NodeId, SortedSet};
 use quorate_network::net::{BulkStream, HandlerError};
 
 use super::read::ErasureReader;
@@ -81,7 +80,7 @@ impl FragmentSource {
         let reader =
             ErasureReader::for_rebuild(self.clone(), &placed, coded.code).map_err(failed)?;
         reader.prefer(&holders);
-        let wanted = BTreeSet::from([fragment]);
+        let wanted = SortedSet::from([fragment]);
         for window in rebuild_windows(first..stripes.chunks(fragment)) {
             let mut found = reader.fetch(window.clone(), &wanted).await.map_err(failed)?;
             for (number, (crc, chunk)) in window.zip(found.remove(&fragment).unwrap_or_default()) {

@@ -5,7 +5,7 @@
 //! stripes. The nodes that store those fragments are queried first. As soon as one of them fails or
 //! is slow, further nodes are queried until k fragments are available.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -23,9 +23,10 @@ use crate::replica_stream::SourceError;
 use crate::sink::{PlacedExtent, ReadProgress, Sink};
 use crate::wire::FragmentClaim;
 use quorate_base::codec::Crc32c;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{blocking, deadline_in, probe, timeout_at};
-use quorate_base::types::{Code, FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{
+    Code, FailureCause, NodeId, ReplicaFailures, SortedMap, SortedSet, invariant,
+};
 
 use super::reed_solomon::reconstruct_stripe;
 use super::source::{FragmentSource, VerifiedChunk};
@@ -59,7 +60,7 @@ struct Source {
 #[derive(Clone)]
 struct Window {
     stripes: Range<u32>,
-    fragments: BTreeMap<u8, Vec<VerifiedChunk>>,
+    fragments: SortedMap<u8, Vec<VerifiedChunk>>,
     checksums: Vec<Crc32c>,
 }
 
@@ -187,15 +188,15 @@ impl ErasureReader {
     pub(super) async fn fetch(
         &self,
         stripes: Range<u32>,
-        wanted: &BTreeSet<u8>,
-    ) -> Result<BTreeMap<u8, Vec<VerifiedChunk>>, BlobError> {
+        wanted: &SortedSet<u8>,
+    ) -> Result<SortedMap<u8, Vec<VerifiedChunk>>, BlobError> {
         let result = self.fetch_window(stripes.clone(), wanted).await;
         if result.is_ok() || stripes.len() < 2 {
             return result;
         }
         // Retry stripe by stripe, because a node with a corrupt chunk in one stripe may have an
         // intact chunk in the next.
-        let mut fragments: BTreeMap<u8, Vec<VerifiedChunk>> = BTreeMap::new();
+        let mut fragments: SortedMap<u8, Vec<VerifiedChunk>> = SortedMap::new();
         for stripe in stripes {
             let found = self.fetch_window(stripe..stripe.saturating_add(1), wanted).await?;
             for (fragment, chunks) in found {
@@ -209,8 +210,8 @@ impl ErasureReader {
     async fn fetch_window(
         &self,
         stripes: Range<u32>,
-        wanted: &BTreeSet<u8>,
-    ) -> Result<BTreeMap<u8, Vec<VerifiedChunk>>, BlobError> {
+        wanted: &SortedSet<u8>,
+    ) -> Result<SortedMap<u8, Vec<VerifiedChunk>>, BlobError> {
         let mut window = Window::new(self.stripes, stripes);
         let mut remaining = self.ordered_sources(wanted);
         let mut pending: Vec<Source> = Vec::new();
@@ -278,9 +279,7 @@ impl ErasureReader {
     fn avoid(&self, overtaken: &[Source]) {
         let context = &self.fragments.context;
         for source in self.sources.lock().iter_mut() {
-            if overtaken.iter().any(|it| it.node == source.node)
-                && !has_bug("slow-fragment-asked-again")
-            {
+            if overtaken.iter().any(|it| it.node == source.node) {
                 source.is_deprioritized = true;
                 context.stragglers.avoid(source.node, context.clock().monotonic());
             }
@@ -289,7 +288,7 @@ impl ErasureReader {
 
     /// Returns the sources in query order: first those that should have a wanted fragment, then the
     /// others (nearest first), and finally those that failed or were slow.
-    fn ordered_sources(&self, wanted: &BTreeSet<u8>) -> VecDeque<Source> {
+    fn ordered_sources(&self, wanted: &SortedSet<u8>) -> VecDeque<Source> {
         let mut sources = self.sources.lock().clone();
         let (peers, me) =
             (self.fragments.context.coordinator.peers(), self.fragments.context.local_node());
@@ -304,9 +303,9 @@ impl ErasureReader {
 
     /// Returns whether the received and pending fragments suffice to produce the `wanted`
     /// fragments.
-    fn is_enough(&self, window: &Window, pending: &[Source], wanted: &BTreeSet<u8>) -> bool {
+    fn is_enough(&self, window: &Window, pending: &[Source], wanted: &SortedSet<u8>) -> bool {
         let coming = pending.iter().filter_map(|source| source.fragment);
-        let available: BTreeSet<u8> = coming.chain(window.fragments.keys().copied()).collect();
+        let available: SortedSet<u8> = coming.chain(window.fragments.keys().copied()).collect();
         let unknown = pending.iter().filter(|source| source.fragment.is_none()).count();
         wanted.is_subset(&available) || available.len() + unknown >= self.stripes.code.data()
     }
@@ -326,8 +325,12 @@ impl ErasureReader {
     async fn decode(
         &self,
         window: Window,
-        wanted: &BTreeSet<u8>,
-    ) -> Result<BTreeMap<u8, Vec<VerifiedChunk>>, BlobError> {
+        wanted: &SortedSet<u8>,
+    ) -> Result<SortedMap<u8, Vec<VerifiedChunk>>, BlobError> {
+        invariant!(
+            window.fragments.len() >= self.stripes.code.data(),
+            "too few fragments to decode"
+        );
         probe::sometimes("a fragment is decoded from other fragments");
         let (stripes, wanted) = (self.stripes, wanted.clone());
         let decode = move || window.decoded(stripes, &wanted);
@@ -340,12 +343,12 @@ impl ErasureReader {
     /// Queries every source for its fragment number. A node that does not respond maps to an error.
     pub(super) async fn query_fragment_numbers(
         &self,
-    ) -> BTreeMap<NodeId, Result<Option<u8>, String>> {
+    ) -> SortedMap<NodeId, Result<Option<u8>, String>> {
         let nodes: Vec<NodeId> = self.sources.lock().iter().map(|source| source.node).collect();
         let requests = nodes.into_iter().map(|node| async move {
             (node, query_fragment(&self.fragments.context, node, self.extent.id, None).await)
         });
-        let responses: BTreeMap<NodeId, _> = join_all(requests).await.into_iter().collect();
+        let responses: SortedMap<NodeId, _> = join_all(requests).await.into_iter().collect();
         for source in self.sources.lock().iter_mut() {
             match responses.get(&source.node) {
                 Some(Ok(Some(fragment))) => source.fragment = Some(*fragment),
@@ -377,7 +380,7 @@ struct Responses {
     reasons: ReplicaFailures,
     /// Nodes that gave a definite response, including a report that the fragment is absent or
     /// corrupt.
-    responded: BTreeSet<NodeId>,
+    responded: SortedSet<NodeId>,
 }
 
 impl Responses {
@@ -434,9 +437,9 @@ impl Window {
     fn decoded(
         self,
         geometry: Stripes,
-        wanted: &BTreeSet<u8>,
-    ) -> Result<BTreeMap<u8, Vec<VerifiedChunk>>, String> {
-        let mut decoded: BTreeMap<u8, Vec<VerifiedChunk>> = BTreeMap::new();
+        wanted: &SortedSet<u8>,
+    ) -> Result<SortedMap<u8, Vec<VerifiedChunk>>, String> {
+        let mut decoded: SortedMap<u8, Vec<VerifiedChunk>> = SortedMap::new();
         for (index, stripe) in self.stripes.clone().enumerate() {
             let chunk = |fragment: u8| Some(self.fragments.get(&fragment)?.get(index)?.1.clone());
             let chunks: Vec<Option<Bytes>> = geometry.fragments().map(chunk).collect();

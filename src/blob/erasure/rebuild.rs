@@ -1,7 +1,7 @@
 //! Fragment rebuilding. A replica that lacks its fragment of an extent selects a fragment that no
 //! other replica has, and copies or decodes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -20,7 +20,7 @@ use crate::sink::PlacedExtent;
 use crate::wire::{DecodeRequest, FragmentClaim};
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{log, metrics, probe};
-use quorate_base::types::{ExtentId, NodeId};
+use quorate_base::types::{ExtentId, NodeId, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{Feature, Liveness};
 use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
 
@@ -62,9 +62,9 @@ struct PartialFragment {
 /// The known assignment of an extent's fragments to nodes.
 struct FragmentAssignment<'a> {
     replicas: &'a [NodeId],
-    held: &'a BTreeMap<NodeId, u8>,
+    held: &'a SortedMap<NodeId, u8>,
     /// Replicas that did not respond.
-    unresponsive: &'a BTreeSet<NodeId>,
+    unresponsive: &'a SortedSet<NodeId>,
 }
 
 /// Selects a fragment for `me` that no other replica has.
@@ -75,20 +75,20 @@ struct FragmentAssignment<'a> {
 fn select_fragment(me: NodeId, assignment: &FragmentAssignment<'_>, stripes: Stripes) -> u8 {
     let FragmentAssignment { replicas, held, unresponsive } = assignment;
     let others = replicas.iter().filter(|replica| **replica != me);
-    let taken: BTreeSet<u8> = others.filter_map(|replica| held.get(replica)).copied().collect();
+    let taken: SortedSet<u8> = others.filter_map(|replica| held.get(replica)).copied().collect();
     let mut free: Vec<u8> = stripes.fragments().filter(|number| !taken.contains(number)).collect();
     if let Some(own) = held.get(&me).filter(|own| free.contains(own)) {
         return *own;
     }
-    let leaving: BTreeSet<u8> = held
+    let leaving: SortedSet<u8> = held
         .iter()
         .filter(|(node, _)| !replicas.contains(node))
         .map(|(_, number)| *number)
         .collect();
     let positions =
         (1..).zip(replicas.iter()).filter(|(_, replica)| unresponsive.contains(replica));
-    let presumed: BTreeSet<u8> = positions.map(|(position, _)| position).collect();
-    free.sort_by_key(|it| (!leaving.contains(it), presumed.contains(it), *it));
+    let presumed: SortedSet<u8> = positions.map(|(position, _)| position).collect();
+    free.sort_small_by_key(|it| (!leaving.contains(it), presumed.contains(it), *it));
     let lacks = |replica: &&NodeId| {
         **replica == me || !(held.contains_key(replica) || unresponsive.contains(replica))
     };
@@ -165,7 +165,7 @@ impl FragmentRebuilder {
             let has = |(node, reported): (&NodeId, &Result<Option<u8>, String>)| {
                 Some((*node, (*reported.as_ref().ok()?)?))
             };
-            let held: BTreeMap<NodeId, u8> = reported.iter().filter_map(has).collect();
+            let held: SortedMap<NodeId, u8> = reported.iter().filter_map(has).collect();
             // Future replicas are not queried, because they also lack a fragment.
             let is_unresponsive = |replica: &&NodeId| matches!(reported.get(replica), Some(Err(_)));
             let unresponsive = replicas.iter().filter(is_unresponsive).copied().collect();
@@ -195,7 +195,7 @@ impl FragmentRebuilder {
         placed: &PlacedExtent,
         (row, coded): (&ExtentRow, &ErasureCoding),
         number: u8,
-        held: &BTreeMap<NodeId, u8>,
+        held: &SortedMap<NodeId, u8>,
     ) -> Result<u64, BlobError> {
         let (extent, segments) = (placed.extent.id, self.context.segments.for_repairs());
         // Check for free space first, to avoid transferring data that would be rejected.
@@ -219,7 +219,7 @@ impl FragmentRebuilder {
             (false, true) => ("peer", stripes.fragment_length(number), None),
             (false, false) => ("local", row.length, self.context.decoders.acquire().await.ok()),
         };
-        let wanted = BTreeSet::from([number]);
+        let wanted = SortedSet::from([number]);
         for window in rebuild_windows(partial.missing.clone()) {
             let mut found = reader.fetch(window, &wanted).await?;
             for chunk in found.remove(&number).unwrap_or_default() {
@@ -418,13 +418,11 @@ impl FragmentRebuilder {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-
     use proptest::prelude::*;
 
     use super::{FragmentAssignment, select_fragment};
     use crate::erasure::stripes::Stripes;
-    use quorate_base::types::{Code, NodeId};
+    use quorate_base::types::{Code, NodeId, SortedMap, SortedSet};
 
     fn node(number: u8) -> NodeId {
         NodeId::from_bytes([number; 16])
@@ -438,8 +436,11 @@ mod tests {
         let held = [(1, 3), (2, 2), (3, 1), (4, 4), (5, 5), (6, 6)];
         let held = held.map(|(replica, fragment)| (node(replica), fragment)).into();
 
-        let assignment =
-            FragmentAssignment { replicas: &replicas, held: &held, unresponsive: &BTreeSet::new() };
+        let assignment = FragmentAssignment {
+            replicas: &replicas,
+            held: &held,
+            unresponsive: &SortedSet::new(),
+        };
         assert_eq!(select_fragment(node(9), &assignment, stripes), 1);
     }
 
@@ -454,7 +455,7 @@ mod tests {
         let assignment = FragmentAssignment {
             replicas: &replicas,
             held: &held,
-            unresponsive: &BTreeSet::from([node(2)]),
+            unresponsive: &SortedSet::from([node(2)]),
         };
 
         assert_eq!(select_fragment(node(9), &assignment, stripes), 2);
@@ -477,12 +478,12 @@ mod tests {
             numbers.sort_by_key(|number| order.rotate_left(u32::from(*number) * 7) ^ u64::from(*number));
             let has = |(at, _): &(usize, _)| lacking >> at & 1 == 0;
             let held = replicas.iter().copied().zip(numbers).enumerate().filter(has);
-            let held: BTreeMap<NodeId, u8> = held.map(|(_, it)| it).collect();
+            let held: SortedMap<NodeId, u8> = held.map(|(_, it)| it).collect();
 
-            let assignment = FragmentAssignment { replicas: &replicas, held: &held, unresponsive: &BTreeSet::new() };
+            let assignment = FragmentAssignment { replicas: &replicas, held: &held, unresponsive: &SortedSet::new() };
             let numbers = replicas.iter().map(|me| select_fragment(*me, &assignment, stripes));
 
-            prop_assert_eq!(numbers.collect::<BTreeSet<u8>>().len(), usize::from(count));
+            prop_assert_eq!(numbers.collect::<SortedSet<u8>>().len(), usize::from(count));
         }
     }
 }

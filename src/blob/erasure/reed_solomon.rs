@@ -6,19 +6,18 @@
 //! to the 1997 Tutorial on Reed-Solomon Coding"). The test vectors below detect a change to the
 //! field or the matrix.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use quorate_base::types::Code;
+use quorate_base::types::{Code, SortedMap};
 use quorate_store::Scratch;
 
 use super::kernel::Kernel;
 
 /// The cached coder for each code. Computing a coder's matrices takes longer than coding a stripe.
-static CODERS: LazyLock<Mutex<BTreeMap<Code, Arc<Kernel>>>> = LazyLock::new(Mutex::default);
+static CODERS: LazyLock<Mutex<SortedMap<Code, Arc<Kernel>>>> = LazyLock::new(Mutex::default);
 
 /// An encoding or decoding failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

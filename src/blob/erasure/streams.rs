@@ -14,7 +14,6 @@
 //! - *The client is slow.* Idle streams are closed, which frees the buffers on the peers.
 //! - *A member runs an earlier release,* which ignores credit. Every window has its own transfers.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ use crate::replica_stream::{SourceError, failed, receive_chunk, receive_piece};
 use crate::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_MAX};
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
 use quorate_base::env::{Clock, TaskHandle, deadline_in, timeout_at};
-use quorate_base::types::{ExtentId, NodeId};
+use quorate_base::types::{ExtentId, NodeId, SortedMap};
 use quorate_cluster::membership::Feature;
 use quorate_network::net::{BulkReceiver, BulkStream};
 
@@ -58,7 +57,7 @@ pub(super) struct FragmentStreams {
 struct Download {
     /// The first data chunk after the downloaded range.
     end: u32,
-    streams: Mutex<BTreeMap<NodeId, Stream>>,
+    streams: Mutex<SortedMap<NodeId, Stream>>,
     _permit: OwnedSemaphorePermit,
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::error::BlobError;
 use quorate_base::env::{Monotonic, TaskHandle, metrics};
-use quorate_base::types::ExtentId;
+use quorate_base::types::{ExtentId, invariant};
 
 /// The time without use after which a block is dropped.
 const RETENTION: Duration = Duration::from_secs(30);
@@ -108,6 +108,7 @@ impl Blocks {
         if let Some((position, _)) = block.used {
             self.least_recent_first.remove(&position);
         }
+        invariant!(self.bytes >= block.bytes, "a cached block was not counted");
         self.set_bytes(self.bytes - block.bytes);
     }
 
