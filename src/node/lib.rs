@@ -1,6 +1,6 @@
 //! The node process: configuration, wiring of the components, startup and graceful shutdown.
 //!
-//! The backend of the admin API is in `admin`, and the Vault client is in `vault`.
+//! `local_node` and `process::control` connect a node to the backend of the admin API.
 //!
 //! # Invariants
 //! 1. Every injected dependency (clock, randomness, tasks, disks, network) is chosen here once, at
@@ -10,13 +10,13 @@
 pub mod compat;
 pub mod config;
 
-mod admin;
 mod audit;
 mod brokers;
 mod cluster;
 mod disk_probe;
 mod federation;
 mod links;
+mod local_node;
 mod metadata_backups;
 mod monitoring;
 mod ports;
@@ -31,12 +31,12 @@ mod trace;
 mod vault;
 mod workers;
 
-pub use admin::cipher_of_secret;
 pub use monitoring::server_metrics;
 pub use process::reloader::Reloader;
 pub use process::signals::StopSignals;
 pub use process::stop_marker::has_stop_marker;
 pub use process::supervision;
+pub use quorate_admin::backend::cipher_of_secret;
 pub use serve::{ServeOptions, serve};
 pub use services::Services;
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};

@@ -1,7 +1,6 @@
 //! The lifecycle of a production node, from its configuration to its graceful shutdown, with the
 //! real clock, disks and network.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -13,13 +12,13 @@ use tokio::sync::{Semaphore, oneshot};
 
 use quorate_access::audit::Recorder;
 use quorate_access::identity_providers::Federation;
-use quorate_admin::admin_api::routes_with;
+use quorate_admin::backend::published::HUNG_AFTER;
+use quorate_admin::backend::{AdminBackend, STORED_SECRETS, TrafficHistory};
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
 use quorate_base::env::{
     OsClock, OsEntropy, Tasks, blocking, build_info, deadline_in, log, metrics, timeout_at,
 };
-use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{CatalogLimits, GcSettings};
@@ -34,20 +33,18 @@ use quorate_store::{
     max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
-use super::admin::control::AdminBackend;
-use super::admin::traffic::TrafficHistory;
 use super::audit::RequestLogs;
 use super::cluster::addresses::resolve_addresses;
 use super::cluster::discovery::Discovery;
-use super::cluster::peer_readiness::PeerReadiness;
 use super::config::{Config, GeneratedSettings, InitialResources, Secret};
-use super::disk_probe::history::HUNG_AFTER;
 use super::ports::admin_port::AdminPort;
 use super::ports::certificates;
 use super::ports::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::ports::listeners::{HttpListeners, http_limits};
 use super::ports::s3_port::S3Port;
+use super::process::control::{NodeProcess, redundancy_risk};
 use super::process::drain::Drain;
+use super::process::readiness::HealthProbes;
 use super::process::reloader::Reloader;
 use super::process::secrets::Secrets;
 use super::process::signals::StopSignals;
@@ -65,8 +62,6 @@ use super::storage::media::MediaSettings;
 use super::storage::sizes;
 use super::storage::sizes::max_concurrent_bodies;
 
-/// The derivation label of the key that encrypts stored credentials and encryption keys.
-pub(super) const STORED_SECRETS: &str = "stored secrets";
 /// Minimum number of HTTP connections that the open-file limit must allow for the node to start.
 const CONNECTIONS_MIN: usize = 16;
 /// Divisor for the admin port's share of the connection budget. That share is reserved regardless
@@ -156,6 +151,8 @@ struct RunningNode {
     logs: RequestLogs,
     transport: Arc<QuicTransport>,
     gossip: Arc<ChitchatGossip>,
+    /// The backend, which answers the queries of peers even after the listeners have stopped.
+    _admin: Arc<AdminBackend>,
 }
 
 impl RunningNode {
@@ -206,16 +203,16 @@ impl RunningNode {
             start_node(&mut config, &supervision, &secrets, stored_state, &transport, &gossip)
                 .await?;
         let peers = Discovery::start(&config, &node, &gossip);
-        let traffic = TrafficHistory::start(&node);
-        let admin_backend =
-            admin_backend(&config, &node, secrets, reloader, peers, traffic, supervision)?;
-        let drain = admin_backend.drain.clone();
+        let process = NodeProcess::new(&config, &node, secrets, reloader, peers, supervision)?;
+        let admin = process.admin_backend(&config, TrafficHistory::start(&node.shared_admin()));
+        let drain = process.drain.clone();
         let logs = RequestLogs::start(&config, &node).await?;
         let tls = certificate.map(|certificate| node.certificate.get_or_init(|| certificate));
         let recorder = logs.recorder.clone();
         node.await_peer_state().await;
-        let servers = listen(&config, &admin_backend, tls, admin_port, recorder).await?;
-        super::process::reloading::start(&admin_backend, &servers, hangups);
+        let servers = listen(&config, &process, &admin, tls, admin_port, recorder).await?;
+        super::process::reloading::start(&process, &servers, hangups);
+        node.peer_queries.answer_with(&admin);
         let provisioning = ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
@@ -223,13 +220,10 @@ impl RunningNode {
             webhooks,
             ready,
         };
-        node_environment
-            .tasks
-            .spawn("beginning", admin_backend.provision(provisioning).boxed())
-            .detach();
+        node_environment.tasks.spawn("beginning", process.provision(provisioning).boxed()).detach();
         let site = node.coordinator.context();
         log::info!(node = %site.node, boot = site.boot, "node started");
-        Ok(Self { node, drain, servers, logs, transport, gossip })
+        Ok(Self { node, drain, servers, logs, transport, gossip, _admin: admin })
     }
 
     /// Waits until the process receives a stop signal or a fatal fault occurs.
@@ -304,7 +298,8 @@ async fn start_node(
     start_background_work(config, &node)?;
     node.topology.set_rebuild_after(config.repair.rebuild_after);
     let backups = super::metadata_backups::worker(&node, config);
-    node.workers.start([backups, node.redundancy_exporter(&config.node)]);
+    let exporter = node.shared_admin().redundancy_exporter(redundancy_risk(config));
+    node.workers.start([backups, exporter]);
     Ok(node)
 }
 
@@ -455,35 +450,6 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
     }
 }
 
-/// Creates the backend of the admin API.
-pub(super) fn admin_backend(
-    config: &Config,
-    node: &Arc<Node>,
-    secrets: Secrets,
-    reloader: Arc<Reloader>,
-    peers: Arc<PeerReadiness>,
-    traffic: TrafficHistory,
-    supervision: Supervision,
-) -> anyhow::Result<Arc<AdminBackend>> {
-    let others =
-        config.cluster.peers.iter().filter(|peer| Some(*peer) != config.peer.advertise.as_ref());
-    Ok(Arc::new(AdminBackend {
-        node: Arc::clone(node),
-        partitions: PartitionCount::new(config.cluster.partitions)?,
-        default_level: config.s3.default_level,
-        other_peer_count: others.count(),
-        is_provisioned: AtomicBool::new(false),
-        started: node.environment().clock.monotonic(),
-        traffic,
-        reloader,
-        drain: Drain::new(),
-        supervision,
-        stop_cache: <_>::default(),
-        secrets,
-        peers,
-    }))
-}
-
 /// Opens the admin port, and returns it with the connection budget that is left for other ports.
 async fn open_admin_port(
     config: &Config,
@@ -502,41 +468,40 @@ async fn open_admin_port(
 /// share a budget of `connection_limit`.
 async fn listen(
     config: &Config,
-    admin_backend: &Arc<AdminBackend>,
+    process: &Arc<NodeProcess>,
+    backend: &Arc<AdminBackend>,
     certificate: Option<&Tls>,
     (admin_port, connection_limit): (AdminPort, usize),
     recorder: Recorder,
 ) -> anyhow::Result<Vec<Server>> {
-    let node_environment = admin_backend.node.environment();
+    let node_environment = process.node.environment();
     let (clock, tasks) = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
     let limits = http_limits(config);
     let client_connections = Arc::new(Semaphore::new(connection_limit));
     let environment = Environment { clock, tasks, connections: client_connections };
-    let (drain, supervision) = (admin_backend.drain.clone(), admin_backend.supervision.clone());
+    let (drain, supervision) = (process.drain.clone(), process.supervision.clone());
     let mut listeners =
         HttpListeners { drain, supervision, environment, limits, recorder, servers: Vec::new() };
-    let federation = super::federation::start(config, &admin_backend.node)?;
-    let backends = (admin_backend, Arc::clone(&federation));
+    let federation = super::federation::start(config, &process.node)?;
+    let backends =
+        (&**process, Arc::new(HealthProbes(Arc::clone(backend))) as _, Arc::clone(&federation));
     let (s3, kv) = open_client_ports(&mut listeners, config, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let read_only_token = config.admin.read_only_token.as_ref().map(Secret::reveal);
-    let admin = router(routes_with(
-        Arc::clone(admin_backend),
-        super::admin::routes::handlers(),
-        admin_backend.secrets.admin_token(token.reveal()).with_read_only(read_only_token),
-    ));
-    let admin = admin_backend.supervision.with_server_metrics(Api::new(admin));
+    let tokens = process.secrets.admin_token(token.reveal()).with_read_only(read_only_token);
+    let admin = router(Arc::clone(backend).router(tokens));
+    let admin = process.supervision.with_server_metrics(Api::new(admin));
     let (admin_token, recorder) = (token.reveal(), listeners.recorder.clone());
     let backends = ConsoleBackends { admin, admin_token, s3, kv, recorder, federation };
     let ConsoleHandlers { with_admin, console_only } =
-        console::handlers(config, &admin_backend.node, backends);
+        console::handlers(config, &process.node, backends);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {
         listeners
             .open("console.tls", address, Some(tls.clone()), move |it| console_only.call(it))
             .await?;
     }
     listeners.servers.extend(admin_port.serve(with_admin, listeners.recorder));
-    admin_backend.report_to_supervisor();
+    process.report_to_supervisor();
     Ok(listeners.servers)
 }
 
@@ -545,16 +510,16 @@ async fn listen(
 async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
-    (backend, federation): (&Arc<AdminBackend>, Arc<Federation>),
+    (process, health, federation): (&NodeProcess, Arc<dyn Health>, Arc<Federation>),
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
-    let (node, health) = (&backend.node, Arc::clone(backend) as Arc<dyn Health>);
+    let node = &process.node;
     let proxies = Proxies::new(&config.s3.trusted_proxies);
     let port = S3Port::new(node, config, &listeners.limits, health, federation);
     super::ports::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate)
         .await?;
     let frontends = Arc::clone(&port.frontends);
-    frontends.follow_limits(&backend.reloader);
+    frontends.follow_limits(&process.reloader);
     let port = Arc::new(port);
     let s3 = proxies.unveil(move |request| Arc::clone(&port).handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;

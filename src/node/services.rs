@@ -7,7 +7,8 @@ use anyhow::Context;
 use axum::body::Body;
 use http::{Request, Response};
 
-use quorate_admin::admin_api::{AdminToken, routes_with};
+use quorate_admin::admin_api::AdminToken;
+use quorate_admin::backend::{AdminBackend, TrafficHistory};
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
 use quorate_macros::boxed;
@@ -16,14 +17,12 @@ use quorate_network::http::{Limits, router};
 use quorate_sync::bucket_import::Importer;
 use quorate_sync::bucket_replication::Replicator;
 
-use super::admin::control::AdminBackend;
-use super::admin::traffic::TrafficHistory;
 use super::cluster::peer_readiness::PeerReadiness;
 use super::config::Config;
 use super::ports::s3_port::S3Port;
+use super::process::control::NodeProcess;
 use super::process::reloader::Reloader;
 use super::process::secrets::Secrets;
-use super::serve::admin_backend;
 use super::start::Node;
 use super::vault::VaultClient;
 
@@ -42,7 +41,7 @@ impl Node {
 /// the configuration or connect to other systems.
 pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow::Result<()> {
     node.topology.configure_healing(config.repair.healing());
-    node.publish_s3_address(config.s3.listen);
+    node.admin().publish_s3_address(config.s3.listen);
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
     node.start_notifier(config);
@@ -81,17 +80,15 @@ impl AdminService {
         let peers = Arc::new(PeerReadiness::new(&[], node.environment().clock.monotonic()));
         // Traffic is not sampled, because all nodes of a process share their metrics.
         let traffic = TrafficHistory::default();
-        let backend =
-            admin_backend(config, node, secrets, reloader, peers, traffic, <_>::default())?;
+        let process = NodeProcess::new(config, node, secrets, reloader, peers, <_>::default())?;
+        let backend = process.admin_backend(config, traffic);
         node.peer_queries.answer_with(&backend);
         Ok(Self { backend, token: AdminToken::new(token.reveal()), api: OnceLock::new() })
     }
 
     fn api(&self) -> &Api {
-        self.api.get_or_init(|| {
-            let (backend, handlers) = (Arc::clone(&self.backend), super::admin::routes::handlers());
-            Api::new(router(routes_with(backend, handlers, self.token.clone())))
-        })
+        self.api
+            .get_or_init(|| Api::new(router(Arc::clone(&self.backend).router(self.token.clone()))))
     }
 }
 

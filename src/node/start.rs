@@ -6,51 +6,45 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use quorate_admin::backend::{DEFAULT_REPLICATION_FACTOR, NodeParts, QueryServer};
 use quorate_admin::object_health::ObjectMonitor;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{Clock, Entropy, Tasks, Workers, blocking, log};
 use quorate_base::ring::Capacity;
 use quorate_base::types::{ByteCount, Zone};
-use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
+use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook};
 use quorate_catalog::{
-    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
-    GcSettings, StorageClasses,
+    BucketContents, Catalog, CatalogLimits, CatalogParts, ClassSettings, GcSettings, StorageClasses,
 };
 use quorate_cluster::membership::{
     ClusterClock, Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
     MembershipState, Witness, initial_facts,
 };
 use quorate_cluster::tables::{
-    Coordinator, CoordinatorParts, Guard, HYBRID_TIME_KEY, HintLedger, HintLimits, Hints,
-    LocalStatus, NodeContext, PeerView, Repair, RepairSettings, Replica, ReplicaParts,
-    ReplicationError, ReplicationFactorRange, TableId, Timeouts,
+    Coordinator, CoordinatorParts, HYBRID_TIME_KEY, HintLimits, Hints, NodeContext, PeerView,
+    Repair, RepairSettings, ReplicationError, ReplicationFactorRange, Timeouts,
 };
 use quorate_macros::boxed;
 use quorate_network::http::Tls;
 use quorate_network::net::{LargeCallServer, Transport};
-use quorate_registry::{Registry, RegistryCache, SecretBox};
+use quorate_registry::Registry;
 use quorate_store::{
-    CommitLimits, Disk, DiskDirectories, Disks, DisksDependencies, Family, MetaStore, Mounts, Rows,
-    StoreError, note_boot,
+    Disk, DiskDirectories, Disks, Family, MetaStore, Mounts, StoreError, note_boot,
 };
 use quorate_sync::bucket_import::Importer;
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::WatchHub;
-use quorate_topology::{LayoutRow, Topology};
+use quorate_topology::Topology;
 
-use super::admin::peer_queries::QueryServer;
 use super::cluster::peers::GossipPeerView;
 use super::cluster::rpc_dispatcher::RpcDispatcher;
 use super::cluster::upgrade::LocalRevision;
 use super::disk_probe::DiskProbes;
 use super::links::LinkMonitor;
 use super::startup::directory_check::open_witness;
+use super::startup::local_storage::LocalStorage;
 use super::storage::media::MediaSettings;
-use super::storage::sizes;
 use super::trace::{TracedHandler, Tracer};
-
-/// The default replication factor of a bucket.
-pub(super) const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
 /// The settings of a node, derived from its configuration.
 #[derive(Clone, Debug)]
@@ -238,6 +232,8 @@ impl StoredState {
 
 /// A running node.
 pub struct Node {
+    /// The handles on the components that the admin backend uses.
+    pub(super) parts: NodeParts,
     /// Membership and the layout.
     pub membership: Arc<Membership>,
     /// Use [`Node::registry`] instead.
@@ -371,18 +367,44 @@ impl Node {
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
         topology.rely_on_reencoder(Arc::new(catalog.clone()));
-        let node = Arc::new(Self {
+        let parts = NodeParts {
+            name: settings.name.clone(),
+            capacity_is_limit: settings.capacity_is_limit,
+            clock: Arc::clone(&environment.clock),
+            tasks: Arc::clone(&environment.tasks),
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
-            watch_hub: WatchHub::new(coordinator.clone()),
-            tracer: Tracer::new(&environment.clock),
             membership,
-            directory: registry,
+            registry,
             catalog,
             blobs,
             coordinator,
-            hints,
             repair,
             topology,
+        };
+        let node = Self::of(parts, hints, environment, settings, stored_state.revision);
+        Ok(node.serve_peers(&*transport))
+    }
+
+    fn of(
+        parts: NodeParts,
+        hints: Arc<Hints>,
+        environment: NodeEnvironment,
+        settings: NodeSettings,
+        revision: LocalRevision,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            object_monitor: Arc::clone(&parts.object_monitor),
+            watch_hub: WatchHub::new(parts.coordinator.clone()),
+            tracer: Tracer::new(&environment.clock),
+            membership: Arc::clone(&parts.membership),
+            directory: parts.registry.clone(),
+            catalog: parts.catalog.clone(),
+            blobs: parts.blobs.clone(),
+            coordinator: parts.coordinator.clone(),
+            hints,
+            repair: Arc::clone(&parts.repair),
+            topology: parts.topology.clone(),
+            parts,
             workers: Workers::new(Arc::clone(&environment.clock), Arc::clone(&environment.tasks)),
             seams: environment,
             settings,
@@ -397,9 +419,8 @@ impl Node {
             sites: OnceLock::new(),
             placements: OnceLock::new(),
             replicator: OnceLock::new(),
-            revision: stored_state.revision,
-        });
-        Ok(node.serve_peers(&*transport))
+            revision,
+        })
     }
 
     fn serve_peers(self: Arc<Self>, transport: &dyn Transport) -> Arc<Self> {
@@ -503,59 +524,6 @@ impl Node {
     }
 }
 
-/// The node's local storage, including its guards and write hooks. The storage is opened before the
-/// node knows any peer.
-struct LocalStorage {
-    replica: Arc<Replica>,
-    segments: Disks,
-    registry: Arc<RegistryCache>,
-    object_hook: Arc<CatalogWriteHook>,
-    extents: Arc<ExtentWriteHook>,
-    hint_ledger: Arc<HintLedger>,
-}
-
-impl LocalStorage {
-    async fn open(settings: &NodeSettings, stored_state: &StoredState) -> Result<Self, StartError> {
-        let StoredState { seams: environment, identity, site: context, holder, .. } = stored_state;
-        let (meta, tasks) = (Arc::clone(&environment.meta), Arc::clone(&environment.tasks));
-        let rows = Rows::start(meta, tasks, CommitLimits::default());
-        rows.number_commits(Arc::clone(stored_state.witness.history()));
-        let segments = open_segments(settings, environment, identity).await?;
-        segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
-        let local_status =
-            LocalStatus::open(&rows, context, identity.directory_state(), holder).await?;
-        local_status.electorates.begin_inquiry(Arc::clone(&stored_state.witness));
-        let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
-        if let Some(previous) = &stored_state.previous_secret {
-            secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;
-        }
-        let registry = RegistryCache::open(&rows, secrets)?;
-        let object_hook =
-            CatalogWriteHook::new(rows.clone(), Arc::clone(context), Arc::clone(&registry));
-        let extents = ExtentWriteHook::open(segments.clone(), rows.clone())?;
-        let hint_ledger = HintLedger::new(Arc::clone(context), settings.hints);
-        let mut write_hooks = object_hook.by_table();
-        write_hooks.insert(TableId::Extents, object_hook.around_extents(Arc::clone(&extents) as _));
-        let replica = Replica::new(ReplicaParts {
-            rows,
-            tables: Catalog::tables().with::<LayoutRow>(),
-            site: Arc::clone(context),
-            guards: vec![
-                Arc::clone(&registry) as Arc<dyn Guard>,
-                Arc::clone(&local_status) as Arc<dyn Guard>,
-                InlineSpaceGuard::beside(&segments),
-                // This guard must be last, because it counts the writes that the other guards
-                // accepted.
-                Arc::clone(&hint_ledger) as Arc<dyn Guard>,
-            ],
-            companions: write_hooks,
-            watchers: registry.watchers(),
-            standings: local_status,
-        });
-        Ok(Self { replica, segments, registry, object_hook, extents, hint_ledger })
-    }
-}
-
 /// Returns a function that computes the range of replication factors in use.
 ///
 /// The range always includes the default factor, which a new bucket may use. While the registry is
@@ -577,23 +545,4 @@ fn replication_factor_range(
                 .map_or(DEFAULT_REPLICATION_FACTOR, |most| most.max(DEFAULT_REPLICATION_FACTOR)),
         }
     })
-}
-
-async fn open_segments(
-    settings: &NodeSettings,
-    environment: &NodeEnvironment,
-    identity: &Identity,
-) -> Result<Disks, StartError> {
-    let configured = settings.segment_size;
-    let parts = DisksDependencies {
-        folders: settings.disks.clone(),
-        home: Arc::clone(&environment.segments),
-        home_id: identity.disk,
-        mounts: Arc::clone(&environment.mounts),
-        meta: Arc::clone(&environment.meta),
-        tasks: Arc::clone(&environment.tasks),
-        entropy: Arc::clone(&environment.entropy),
-        segment_size: Box::new(move |total| sizes::segment_size(configured, total)),
-    };
-    Ok(Disks::open(parts).await?)
 }

@@ -36,7 +36,7 @@ impl Node {
         self.workers.start(self.topology.range_workers());
         self.workers.start(self.topology.workers());
         self.workers.start(self.membership.witness_workers());
-        self.workers.start([self.damage_publisher()]);
+        self.workers.start([self.shared_admin().damage_publisher()]);
         self.workers.start([self.topology.healing_worker()]);
         self.workers.start([self.membership.worker(), self.checkpointer()]);
         self.workers.start([self.quorum_watcher(), self.watch_hub.worker()]);
@@ -86,7 +86,7 @@ impl Node {
     async fn publish_stats(&self) {
         metrics::update_identities(self.registry());
         self.update_rebalance_metrics();
-        self.publish_backlogs();
+        self.admin().publish_backlogs();
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
         let measure = move || {
             meta.tune();
@@ -110,7 +110,7 @@ impl Node {
             let (left, own) =
                 (self.topology.partitions_left(&layout), self.topology.own_progress(&layout));
             metrics::update_rebalance(layout.version().0, left, &own);
-            metrics::update_ranges(&layout, self.narrow_buckets(&layout).len());
+            metrics::update_ranges(&layout, self.admin().narrow_buckets(&layout).len());
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use clap::{Arg, ArgAction, Command, CommandFactory};
 
-use crate::cli::Cli;
+use crate::Cli;
 use quorate_reference::assert_up_to_date;
 use quorate_reference::markdown::{code_list, escape, header, punctuate, table};
 

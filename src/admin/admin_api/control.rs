@@ -37,11 +37,11 @@ use super::secret::{SecretChange, SecretReport};
 use super::targets::TargetControl;
 use super::workers::WorkersReport;
 
-/// The administrative operations of a cluster. The node implements this trait, and the HTTP
+/// The administrative operations of a cluster. The backend implements this trait, and the HTTP
 /// handlers call it.
 ///
 /// Do not add methods to this trait. A handler that needs more of the node belongs in
-/// `node/admin/routes.rs`, where it has direct access to the node.
+/// `backend/routes.rs`, where it has direct access to the node.
 #[async_trait]
 pub trait ClusterControl: Send + Sync + 'static {
     /// Waits for the expected number of nodes and creates layout version 1. Returns once all of

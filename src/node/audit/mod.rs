@@ -10,14 +10,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 
 use quorate_access::audit::{Destination, Observer, Recorder, RecorderConfig, Sink};
-use quorate_admin::admin_api::Finding;
 use quorate_api::s3::{AccessLog, AccessLogConfig};
 use quorate_base::env::{Clock, NextStep, Step, Worker, deadline_in, log, timeout_at};
-use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_cluster::membership::facts;
 use quorate_network::http::Proxies;
 
-use super::admin::health::codes::HealthCode;
-use super::admin::status::name_of;
 use super::config::Config;
 use super::start::Node;
 use super::trace::TracedObserver;
@@ -122,17 +119,4 @@ fn fault_publisher(node: &Arc<Node>, destinations: Vec<Arc<Destination>>) -> Wor
     };
     let publisher = FaultPublisher { node: Arc::downgrade(node), destinations, published: None };
     Worker::new("audit health", NextStep::now(), publisher, step)
-}
-
-/// Returns a finding for each live node whose audit log has a fault.
-pub(crate) fn findings(peers: &[PeerState]) -> Vec<Finding> {
-    let finding = |peer: &PeerState| {
-        let fault = peer.facts.get(facts::AUDIT_FAULT).filter(|fault| !fault.is_empty())?;
-        Some(HealthCode::AuditLogIncomplete.finding(
-            format!("node {} {fault}", name_of(peer)),
-            "repair the destination; if it is only too slow, raise audit.webhook_batch_size or \
-             audit.queue_size",
-        ))
-    };
-    peers.iter().filter(|peer| peer.liveness == Liveness::Up).filter_map(finding).collect()
 }

@@ -23,7 +23,7 @@ use quorate_base::types::NodeId;
 use quorate_cluster::tables::{Level, ReplicaSet};
 
 use crate::config::HostPort;
-use crate::start::DEFAULT_REPLICATION_FACTOR;
+use quorate_admin::backend::DEFAULT_REPLICATION_FACTOR;
 
 /// Maximum time after startup for which a node stays unready while only some partitions have a
 /// quorum. The value is twice the time for which Kubernetes DNS caches a record by default.

@@ -9,14 +9,14 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
 use quorate_admin::admin_api::DiskState;
+use quorate_admin::backend::published::{is_draining, published_disk_state};
 use quorate_base::env::{Clock, Tasks};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{AddressBook, Feature, Gossip, Liveness, facts};
 use quorate_cluster::tables::PeerView;
 use quorate_network::net::Transport;
 
-use crate::admin::traffic::is_idle;
-use crate::storage::disk_watcher::published_disk_state;
+use quorate_admin::backend::is_idle;
 
 /// Maximum age of a snapshot when gossip reports no change. Round-trip times change independently
 /// of gossip.
@@ -92,8 +92,8 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
                 is_idle: is_idle(&peer),
-                is_draining: crate::process::drain::is_draining(&peer),
-                has_corrupt_rows: crate::admin::health::damage::has_corrupt_rows(&peer),
+                is_draining: is_draining(&peer),
+                has_corrupt_rows: quorate_admin::backend::has_corrupt_rows(&peer),
                 supports_storage_features: peer
                     .facts
                     .contains_key(facts::ZONE)

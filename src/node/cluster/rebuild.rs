@@ -24,7 +24,8 @@ use quorate_cluster::tables::{
 };
 use quorate_store::StoreError;
 
-use crate::start::{DEFAULT_REPLICATION_FACTOR, Node};
+use crate::start::Node;
+use quorate_admin::backend::DEFAULT_REPLICATION_FACTOR;
 
 /// Interval between checks of the rebuild's progress.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -22,9 +22,9 @@ use quorate_registry::REGISTRY_SERVICE;
 use quorate_sync::events::{WATCH_SERVICE, WatchHub};
 use quorate_topology::{TOPOLOGY_SERVICE, Topology};
 
-use crate::admin::peer_queries::{QUERY_SERVICE, QueryServer};
 use crate::links::service::LINK_SERVICE;
 use crate::start::Node;
+use quorate_admin::backend::{QUERY_SERVICE, QueryServer};
 
 /// The handler for all peer RPCs, which dispatches them by service id.
 pub(crate) struct RpcDispatcher {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::IntGauge;
 
+use quorate_admin::backend::published::SUPPORTED_FACT;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
@@ -24,8 +25,6 @@ use quorate_store::{Batch, Family};
 
 use crate::start::Node;
 
-/// The gossip key for the highest revision that a node's release supports.
-pub(crate) const SUPPORTED_FACT: &str = "supported_revision";
 /// The key of the local row with the revision that this node last announced.
 const REVISION_KEY: &[u8] = b"revision";
 const STEP_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_admin::backend::published::{HUNG_AFTER, SLOW_PROBE};
 use quorate_base::env::Monotonic;
 
 /// The interval at which waiting times are updated.
@@ -10,14 +11,8 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 /// The wait after which new extents avoid a disk. A false suspicion is harmless.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 
-/// The wait after which a disk is reported as hung.
-pub(crate) const HUNG_AFTER: Duration = Duration::from_secs(10);
-
 /// The wait after which one of several data disks is given up, and its data is restored.
 pub(super) const FAILED_AFTER: Duration = Duration::from_secs(60);
-
-/// The duration from which a probe counts as slow.
-pub(crate) const SLOW_PROBE: Duration = Duration::from_millis(400);
 
 /// A disk is slow if all of its probes were slow for this long. A burst of writes is shorter, or
 /// lets some probes through.

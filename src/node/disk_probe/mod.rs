@@ -10,8 +10,8 @@
 //! - *The metadata disk or every data disk hangs.* The node is unready, and peers do not count on it
 //!   for writes. No disk is stopped, because its data could not be restored elsewhere.
 
-pub(crate) mod history;
-pub(crate) mod report;
+mod history;
+mod report;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -23,14 +23,14 @@ use futures_util::future::{Shared, join_all};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use quorate_admin::backend::published::{HUNG_AFTER, StallReport};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Tasks, Worker, blocking};
 use quorate_base::types::DiskId;
 use quorate_store::{Batch, Durability, Family, Rows, StoreError};
 
 use crate::start::Node;
-use history::{FAILED_AFTER, HUNG_AFTER, ProbeHistory, STALLED_AFTER, TICK};
-use report::StallReport;
+use history::{FAILED_AFTER, ProbeHistory, STALLED_AFTER, TICK};
 
 /// The interval between the probes of an additional disk, which may be unmounted unnoticed.
 const DISK_INTERVAL: Duration = Duration::from_secs(2);

@@ -5,20 +5,16 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use prometheus::IntGaugeVec;
-use serde::{Deserialize, Serialize};
 
+use quorate_admin::backend::published::{AffectedDisks, HUNG_AFTER, STALLS, StallReport};
 use quorate_base::env::log;
 use quorate_base::env::metrics::gauges;
 use quorate_base::types::DiskId;
-use quorate_cluster::membership::PeerState;
 
 use super::Volume;
-use super::history::{HUNG_AFTER, ProbeHistory};
+use super::history::ProbeHistory;
 use crate::start::Node;
 use crate::storage::disks::set;
-
-/// The gossip key for the [`StallReport`] as JSON. It is absent until the first stall.
-const STALLS: &str = "disk_stalls";
 
 /// The maximum number of characters of a directory in the gossip value.
 const PATH_CHARS_MAX: usize = 200;
@@ -40,31 +36,6 @@ static PROBE_TIME: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["folder"],
     )
 });
-
-/// The hung and slow disks of a node. It holds no durations, so that it rarely changes.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct StallReport {
-    pub(crate) hung: Option<AffectedDisks>,
-    pub(crate) slow: Option<AffectedDisks>,
-    /// Whether the metadata disk or every data disk is hung.
-    pub(crate) blocks_writes: bool,
-}
-
-/// The disks of a node that share a problem.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AffectedDisks {
-    /// The directory of the first disk.
-    pub(crate) directory: String,
-    pub(crate) count: u64,
-}
-
-impl StallReport {
-    /// Returns the report that `peer` publishes.
-    pub(crate) fn of(peer: &PeerState) -> Self {
-        peer.facts.get(STALLS).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default()
-    }
-}
 
 impl Node {
     /// Returns the reason why this node cannot store anything, if that reason is a hung disk.

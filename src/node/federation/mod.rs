@@ -1,9 +1,8 @@
-//! Wiring of the identity providers: their network clients, workers and health findings.
+//! Wiring of the identity providers: their network clients and workers.
 
 mod connector;
 mod fetcher;
 mod health;
 mod start;
 
-pub(super) use health::findings;
 pub(super) use start::start;

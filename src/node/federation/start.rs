@@ -11,12 +11,13 @@ use quorate_access::identity_providers::oidc::{
     ClientSettings, CodeFlow, Issuer, IssuerSettings, PolicyClaim,
 };
 use quorate_access::identity_providers::{ConsoleSignOn, Federation};
+use quorate_admin::backend::Provider;
 use quorate_base::env::Clock;
 use quorate_network::client::Trust;
 
 use super::connector::TcpConnector;
 use super::fetcher::HttpFetcher;
-use super::health::{Provider, watcher};
+use super::health::watcher;
 
 /// Creates the configured identity providers and starts their workers. No provider is contacted
 /// before this function returns, so an unreachable provider does not delay the node's start.

@@ -3,9 +3,9 @@
 //! Every rule counts rounds or packets instead of time, so a busy or paused node raises no alarm.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use quorate_admin::admin_api::LinkState;
+use quorate_admin::backend::published::SLOW_ROUND_TRIP;
 use quorate_network::net::LinkStats;
 
 /// The number of consecutive failed attempts after which a link or a TCP port is reported.
@@ -24,9 +24,6 @@ const LOSSY_SAMPLES_MIN: usize = 8;
 
 /// The number of consecutive samples below [`LOSSY_PERCENT`] that clears the state.
 const CLEAN_SAMPLES_MIN: usize = 6;
-
-/// The round-trip time from which a round counts as slow.
-pub(crate) const SLOW_ROUND_TRIP: Duration = Duration::from_millis(250);
 
 /// The score at which a link becomes slow. A slow round adds one, any other round subtracts two, and
 /// the state ends at zero.

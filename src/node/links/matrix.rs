@@ -6,10 +6,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use quorate_admin::admin_api::{LinkFault, LinkState, LinksReport, MissingResponse, NodeLinks};
+use quorate_admin::backend::published::published_faults;
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 
-use super::published_faults;
 use super::service::LinkQuery;
 use crate::start::Node;
 
@@ -37,7 +37,7 @@ impl Node {
     #[doc(hidden)]
     #[boxed]
     pub async fn links_report(&self) -> LinksReport {
-        let nodes = self.queried_nodes();
+        let nodes = self.admin().queried_nodes();
         let queries = nodes.iter().map(|(_, node)| self.query_links::<Row>(*node, LinkQuery::Row));
         let rows = join_all(queries).await;
         let (mut report, peers) = (LinksReport::default(), self.live_peers());

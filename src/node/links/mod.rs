@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 
 use quorate_admin::admin_api::LinkState;
+use quorate_admin::backend::published::LINK_FAULTS;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log};
@@ -31,8 +32,6 @@ use history::LinkHistory;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The gossip key for the node's worst links, as `ID:STATE` pairs separated by commas.
-const FAULTS: &str = "link_faults";
 /// The number of pairs that fit into a gossip value.
 const PUBLISHED_FAULTS_MAX: usize = 40;
 
@@ -58,14 +57,6 @@ pub(crate) struct LinkMonitor {
     histories: Mutex<BTreeMap<NodeId, LinkHistory>>,
     published: Mutex<String>,
     last_pings: service::PingCache,
-}
-
-/// Returns the faulty links that `peer` publishes, by destination.
-pub(crate) fn published_faults(peer: &PeerState) -> impl Iterator<Item = (NodeId, LinkState)> {
-    peer.facts.get(FAULTS).map_or("", String::as_str).split(',').filter_map(|pair| {
-        let (node, state) = pair.split_once(':')?;
-        Some((node.parse().ok()?, LinkState::ALL.into_iter().find(|it| it.name() == state)?))
-    })
 }
 
 impl Node {
@@ -160,7 +151,7 @@ impl Node {
         let faults = pairs.collect::<Vec<_>>().join(",");
         if std::mem::replace(&mut *self.links.published.lock(), faults.clone()) != faults {
             log::info!(faults, "the set of faulty links to peers changed");
-            self.membership.gossip().publish(FAULTS, faults);
+            self.membership.gossip().publish(LINK_FAULTS, faults);
         }
     }
 }

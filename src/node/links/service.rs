@@ -7,6 +7,7 @@ use futures_util::future::{join, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use quorate_admin::backend::{QueryError, SelfCheck};
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::NodeId;
@@ -34,29 +35,8 @@ pub(crate) enum LinkQuery {
     Check,
 }
 
-/// The result of a fresh test of a node's disks and links.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct SelfCheck {
-    pub(crate) do_disks_respond: bool,
-    /// Whether the node has looked for missing and truncated files since its start.
-    pub(crate) are_files_checked: bool,
-    /// The peers that are up, but did not respond.
-    pub(crate) unreachable: BTreeSet<NodeId>,
-}
-
 /// The expiry of the last round of pings, and the peers that did not respond to it.
 pub(super) type PingCache = tokio::sync::Mutex<Option<(Monotonic, BTreeSet<NodeId>)>>;
-
-/// The reason why a query has no response.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum QueryError {
-    #[error("the node is down")]
-    Down,
-    #[error("the node runs an earlier release")]
-    Unsupported,
-    #[error("{0}")]
-    Failed(String),
-}
 
 fn failed(error: impl std::fmt::Display) -> QueryError {
     QueryError::Failed(error.to_string())

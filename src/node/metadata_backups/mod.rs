@@ -22,21 +22,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::IntGauge;
 
-use quorate_admin::admin_api::Finding;
+use quorate_admin::backend::published::BACKUP_FAULT;
 use quorate_base::env::metrics::gauge;
 use quorate_base::env::{NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
-use quorate_cluster::membership::{IDENTITY_FILE, Liveness, PeerState};
+use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_store::{DiskCondition, StoreError};
 
-use super::admin::health::codes::HealthCode;
-use super::admin::status::name_of;
 use super::config::Config;
 use super::start::Node;
 use super::storage::disk_size::drive_of;
 use directory::{BackupDirectory, BackupError, STORE_ID_FILE, remove_if_present};
 
-/// The gossip key for the reason why the last backup failed. The value is empty after a success.
-const FAULT: &str = "backup_fault";
 const FAULT_CHARACTERS_MAX: usize = 400;
 /// The longest pause between two checks, which is also the delay before a retry.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
@@ -150,7 +146,7 @@ struct Round {
 impl Round {
     async fn run(&self) -> anyhow::Result<()> {
         let (replica, context) = (self.node.coordinator.replica(), self.node.coordinator.context());
-        let is_sole = self.node.is_sole_storage_node();
+        let is_sole = self.node.admin().is_sole_storage_node();
         let interval = self.settings.interval.filter(|_| is_sole);
         let mut destinations = self.destinations().await?;
         destinations.retain(|it| it.accepts_backups);
@@ -291,26 +287,16 @@ impl Round {
 
     fn report(&self, fault: Option<String>) {
         // A node that needs no backups only looks for expired ones.
-        let is_needed = self.settings.interval.is_some() && self.node.is_sole_storage_node();
+        let is_needed =
+            self.settings.interval.is_some() && self.node.admin().is_sole_storage_node();
         let fault = fault.filter(|_| is_needed);
         FAILING.set(fault.is_some().into());
         if let Some(error) = &fault {
             log::warn!(%error, "failed to back up the metadata");
         }
         let text = fault.unwrap_or_default().chars().take(FAULT_CHARACTERS_MAX).collect();
-        self.node.membership.gossip().publish(FAULT, text);
+        self.node.membership.gossip().publish(BACKUP_FAULT, text);
     }
-}
-
-/// Returns a finding if `peer` is up and its last backup failed.
-pub(crate) fn finding(peer: &PeerState) -> Option<Finding> {
-    let fault =
-        peer.facts.get(FAULT).filter(|it| !it.is_empty() && peer.liveness == Liveness::Up)?;
-    Some(HealthCode::MetadataBackupFailed.finding(
-        format!("node {} cannot back up its metadata: {fault}", name_of(peer)),
-        "remove the cause, or set node.metadata_backup_dir to a directory on another disk and \
-         restart the node",
-    ))
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ use quorate_registry::identities::IdentityKind;
 use quorate_store::{DiskSpace, MetaStats, SegmentStats};
 use quorate_topology::TransferProgress;
 
-use crate::admin::health::availability::{NodeAbility, QuorumAvailability};
-use crate::cluster::quorum::ability;
 use crate::config::Config;
+use quorate_admin::backend::published::ability;
+use quorate_admin::backend::{NodeAbility, QuorumAvailability};
 
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
@@ -238,7 +238,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::{ability, count_members_down};
-    use crate::admin::health::availability::{NodeAbility, QuorumRequirements, availability};
+    use quorate_admin::backend::{NodeAbility, QuorumRequirements, availability};
     use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
     use quorate_base::types::{ClusterId, NodeId, Zone};
     use quorate_cluster::membership::{Liveness, PeerState};

@@ -69,7 +69,7 @@ impl UsageExporter {
         let has_counters = node.coordinator.supports(Feature::UsageCounters);
         if has_counters && changes.keys().next() == Some(&node.coordinator.context().node) {
             self.count_if_changed(&node, changes).await;
-            let usage = node.raw_usage();
+            let usage = node.admin().raw_usage();
             raw = usage.unreported.is_empty().then_some(usage.raw.0);
         } else {
             (self.counted, self.buckets) = (None, Vec::new());

@@ -9,22 +9,14 @@ use axum::body::Body;
 use http::{HeaderValue, Response, Version, header};
 use prometheus::IntGauge;
 
+use quorate_admin::backend::published::STOPPING;
 use quorate_base::env::metrics;
-use quorate_cluster::membership::PeerState;
 
 use crate::start::Node;
-
-/// The gossip key that a node publishes once it has been told to stop.
-const STOPPING: &str = "stopping";
 
 static DRAINING: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge("quorate_draining", "1 if the node has been told to stop, and otherwise 0.")
 });
-
-/// Returns whether `peer` has announced that it is about to stop.
-pub(crate) fn is_draining(peer: &PeerState) -> bool {
-    peer.facts.contains_key(STOPPING)
-}
 
 /// A shared flag that is set when the drain begins.
 #[derive(Clone)]

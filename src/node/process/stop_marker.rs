@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
+use quorate_admin::backend::published::HUNG_AFTER;
 use quorate_base::env::{blocking, deadline_in, log, timeout_at};
 use quorate_store::{Batch, Durability, Family, OfflineMeta};
 
-use crate::disk_probe::history::HUNG_AFTER;
 use crate::start::Node;
 
 /// The key of the marker, whose value is the boot counter in big-endian order.

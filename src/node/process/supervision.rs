@@ -19,7 +19,7 @@ use quorate_base::env::blocking;
 use quorate_cluster::membership::{GossipConfig, Liveness, PeerState, facts};
 use quorate_network::http::SharedPort;
 
-use crate::admin::control::AdminBackend;
+use super::control::NodeProcess;
 use crate::config::GeneratedSettings;
 
 /// The number of disks for which a server's gossip interval grows by the default interval.
@@ -178,13 +178,13 @@ impl Supervision {
     }
 }
 
-impl AdminBackend {
+impl NodeProcess {
     /// Starts to report this node's condition. Call this once all listeners are open.
     pub(crate) fn report_to_supervisor(self: &Arc<Self>) {
         let Some(supervisor) = &self.supervision.0 else { return };
-        let backend = Arc::downgrade(self);
+        let process = Arc::downgrade(self);
         supervisor.follow(Box::new(move || {
-            backend.upgrade().map(|backend| backend.supervised_condition()).unwrap_or_default()
+            process.upgrade().map(|process| process.supervised_condition()).unwrap_or_default()
         }));
     }
 
@@ -196,15 +196,15 @@ impl AdminBackend {
         let fitness = match &reason {
             None if is_changing => Fitness::Changing,
             None => Fitness::Ready,
-            Some(_) if self.non_member_reason().is_some() => Fitness::Waiting,
-            Some(_) if node.stopped_disk().is_some() => Fitness::Failed,
+            Some(_) if self.node.admin().non_member_reason().is_some() => Fitness::Waiting,
+            Some(_) if node.admin().stopped_disk().is_some() => Fitness::Failed,
             Some(_) if node.hang_reason().is_some() => Fitness::Hung,
             Some(_) => Fitness::Unready,
         };
         NodeCondition { fitness, reason: reason.unwrap_or_default() }
     }
 
-    pub(crate) async fn change_server_disk(
+    pub(crate) async fn change_supervised_disk(
         &self,
         change: ServerDiskChange,
     ) -> Result<ServerReport, AdminError> {
@@ -221,7 +221,7 @@ impl AdminBackend {
         let wanted = std::path::Path::new(path);
         let disk = report.disks.iter().find(|disk| std::path::Path::new(&disk.path) == wanted);
         let Some(disk) = disk else { return Ok(()) };
-        let (layout, names) = (self.current_layout()?, self.node.names());
+        let (layout, names) = (self.node.admin().current_layout()?, self.node.admin().names());
         if layout.members().iter().all(|member| names.get(&member.node) != Some(&disk.node)) {
             return Ok(());
         }
@@ -231,7 +231,7 @@ impl AdminBackend {
     }
 
     /// Copies the generated secrets in this node's data directory to the server's other disks.
-    pub(crate) async fn share_generated_settings(&self) -> Result<(), AdminError> {
+    pub(crate) async fn copy_generated_settings(&self) -> Result<(), AdminError> {
         let Some(supervisor) = &self.supervision.0 else { return Ok(()) };
         let directory = self.secrets.data_dir.clone();
         let read = move || GeneratedSettings::read(&directory);

@@ -2,6 +2,7 @@
 
 pub(crate) mod directory_check;
 pub(crate) mod layout_overrides;
+pub(crate) mod local_storage;
 pub(crate) mod minio_volume;
 pub(crate) mod preflight;
 pub(crate) mod provisioning;

@@ -27,9 +27,9 @@ use quorate_base::ring::LayoutVersion;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_registry::{CreateBucket, OwnerId, RegistryError, RootChange};
 
-use crate::admin::control::AdminBackend;
-use crate::admin::init::any_peer_has_layout;
 use crate::config::{HostPort, InitialResources, RootCredential};
+use crate::process::control::NodeProcess;
+use quorate_admin::backend::any_peer_has_layout;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the number of running nodes must equal `cluster.expect` before the cluster is
@@ -81,7 +81,7 @@ fn count_nodes(peers: &[PeerState], expect: usize) -> NodeCount {
     }
 }
 
-impl AdminBackend {
+impl NodeProcess {
     /// Provisions the cluster, and retries until every requested resource exists.
     pub(crate) async fn provision(self: Arc<Self>, task: ProvisioningTask) {
         let ProvisioningTask { expect, peers, resources, webhooks, ready } = task;
@@ -137,7 +137,7 @@ impl AdminBackend {
         while self.unavailable_reason().is_some() {
             clock.sleep(POLL_INTERVAL).await;
             let has_discovered = clock.monotonic().since(started) >= DISCOVERY_TIME;
-            if let Some(reason) = self.non_member_reason().filter(|_| has_discovered)
+            if let Some(reason) = self.node.admin().non_member_reason().filter(|_| has_discovered)
                 && last_logged.as_ref() != Some(&reason)
             {
                 log::info!("{reason}");

@@ -20,19 +20,16 @@ use futures_util::FutureExt;
 use prometheus::IntGauge;
 
 use quorate_admin::admin_api::DiskState;
+use quorate_admin::backend::published::{FULL_DIRECTORY, published_disk_state};
 use quorate_base::env::metrics::gauge;
 use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_store::{DiskSpace, StoreError};
 
 use super::full_disk_detector::{FullDiskDetector, Usage};
-use crate::disk_probe::report::StallReport;
 use crate::start::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The gossip key for the directory whose disk is full. The value is empty if no disk is full.
-pub(crate) const FULL_DIRECTORY: &str = "full_directory";
 
 /// Maximum length in bytes of a directory path in a gossip value.
 const DIRECTORY_BYTES_MAX: usize = 200;
@@ -66,26 +63,7 @@ fn classify(
     }
 }
 
-/// Returns the disk state that `peer` publishes. A node counts as stopped while a hang blocks all
-/// of its writes.
-pub(crate) fn published_disk_state(peer: &PeerState) -> DiskState {
-    if StallReport::of(peer).blocks_writes {
-        return DiskState::Stopped;
-    }
-    let published = peer.facts.get(facts::DISK);
-    let state =
-        DiskState::ALL.into_iter().find(|state| published.is_some_and(|t| t == state.name()));
-    state.unwrap_or_default()
-}
-
 impl Node {
-    /// Returns the error that stopped this node from accepting writes until its next restart, if
-    /// there is one.
-    pub(crate) fn stopped_disk(&self) -> Option<StoreError> {
-        let rows = self.coordinator.replica().rows().stopped();
-        rows.or_else(|| self.blobs.segments().stopped())
-    }
-
     /// Returns the worker that checks the disks periodically and publishes their state.
     pub(crate) fn disk_watcher(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, Option<DiskState>, FullDiskDetector)> =
@@ -135,8 +113,8 @@ impl Node {
         let segments = self.blobs.segments();
         segments.refresh_space();
         self.refresh_disk_state();
-        self.publish_slow_disks();
-        self.publish_offline_disks();
+        self.admin().publish_slow_disks();
+        self.admin().publish_offline_disks();
         let space_check = segments.check_room_for_rows(0);
         let space_check = space_check.and_then(|()| segments.check_headroom(0));
         let rejected = self.recently_full(detector);
@@ -153,7 +131,7 @@ impl Node {
         let spaces = [segments.metadata_space()].into_iter().chain(segments.space());
         let fullest =
             spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));
-        classify(self.stopped_disk().as_ref(), space_check, fullest)
+        classify(self.admin().stopped_disk().as_ref(), space_check, fullest)
     }
 }
 

@@ -7,31 +7,22 @@
 //! `node.capacity_is_limit` or `node.disks` is set. Otherwise the mismatch appears only in the log
 //! and in `quorate disk list`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::LazyLock;
 
 use prometheus::IntGaugeVec;
 
+use quorate_admin::backend::published::{
+    CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, REACHED, WORST_DISK,
+};
+use quorate_admin::backend::{normalized_path, worst_disk_gossip_value};
 use quorate_base::env::log;
 use quorate_base::env::metrics::gauges;
 use quorate_base::types::ByteCount;
 use quorate_store::{DiskCondition, DiskDetails, DiskDirectories};
 
-use crate::admin::health::disks::worst_disk_gossip_value;
 use crate::config::Node as NodeConfig;
 use crate::start::Node;
-
-/// The gossip key for the disk that most needs attention. The value holds the disk's condition, the
-/// number of disks with a problem, and the disk's directory.
-pub(crate) const WORST_DISK: &str = "worst_disk";
-
-/// The gossip key that is not empty if disks are offline and none of them has data left to restore.
-pub(crate) const DISKS_RESTORED: &str = "disks_restored";
-
-/// The gossip key for the capacity state. The value is [`REACHED`], [`EXCEEDS`] or empty.
-pub(crate) const CAPACITY_STATE: &str = "room";
-pub(crate) const REACHED: &str = "reached";
-pub(crate) const EXCEEDS: &str = "exceeds";
 
 static DISKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
@@ -53,11 +44,6 @@ static CAPACITY_USAGE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
          is held (bytes stored) or most (the limit).";
     gauges("quorate_capacity_bytes", help, &["kind"])
 });
-
-/// Returns the path as text, without repeated or trailing slashes.
-pub(crate) fn normalized_path(directory: &Path) -> String {
-    directory.components().collect::<PathBuf>().display().to_string()
-}
 
 /// Returns the configured disk directories. If an entry of `node.disks` is another path to the data
 /// directory, that entry is also used as the path of the data directory.

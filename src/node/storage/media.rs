@@ -6,18 +6,17 @@ use std::sync::LazyLock;
 use prometheus::IntGaugeVec;
 
 use quorate_admin::admin_api::MediumUsage;
+use quorate_admin::backend::normalized_path;
+use quorate_admin::backend::published::{MEDIA_FACT, PublishedMedia};
 use quorate_base::env::metrics::gauges;
 use quorate_base::types::{ByteCount, Medium};
 use quorate_catalog::{AutomaticClasses, ClassMedia};
-use quorate_cluster::membership::{Gossip, PeerState, facts};
+use quorate_cluster::membership::{Gossip, facts};
 use quorate_store::DiskCondition;
 
-use super::disks::{normalized_path, set};
+use super::disks::set;
 use crate::config::Config;
 use crate::start::Node;
-
-/// The gossip key of a node's [`PublishedMedia`].
-const MEDIA_FACT: &str = "media";
 
 static MEDIUM_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Space on this node's disks of each medium (fast or regular), in bytes. The kind label \
@@ -60,62 +59,6 @@ impl MediaSettings {
             gossip.publish(facts::SERVER, server.clone());
             gossip.publish(facts::DATA_DIR, data_dir.to_owned());
         }
-    }
-}
-
-/// The usage that a node gossips.
-#[derive(Debug, PartialEq)]
-pub(crate) struct PublishedMedia {
-    pub(crate) media: [MediumUsage; Medium::ALL.len()],
-    /// The size of the metadata store, in bytes.
-    pub(crate) metadata: u64,
-    /// The media that lack the space to take back their misplaced extents.
-    pub(crate) full: Vec<Medium>,
-}
-
-/// The JSON form of [`PublishedMedia`]. It has no field names, because a gossip value is limited to
-/// [`facts::VALUE_BYTES_MAX`].
-type Compact = ([[u64; 7]; Medium::ALL.len()], u64, Vec<Medium>);
-
-impl PublishedMedia {
-    /// Returns the usage of `peer`, or `None` if the peer is starting or runs an earlier release.
-    pub(crate) fn of(peer: &PeerState) -> Option<Self> {
-        Self::decode(peer.facts.get(MEDIA_FACT)?)
-    }
-
-    fn encode(&self) -> String {
-        let amounts = self.media.map(|it| {
-            [
-                it.disks,
-                it.is_counting.into(),
-                it.total.0,
-                it.free.0,
-                it.raw.0,
-                it.held.0,
-                it.misplaced.0,
-            ]
-        });
-        let compact: Compact = (amounts, self.metadata, self.full.clone());
-        serde_json::to_string(&compact).unwrap_or_default()
-    }
-
-    fn decode(text: &str) -> Option<Self> {
-        let (amounts, metadata, full): Compact = serde_json::from_str(text).ok()?;
-        let media = Medium::ALL.map(|medium| {
-            let [disks, counting, bytes @ ..] = amounts[medium as usize];
-            let [total, free, raw, held, misplaced] = bytes.map(ByteCount);
-            MediumUsage {
-                medium,
-                disks,
-                total,
-                free,
-                raw,
-                held,
-                misplaced,
-                is_counting: counting > 0,
-            }
-        });
-        Some(Self { media, metadata, full })
     }
 }
 
@@ -165,35 +108,5 @@ impl Node {
         self.membership
             .gossip()
             .publish(MEDIA_FACT, PublishedMedia { media, metadata, full }.encode());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{ByteCount, Medium, MediumUsage, PublishedMedia};
-
-    #[test]
-    fn the_usage_of_a_node_with_petabytes_fits_into_a_gossip_value() {
-        let [total, free, raw, held, misplaced] =
-            [50, 40, 30, 20, 10].map(|it| ByteCount(it << 50));
-        let usage = |medium| MediumUsage {
-            medium,
-            disks: 999,
-            total,
-            free,
-            raw,
-            held,
-            misplaced,
-            is_counting: true,
-        };
-        let published = PublishedMedia {
-            media: Medium::ALL.map(usage),
-            metadata: 1 << 50,
-            full: Medium::ALL.into(),
-        };
-
-        let text = published.encode();
-        assert!(text.len() <= quorate_cluster::membership::facts::VALUE_BYTES_MAX, "{text}");
-        assert_eq!(PublishedMedia::decode(&text), Some(published));
     }
 }

@@ -13,17 +13,13 @@ use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 use tokio::sync::Notify;
 
-use crate::admin::health::codes::HealthCode;
-use crate::admin::status::name_of;
-use quorate_admin::admin_api::{Finding, HealthLevel};
+use quorate_admin::backend::published::VAULT_FAULT;
+use quorate_admin::backend::vault::{KINDS, kind_of};
 use quorate_base::env::{Clock, Monotonic, log, metrics};
 use quorate_catalog::{KmsError, vault_key_version};
-use quorate_cluster::membership::{Gossip, Liveness, PeerState};
+use quorate_cluster::membership::Gossip;
 use quorate_registry::KeyName;
 
-/// The gossip key for the node's worst fault. The value is `LEVEL KIND MESSAGE`, or empty if there
-/// is no fault.
-const GOSSIP_KEY: &str = "vault";
 /// Maximum length in bytes of the message in the gossip value.
 const MESSAGE_BYTES_MAX: usize = 200;
 /// Maximum number of per-operation faults that are tracked. The bound is necessary because clients
@@ -36,44 +32,6 @@ const READ_FAULT_LIFETIME: Duration = Duration::from_secs(3_600);
 /// have misspelled a key name.
 const FAULT_LIFETIME: Duration = Duration::from_secs(600);
 
-/// A kind of fault, with its health code and its remedy.
-struct FaultKind {
-    /// The metric label and the name in gossip.
-    label: &'static str,
-    code: HealthCode,
-    remedy: &'static str,
-}
-
-const UNREACHABLE: FaultKind = FaultKind {
-    label: "unreachable",
-    code: HealthCode::VaultUnreachable,
-    remedy: "start Vault, or correct vault.url and vault.ca_file",
-};
-const SEALED: FaultKind = FaultKind {
-    label: "sealed",
-    code: HealthCode::VaultSealed,
-    remedy: "unseal Vault: vault operator unseal",
-};
-const TOKEN_REJECTED: FaultKind = FaultKind {
-    label: "token_rejected",
-    code: HealthCode::VaultTokenRejected,
-    remedy: "write a valid token to vault.token_file, which needs no restart; or change vault.token and restart",
-};
-const PERMISSION_DENIED: FaultKind = FaultKind {
-    label: "permission_denied",
-    code: HealthCode::VaultPermissionDenied,
-    remedy: "grant the token the policy from docs/guides/encryption.md (vault policy write), and \
-             check vault.mount",
-};
-const KEY_UNUSABLE: FaultKind = FaultKind {
-    label: "key_unusable",
-    code: HealthCode::VaultKeyUnusable,
-    remedy: "check vault.mount; restore the key in Vault, or lower its min_decryption_version and run: quorate \
-             encryption rewrap",
-};
-const KINDS: [FaultKind; 5] =
-    [UNREACHABLE, SEALED, TOKEN_REJECTED, PERMISSION_DENIED, KEY_UNUSABLE];
-
 static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
         "quorate_vault_fault",
@@ -82,16 +40,6 @@ static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["kind"],
     )
 });
-
-const fn kind_of(error: &KmsError) -> FaultKind {
-    match error {
-        KmsError::Unavailable(_) => UNREACHABLE,
-        KmsError::Sealed => SEALED,
-        KmsError::TokenRejected => TOKEN_REJECTED,
-        KmsError::PermissionDenied { .. } => PERMISSION_DENIED,
-        KmsError::NoSuchKey | KmsError::KeyUnusable(_) => KEY_UNUSABLE,
-    }
-}
 
 /// Returns the `outcome` label of a failed request.
 pub(super) const fn outcome_label(error: &KmsError) -> &'static str {
@@ -202,7 +150,7 @@ impl State {
             .insert(description, Fault { operation, error: error.clone(), expires, retried });
     }
 
-    /// Formats the worst fault as the gossip value for [`GOSSIP_KEY`]. A fault is critical if stored
+    /// Formats the worst fault as the gossip value for [`VAULT_FAULT`]. A fault is critical if stored
     /// objects cannot be read.
     fn gossip_value(&self) -> String {
         let worst = self.faults.iter().max_by_key(|(_, fault)| fault.operation.is_read());
@@ -225,8 +173,8 @@ impl State {
 }
 
 fn log(operation: &str, error: &KmsError) {
-    let FaultKind { code, remedy, .. } = kind_of(error);
-    log::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
+    let kind = kind_of(error);
+    log::error!(code = kind.code_name(), operation, %error, remedy = kind.remedy, "a Vault request failed");
 }
 
 /// The tracker that records and publishes this node's Vault faults.
@@ -258,7 +206,7 @@ impl VaultHealth {
             if state.published.is_empty() {
                 self.fault_began.notify_one();
             }
-            self.gossip.publish(GOSSIP_KEY, gossip_value.clone());
+            self.gossip.publish(VAULT_FAULT, gossip_value.clone());
             state.published = gossip_value;
         }
     }
@@ -280,27 +228,6 @@ impl VaultHealth {
         fault.retried = self.clock.monotonic();
         Some(fault.operation.clone())
     }
-}
-
-/// Returns one finding for each kind of fault that the nodes report, with the message of the most
-/// severe report.
-pub(crate) fn findings(peers: &[PeerState]) -> Vec<Finding> {
-    let finding = |kind: FaultKind| {
-        let report_of = |peer: &PeerState| {
-            let (level, rest) = peer.facts.get(GOSSIP_KEY)?.split_once(' ')?;
-            let message = rest.strip_prefix(kind.label)?.trim_start().to_owned();
-            Some((level == "critical", message, name_of(peer)))
-        };
-        let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
-        let reports: Vec<_> = up.filter_map(report_of).collect();
-        let (is_critical, message, _) = reports.iter().max()?;
-        let mut nodes: Vec<&str> = reports.iter().map(|(_, _, node)| node.as_str()).collect();
-        nodes.sort_unstable();
-        let summary = format!("{message} (reported by {})", nodes.join(", "));
-        let level = if *is_critical { HealthLevel::Critical } else { HealthLevel::Warn };
-        Some(kind.code.conditional_finding(level, summary, kind.remedy))
-    };
-    KINDS.into_iter().filter_map(finding).collect()
 }
 
 #[cfg(test)]

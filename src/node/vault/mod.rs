@@ -6,4 +6,3 @@ mod token;
 
 pub(super) use client::VaultClient;
 pub use client::VaultServer;
-pub(super) use health::findings;

@@ -1,0 +1,533 @@
+//! The implementation of `ClusterControl`, through which the admin API operates a running node.
+//!
+//! Bucket and credential commands are implemented here. The other commands are delegated to the
+//! sibling modules.
+
+use std::sync::Arc;
+
+use quorate_macros::boxed;
+use quorate_sync::sites::{Placements, Sites};
+
+use super::local_node::{LocalNode, ProcessControl};
+use crate::admin_api::{
+    AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
+    CreateKeyRequest, DiskChange, DisksOverview, DisksReport, EncryptionChange, EncryptionReport,
+    ErrorKind, GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
+    IamImportRequest, InitReport, InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport,
+    LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, PartitionsReport, RepairReport,
+    RepairRequest, Replica, ReplicaContent, RetireReport, RetireRequest, RewrapReport,
+    RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+};
+use crate::admin_api::{BucketRedundancy, PartitionMap, RateLimitControl};
+use crate::admin_api::{LossAction, Losses, ObjectList, ObjectListQuery};
+use crate::admin_api::{MaintenanceRequest, SecretChange, SecretReport};
+use quorate_base::env::UnixMillis;
+use quorate_base::ring::PartitionCount;
+use quorate_base::types::{Key, NodeId, Zone};
+use quorate_catalog::ReplicaContents;
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::Level;
+use quorate_registry::Registry;
+use quorate_registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
+use quorate_registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId};
+use quorate_sync::bucket_replication::Replicator;
+use quorate_topology::{
+    HealingReport, LayoutInfo, PlanPreview, PlanReport, StageRequest, Transfers,
+};
+
+use super::history::format_timestamp;
+use super::owners::with_secret;
+use super::stop_check::StopCache;
+use super::storage::RedundancyRisk;
+use super::traffic::TrafficHistory;
+
+/// The admin API's handle to a running node.
+pub struct AdminBackend {
+    /// The node.
+    pub node: Arc<dyn LocalNode>,
+    /// The process that runs the node.
+    pub process: Arc<dyn ProcessControl>,
+    /// The handle on the sites.
+    pub sites: Sites,
+    /// The data plane of sites.
+    pub placements: Arc<Placements>,
+    /// The number of partitions of a new cluster.
+    pub partitions: PartitionCount,
+    /// The consistency level of a new bucket.
+    pub default_level: Level,
+    /// Number of other nodes listed in `cluster.peers`.
+    pub other_peer_count: usize,
+    /// The value of `node.accept_no_redundancy`.
+    pub redundancy_risk: RedundancyRisk,
+    /// The recent client traffic.
+    pub traffic: TrafficHistory,
+    /// The last result of the check whether this node may stop.
+    pub stop_cache: StopCache,
+}
+
+impl AdminBackend {
+    pub(super) fn bucket_record(&self, name: &str) -> Result<Arc<BucketRecord>, AdminError> {
+        self.node.registry.bucket(name).ok_or_else(|| {
+            AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"))
+                .next("quorate bucket list")
+        })
+    }
+
+    pub(super) fn grants(&self, bucket: &BucketRecord) -> Vec<GrantInfo> {
+        let grants = bucket.settings.grants.iter();
+        grants
+            .map(|(owner, rights)| {
+                let credential = self.node.registry.credential_of(owner);
+                GrantInfo {
+                    bucket: bucket.name.to_string(),
+                    access_key_id: credential.as_ref().map(|it| it.access_key_id.clone()),
+                    name: credential.as_ref().map(|it| it.name.clone()),
+                    owner_id: owner.0.clone(),
+                    rights: rights.list(),
+                }
+            })
+            .collect()
+    }
+
+    pub(super) fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
+        let nodes = self.node.membership.holder().current().map_or(0, |l| l.slots());
+        let replicas = usize::from(bucket.n).min(nodes.max(1));
+        BucketInfo {
+            name: bucket.name.to_string(),
+            id: bucket.id,
+            owner_id: bucket.owner.0.clone(),
+            created_unix_ms: bucket.created.0,
+            level: bucket.level,
+            kv: bucket.settings.kv,
+            epoch: bucket.epoch,
+            n: bucket.n,
+            r: saturating_u8(bucket.level.reads(replicas)),
+            w: saturating_u8(bucket.level.writes(replicas)),
+            label: super::levels::describe_guarantee(bucket, replicas),
+            survives: saturating_u8(bucket.level.writes(replicas).saturating_sub(1)),
+            write_acks: saturating_u8(bucket.level.writes(replicas)),
+            index_shards: bucket.index_shards,
+            class: bucket.settings.class,
+            kept_as: match self.node.catalog.code_of(bucket.settings.class, bucket) {
+                Ok(code) => code.map_or_else(|| "copies".to_owned(), |code| code.to_string()),
+                Err(error) => error.to_string(),
+            },
+            quota: bucket.settings.quota,
+            holds: None,
+            open_uploads: None,
+            to_reencode: None,
+            packing: None,
+            grants: self.grants(bucket),
+            public: bucket.settings.is_open(),
+        }
+    }
+
+    fn credential(&self, access_key_id: &str) -> Result<Arc<Credential>, AdminError> {
+        self.node.check_secret()?;
+        self.node.registry.credential(access_key_id).ok_or_else(|| {
+            let message = format!("access key '{access_key_id}' does not exist");
+            AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
+        })
+    }
+
+    fn replica(&self, node: NodeId, role: Role, contents: &ReplicaContents) -> Replica {
+        let peers = self.node.membership.gossip().peers();
+        let peer = peers.iter().find(|peer| peer.node == node);
+        let name = self.node.coordinator.peers().name_of(node);
+        let layout = self.node.membership.holder().current();
+        let zone = layout
+            .and_then(|layout| layout.member(node).map(|member| member.zone.clone()))
+            .unwrap_or_else(|| Zone::new("?"));
+        let (holding, timestamp) = match contents {
+            ReplicaContents::Object(timestamp) => (ReplicaContent::Object, Some(timestamp)),
+            ReplicaContents::Deleted(timestamp) => (ReplicaContent::Deleted, Some(timestamp)),
+            ReplicaContents::Nothing => (ReplicaContent::Nothing, None),
+            ReplicaContents::Unknown(_) => (ReplicaContent::Unknown, None),
+        };
+        Replica {
+            name,
+            node_id: node,
+            zone,
+            role,
+            liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
+            holding,
+            stamp: timestamp.map(format_timestamp),
+        }
+    }
+}
+
+fn saturating_u8(count: usize) -> u8 {
+    u8::try_from(count).unwrap_or(u8::MAX)
+}
+
+#[boxed]
+impl ClusterControl for AdminBackend {
+    async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError> {
+        self.init_cluster(request).await
+    }
+
+    async fn status(&self) -> Result<ClusterStatus, AdminError> {
+        Ok(self.node.status(self.default_level).await)
+    }
+
+    fn unready(&self) -> Option<String> {
+        self.process.unready_reason()
+    }
+
+    async fn ring(&self) -> Result<RingReport, AdminError> {
+        self.node.current_layout().map(|layout| self.node.ring_report(&layout))
+    }
+
+    async fn partitions(&self) -> Result<PartitionsReport, AdminError> {
+        Ok(self.partition_map().await?.ring)
+    }
+
+    async fn partition_map(&self) -> Result<PartitionMap, AdminError> {
+        Ok(self.node.partition_map(&*self.node.current_layout()?).await)
+    }
+
+    async fn stage_doubling(&self) -> Result<LayoutInfo, AdminError> {
+        self.node.current_layout()?;
+        self.node.topology.stage_doubling().await.map_err(|error| self.topology_error(error))
+    }
+
+    fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
+        self.node.bucket_redundancy(name)
+    }
+
+    fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
+        Some(self)
+    }
+
+    fn importer(&self) -> Option<Arc<quorate_sync::bucket_import::Importer>> {
+        self.node.importer().cloned()
+    }
+
+    fn replicator(&self) -> Option<&Arc<Replicator>> {
+        self.node.replicator()
+    }
+
+    fn targets(&self) -> Option<&dyn crate::admin_api::TargetControl> {
+        Some(self)
+    }
+
+    fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
+        self.node.registry.bucket(name)?.settings.logging.clone()
+    }
+
+    fn bucket_website(&self, name: &str) -> Option<Website> {
+        self.node.registry.bucket(name)?.settings.website.clone()
+    }
+
+    fn traffic(&self) -> TrafficReport {
+        self.traffic.report()
+    }
+
+    async fn layout(&self) -> Result<LayoutInfo, AdminError> {
+        Ok(self.node.topology.info(&*self.node.current_layout()?))
+    }
+
+    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutInfo, AdminError> {
+        self.change_members(change).await
+    }
+
+    async fn plan(&self, extra_changes: StageRequest) -> Result<PlanReport, AdminError> {
+        Ok(self.preview_members(Some(extra_changes)).await?.report)
+    }
+
+    async fn preview_plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
+        self.preview_members(more).await
+    }
+
+    async fn transfers(&self) -> Result<Transfers, AdminError> {
+        let mut transfers = self.node.topology.transfers(&*self.node.current_layout()?).await;
+        self.withhold_power_off_advice(&mut transfers).await;
+        Ok(transfers)
+    }
+
+    async fn hints(&self) -> Result<HintsReport, AdminError> {
+        Ok(self.node.hints_report().await)
+    }
+
+    async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError> {
+        self.node.change_disks(change).await
+    }
+
+    fn describe_disks(&self, report: DisksReport) -> DisksOverview {
+        self.node.describe_disks(report)
+    }
+
+    async fn nodes(
+        &self,
+        change: Option<(&str, MaintenanceRequest)>,
+    ) -> Result<HealingReport, AdminError> {
+        self.list_members(change).await
+    }
+
+    fn approve_rebuild(&self, name: &str) -> Result<crate::admin_api::RebuildApproval, AdminError> {
+        self.record_rebuild_approval(name)
+    }
+
+    fn workers(&self) -> WorkersReport {
+        self.node.workers_report()
+    }
+
+    async fn locate(&self, query: LocateQuery) -> Result<Location, AdminError> {
+        let bucket = self.bucket_record(&query.bucket)?;
+        let key = Key::new(query.key.clone().into_bytes())
+            .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
+        let location = self
+            .node
+            .catalog
+            .locate(&bucket, &key)
+            .await
+            .map_err(|error| self.catalog_error(error))?;
+        let replicas = location
+            .owners
+            .iter()
+            .map(|(node, contents)| self.replica(*node, Role::Owner, contents));
+        let not_queried = ReplicaContents::Unknown("fallback nodes are not queried".into());
+        let fallbacks =
+            location.fallbacks.iter().map(|node| self.replica(*node, Role::Fallback, &not_queried));
+        Ok(Location {
+            bucket: query.bucket,
+            key: query.key,
+            token: format!("{:032x}", location.token.0),
+            partition: location.partition.as_u32(),
+            layout_version: location.layout_version,
+            replicas: replicas.chain(fallbacks).collect(),
+        })
+    }
+
+    async fn repair(&self, request: Option<RepairRequest>) -> Result<RepairReport, AdminError> {
+        self.node.repair_report(request).await
+    }
+
+    async fn create_bucket(&self, request: CreateBucketRequest) -> Result<BucketInfo, AdminError> {
+        let name: BucketName =
+            request.name.parse().map_err(|error: quorate_registry::InvalidBucketName| {
+                AdminError::new(ErrorKind::Invalid, error.to_string())
+            })?;
+        let owner = match &request.owner {
+            Some(access_key_id) => self.credential(access_key_id)?.owner.clone(),
+            None => OwnerId(OPERATOR_OWNER_ID.to_owned()),
+        };
+        let level = request.level.unwrap_or(self.default_level);
+        let placement = self.placements.initial_placement(None);
+        let settings = BucketSettings { kv: request.kv, placement, ..BucketSettings::default() };
+        let creation = CreateBucket {
+            n: request.n,
+            settings: Arc::new(settings),
+            ..CreateBucket::new(name, owner, level)
+        };
+        let created = self.node.registry.create_bucket(creation).await;
+        created.map(|bucket| self.bucket_info(&bucket)).map_err(|error| self.registry_error(error))
+    }
+
+    async fn buckets(&self) -> Result<Vec<BucketInfo>, AdminError> {
+        let buckets = self.node.registry.buckets();
+        Ok(buckets.iter().map(|bucket| self.bucket_info(bucket)).collect())
+    }
+
+    async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
+        let bucket = self.bucket_record(name)?;
+        let usage = self.node.catalog.usage_of(&bucket).await;
+        let (current_usage, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
+        let to_reencode = Some(self.node.catalog.reencoding_left(&bucket).await);
+        Ok(BucketInfo {
+            holds: current_usage,
+            open_uploads,
+            to_reencode,
+            packing: Some(self.node.catalog.packing_status(&bucket).await),
+            ..self.bucket_info(&bucket)
+        })
+    }
+
+    async fn set_bucket(
+        &self,
+        name: &str,
+        request: SetBucketRequest,
+    ) -> Result<BucketInfo, AdminError> {
+        let mut bucket = self.bucket_record(name)?;
+        let registry = &self.node.registry;
+        if let Some(class) = request.class {
+            self.node.catalog.code_of(class, &bucket).map_err(|error| self.catalog_error(error))?;
+            let changed = registry.change_settings(&bucket, SettingsChange::Class(class)).await;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
+        }
+        if request.max_bytes.is_some() || request.max_objects.is_some() {
+            let changed = self.change_bucket_quota(&bucket, &request).await;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
+        }
+        if let Some(level) = request.level {
+            let changed = registry.set_level(&bucket, level).await;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
+        }
+        Ok(self.bucket_info(&bucket))
+    }
+
+    async fn change_grant(
+        &self,
+        name: &str,
+        request: GrantRequest,
+    ) -> Result<BucketInfo, AdminError> {
+        let mut bucket = self.bucket_record(name)?;
+        let owner = self.credential(&request.access_key_id)?.owner.clone();
+        let grant: Rights = request.grant.into_iter().collect();
+        let revoke: Rights = request.revoke.into_iter().collect();
+        let changes = [
+            (grant, SettingsChange::Grant(owner.clone(), grant)),
+            (revoke, SettingsChange::Revoke(owner, revoke)),
+        ];
+        for (rights, change) in changes {
+            if !rights.is_empty() {
+                let changed = self.node.registry.change_settings(&bucket, change).await;
+                bucket = changed.map_err(|error| self.registry_error(error))?;
+            }
+        }
+        Ok(self.bucket_info(&bucket))
+    }
+
+    async fn history(&self, query: HistoryQuery) -> Result<HistoryReport, AdminError> {
+        let bucket = self.bucket_record(&query.bucket)?;
+        let key = Key::new(query.key.clone().into_bytes())
+            .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
+        let history = self
+            .node
+            .catalog
+            .history(&bucket, &key)
+            .await
+            .map_err(|error| self.catalog_error(error))?;
+        Ok(self.history_report(query, history))
+    }
+
+    async fn bytes(&self, query: HistoryQuery) -> Result<BytesReport, AdminError> {
+        let bucket = self.bucket_record(&query.bucket)?;
+        let key = Key::new(query.key.clone().into_bytes())
+            .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
+        let placement = self.node.catalog.body_placement(&bucket, &key).await;
+        Ok(self.bytes_report(query, placement.map_err(|error| self.catalog_error(error))?))
+    }
+
+    async fn objects_at_risk(&self, query: ObjectListQuery) -> Result<ObjectList, AdminError> {
+        self.list_objects_at_risk(query).await
+    }
+
+    async fn all_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
+        self.handle_losses(action).await
+    }
+
+    async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {
+        let bucket = self.bucket_record(name)?;
+        self.node.catalog.kv().delete_bucket(&bucket).await.map_err(|(error, reason)| {
+            reason.map_or_else(
+                || self.registry_error(error),
+                |it| AdminError::new(ErrorKind::Conflict, it),
+            )
+        })
+    }
+
+    async fn bucket_values(&self, name: &str) -> Option<quorate_registry::settings::StorageAmount> {
+        Some(self.node.catalog.value_usage_of(&self.node.registry.bucket(name)?).await)
+    }
+
+    async fn encryption(
+        &self,
+        change: Option<EncryptionChange>,
+    ) -> Result<EncryptionReport, AdminError> {
+        if change.is_none() {
+            self.node.check_secret()?;
+        }
+        self.change_encryption(change).await
+    }
+
+    async fn secret(&self, change: Option<SecretChange>) -> Result<SecretReport, AdminError> {
+        self.change_secret(change).await
+    }
+
+    async fn rewrap(&self, request: RewrapRequest) -> Result<RewrapReport, AdminError> {
+        self.rewrap_keys(request).await
+    }
+
+    async fn key_usage(&self, query: KeyUsageQuery) -> Result<KeyUsageReport, AdminError> {
+        self.count_key_usage(query).await
+    }
+
+    async fn retire(&self, request: RetireRequest) -> Result<RetireReport, AdminError> {
+        self.retire_generation(request).await
+    }
+
+    fn placements(&self) -> Option<&Arc<Placements>> {
+        Some(&self.placements)
+    }
+
+    fn sites(&self) -> Option<Sites> {
+        Some(self.sites.clone())
+    }
+
+    fn s3_endpoints(&self) -> Vec<String> {
+        self.node.s3_endpoints()
+    }
+
+    fn cipher_of_secret(&self, cluster_secret: &str) -> Option<quorate_registry::SecretBox> {
+        super::sites::cipher_of_secret(cluster_secret)
+    }
+
+    fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
+        self.node.check_secret()?;
+        Ok((self.node.registry.clone(), self.node.clock.wall()))
+    }
+
+    async fn import_iam(&self, request: IamImportRequest) -> Result<IamImportReport, AdminError> {
+        super::iam_import::run(self, request).await
+    }
+
+    async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError> {
+        let given = match (request.access_key_id, request.secret_access_key) {
+            (Some(id), Some(secret)) => Some((id, secret)),
+            (None, None) => None,
+            _ => {
+                let message =
+                    "specify both the access key id and the secret access key, or neither";
+                return Err(AdminError::new(ErrorKind::Invalid, message));
+            }
+        };
+        let created = self.node.registry.create_credential(&request.name, given).await;
+        let credential = created.map_err(|error| self.registry_error(error))?;
+        Ok(with_secret(&credential))
+    }
+
+    async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
+        let rotated = self.node.registry.rotate_secret(&*self.credential(access_key_id)?).await;
+        let credential = rotated.map_err(|error| self.registry_error(error))?;
+        Ok(with_secret(&credential))
+    }
+
+    async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
+        self.node.check_secret()?;
+        let (credentials, owner_resources) =
+            (self.node.registry.credentials(), self.owner_resources());
+        Ok(credentials.iter().map(|credential| owner_resources.key_info(credential)).collect())
+    }
+
+    async fn key(&self, access_key_id: &str) -> Result<KeyInfo, AdminError> {
+        self.credential(access_key_id)
+            .map(|credential| self.owner_resources().key_info(&credential))
+    }
+
+    async fn set_key(
+        &self,
+        access_key_id: &str,
+        request: SetKeyRequest,
+    ) -> Result<KeyInfo, AdminError> {
+        let credential = self.credential(access_key_id)?;
+        let changed = self.change_account_quota(&credential, &request).await;
+        changed.map_err(|error| self.registry_error(error))?;
+        self.key(access_key_id).await
+    }
+
+    async fn delete_key(&self, access_key_id: &str) -> Result<(), AdminError> {
+        let deleted = self.node.registry.delete_credential(access_key_id).await;
+        deleted.map_err(|error| self.registry_error(error))
+    }
+}

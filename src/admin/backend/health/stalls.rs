@@ -1,0 +1,41 @@
+//! Health findings about disks that are hung or whose fsyncs are slow.
+
+use crate::admin_api::Finding;
+use crate::backend::published::{AffectedDisks, HUNG_AFTER, SLOW_PROBE, StallReport};
+use crate::backend::status::name_of;
+use quorate_cluster::membership::{Liveness, PeerState};
+
+use super::codes::HealthCode;
+
+/// The next step for a hung or slow disk.
+pub(super) const NEXT_STEP: &str =
+    "check the kernel log, and the disk's load, connection and SMART data";
+
+/// Returns the findings about the nodes that are up.
+pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+    let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
+    up.flat_map(findings_of).flatten().collect()
+}
+
+fn findings_of(peer: &PeerState) -> [Option<Finding>; 2] {
+    let (report, name) = (StallReport::of(peer), name_of(peer));
+    let next = || format!("on node {name}: {NEXT_STEP}");
+    let describe = |AffectedDisks { directory, count }| match count {
+        0 | 1 => format!("the disk of {directory} on node {name}"),
+        _ => format!("the disk of {directory} on node {name} (one of {count} such directories)"),
+    };
+    let effect = match report.blocks_writes {
+        true => "the node cannot store writes",
+        false => "the node writes to its other disks",
+    };
+    let hung = report.hung.map(describe).map(|disk| {
+        let seconds = HUNG_AFTER.as_secs();
+        let summary = format!("{disk} has not responded for at least {seconds} s; {effect}");
+        HealthCode::DiskHung.finding(summary, next())
+    });
+    let slow = report.slow.map(describe).map(|disk| {
+        let summary = format!("{disk} takes at least {} ms for each fsync", SLOW_PROBE.as_millis());
+        HealthCode::DiskSyncSlow.finding(summary, next())
+    });
+    [hung, slow]
+}

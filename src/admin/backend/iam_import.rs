@@ -1,0 +1,118 @@
+//! The backend of `quorate import-iam`, which applies the same changes as `mc admin` in one
+//! compare-and-swap.
+
+use crate::admin_api::{
+    AdminError, ClusterControl, ErrorKind, IamImportReport, IamImportRequest, ImportedGroup,
+    ImportedKey, ImportedKind, ImportedUser, RejectedEntity,
+};
+use crate::minio_admin::changes::{self, Status};
+use crate::minio_admin::{ApiError, parse_policy};
+use quorate_base::env::UnixMillis;
+use quorate_registry::identities::limits::ACCOUNT_BYTES_MAX;
+use quorate_registry::identities::{AccountEdit, IamError, IdentityKind, NewAccessKey, Secret};
+
+use super::control::AdminBackend;
+
+/// Maximum number of entities in one import. An entity needs more than 100 bytes of an account.
+const ENTITIES_MAX: usize = ACCOUNT_BYTES_MAX / 100;
+
+/// Stores all entities of `request`, or stores nothing and reports those that are invalid.
+pub(super) async fn run(
+    backend: &AdminBackend,
+    request: IamImportRequest,
+) -> Result<IamImportReport, AdminError> {
+    let (registry, _) = backend.identity_registry()?;
+    let owner = registry.account_by_number(&request.account).ok_or_else(|| {
+        let message = format!("account '{}' does not exist", request.account);
+        AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
+    })?;
+    let IamImportRequest { policies, groups, users, access_keys, .. } = &request;
+    if policies.len() + groups.len() + users.len() + access_keys.len() > ENTITIES_MAX {
+        let message = format!("cannot import more than {ENTITIES_MAX} entities into one account");
+        return Err(AdminError::new(ErrorKind::Invalid, message));
+    }
+    let mut discarded = None;
+    let changed = Box::pin(registry.change_account(&owner, |edit| {
+        let rejected = apply(edit, &request);
+        if rejected.is_empty() && !request.dry_run {
+            discarded = None;
+            return Ok(());
+        }
+        discarded = Some(rejected);
+        Err(IamError::ValidationError("the import was discarded".to_owned()))
+    }))
+    .await;
+    match (changed, discarded) {
+        (_, Some(rejected)) => Ok(IamImportReport { rejected }),
+        (Ok(()), None) => Ok(IamImportReport { rejected: Vec::new() }),
+        (Err(IamError::Registry(error)), None) => Err(backend.registry_error(error)),
+        (Err(error), None) => Err(AdminError::new(ErrorKind::Conflict, error.to_string())),
+    }
+}
+
+/// Applies every entity, and returns those that failed. The edit is incomplete after a failure.
+fn apply(edit: &mut AccountEdit<'_>, request: &IamImportRequest) -> Vec<RejectedEntity> {
+    let mut rejected = Vec::new();
+    let mut check = |kind: ImportedKind, name: &str, result: Result<(), ApiError>| {
+        if let Err(error) = result {
+            rejected.push(RejectedEntity {
+                kind,
+                name: name.to_owned(),
+                reason: error.to_string(),
+            });
+        }
+    };
+    for policy in &request.policies {
+        let result = parse_policy(&policy.document)
+            .and_then(|document| changes::put_policy(edit, &policy.name, document));
+        check(ImportedKind::Policy, &policy.name, result);
+    }
+    for group in &request.groups {
+        check(ImportedKind::Group, &group.name, apply_group(edit, group));
+    }
+    for user in &request.users {
+        check(ImportedKind::User, &user.name, apply_user(edit, user));
+    }
+    for key in &request.access_keys {
+        check(ImportedKind::AccessKey, &key.access_key_id, apply_key(edit, key));
+    }
+    rejected
+}
+
+fn apply_group(edit: &mut AccountEdit<'_>, group: &ImportedGroup) -> Result<(), ApiError> {
+    let (kind, name) = (IdentityKind::Group, group.name.as_str());
+    let status = if group.enabled { Status::Enabled } else { Status::Disabled };
+    changes::ensure(edit, kind, name)?;
+    changes::set_status(edit, kind, name, status)?;
+    group.policies.iter().try_for_each(|policy| changes::attach(edit, kind, name, policy))
+}
+
+fn apply_user(edit: &mut AccountEdit<'_>, user: &ImportedUser) -> Result<(), ApiError> {
+    let (kind, name) = (IdentityKind::User, user.name.as_str());
+    let status = if user.enabled { Status::Enabled } else { Status::Disabled };
+    changes::put_user(edit, name, &user.secret_access_key)?;
+    changes::set_status(edit, kind, name, status)?;
+    for group in &user.groups {
+        edit.add_member(group, name)?;
+    }
+    user.policies.iter().try_for_each(|policy| changes::attach(edit, kind, name, policy))
+}
+
+fn apply_key(edit: &mut AccountEdit<'_>, key: &ImportedKey) -> Result<(), ApiError> {
+    let user = key.user.as_deref().map(str::to_ascii_lowercase);
+    // A repeated import replaces the key. `create_service_key` rejects the key of another holder.
+    if edit.key(&key.access_key_id).is_ok_and(|existing| existing.user == user) {
+        edit.delete_key(&key.access_key_id)?;
+    }
+    let new = NewAccessKey {
+        user,
+        id: Some(key.access_key_id.clone()),
+        secret: Some(Secret(key.secret_access_key.clone())),
+        expires: key.expires_unix_ms.map(UnixMillis),
+        policy: key.policy.as_deref().map(parse_policy).transpose()?,
+        name: key.name.clone(),
+        description: key.description.clone(),
+    };
+    let status = if key.enabled { Status::Enabled } else { Status::Disabled };
+    changes::create_service_key(edit, new, status).map(drop)
+}
