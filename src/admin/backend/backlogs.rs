@@ -4,12 +4,13 @@ use std::sync::LazyLock;
 
 use prometheus::{IntGauge, IntGaugeVec};
 
-use crate::admin_api::{BacklogInfo, BacklogsReport, Finding};
+use crate::admin_api::{BacklogInfo, BacklogsReport};
 use crate::backend::LocalNode;
 use quorate_base::env::metrics::{gauge, gauges};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 
 use super::health::codes::HealthCode;
+use super::health::diagnosis::Diagnosis;
 use super::status::name_of;
 use super::workers::millis;
 
@@ -74,7 +75,7 @@ impl dyn LocalNode {
 }
 
 /// Returns one finding for all live nodes that have a growing backlog.
-pub(super) fn finding(peers: &[PeerState]) -> Option<Finding> {
+pub(super) fn finding(peers: &[PeerState]) -> Option<Diagnosis> {
     let mut behind = peers.iter().filter(|it| it.liveness == Liveness::Up).filter_map(|peer| {
         Some((peer, peer.facts.get(facts::GROWING_BACKLOGS).filter(|it| !it.is_empty())?))
     });
@@ -84,7 +85,8 @@ pub(super) fn finding(peers: &[PeerState]) -> Option<Finding> {
         count => format!(" and on {count} more"),
     };
     let name = name_of(peer);
-    Some(HealthCode::BacklogGrowing.finding(
+    Some(HealthCode::BacklogGrowing.diagnosis(
+        &name,
         format!("overdue background work keeps growing on node {name} ({backlogs}){others}"),
         format!("resolve the other findings first, then run 'quorate workers' on {name}"),
     ))

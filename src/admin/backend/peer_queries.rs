@@ -126,9 +126,7 @@ impl AdminBackend {
         let call =
             call_large(&**coordinator.transport(), clock, (node, QUERY_SERVICE), request, deadline);
         call.await.map_err(|error| match error {
-            PeerError::Refused { reason, .. } if reason.contains("unknown service") => {
-                "the node runs an earlier release".to_owned()
-            }
+            error if error.is_unknown_service() => "the node runs an earlier release".to_owned(),
             error => error.to_string(),
         })
     }

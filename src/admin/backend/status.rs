@@ -19,6 +19,7 @@ use quorate_topology::is_removed;
 use super::health::advice::{FailureState, protect_last_replicas, stalled_plan};
 use super::health::availability::QuorumAvailability;
 use super::health::codes::HealthCode;
+use super::health::diagnosis::{Diagnosis, general};
 use super::health::repair::RepairHealth;
 use super::health::{healing, node_checks, servers};
 use super::init::{any_peer_has_layout, no_layout_finding, removed_finding};
@@ -134,13 +135,14 @@ impl dyn LocalNode {
         let without_quorum =
             availability.as_ref().map(|availability| availability.named(&name)).unwrap_or_default();
         match &availability {
-            None => {
-                findings.insert(0, no_layout_finding(machine_name(&servers, &self.name), &peers))
-            }
-            Some(availability) => findings.extend(availability.findings(&without_quorum)),
+            None => findings
+                .insert(0, no_layout_finding(machine_name(&servers, &self.name), &peers).into()),
+            Some(availability) => findings.extend(general(availability.findings(&without_quorum))),
         }
         let local_node = self.coordinator.context().node;
-        findings.extend(layout.as_deref().and_then(|layout| removed_finding(layout, local_node)));
+        findings.extend(general(
+            layout.as_deref().and_then(|layout| removed_finding(layout, local_node)),
+        ));
         let members = layout.as_deref().map(|layout| self.topology.healing_report(layout).members);
         let members = members.unwrap_or_default();
         findings.extend(members.iter().filter_map(healing::finding));
@@ -148,20 +150,17 @@ impl dyn LocalNode {
         let failure_state = FailureState::of(&nodes, layout.as_deref())
             .with_healing(&members)
             .with_servers(&servers);
-        findings.extend(
+        findings.extend(general(
             failure_state.findings(&|node| self.holds_last_replica(layout.as_deref(), node)),
-        );
-        findings.extend(layout.iter().flat_map(|layout| self.range_findings(layout)));
+        ));
+        findings.extend(general(layout.iter().flat_map(|layout| self.range_findings(layout))));
         let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
-        findings.extend(self.import_findings());
-        findings.extend(plan.as_ref().and_then(stalled_plan));
-        let mut health = health(
-            liveness_counts(&nodes, &servers),
-            layout.as_deref().zip(availability.as_ref()),
-            findings,
-            repair_health,
-        );
-        failure_state.adapt_next_steps(&mut health.findings);
+        findings.extend(general(self.import_findings()));
+        findings.extend(general(plan.as_ref().and_then(stalled_plan)));
+        findings.extend(general(repair_health.iter().flat_map(|it| it.findings())));
+        failure_state.adapt_next_steps(&mut findings);
+        let quorums = layout.as_deref().zip(availability.as_ref());
+        let health = health(liveness_counts(&nodes, &servers), quorums, findings, repair_health);
         let next = health.findings.first().map(|finding| finding.next.clone());
         ClusterStatus {
             health,
@@ -385,7 +384,7 @@ fn add_nodes_advice(nodes: &[NodeStatus], servers: &[StorageServer]) -> Option<S
 fn health(
     mut parts: Vec<String>,
     layout: Option<(&Layout, &QuorumAvailability)>,
-    mut findings: Vec<Finding>,
+    findings: Vec<Diagnosis>,
     repair_health: Option<&RepairHealth>,
 ) -> Health {
     match layout {
@@ -406,8 +405,8 @@ fn health(
     }
     if let Some(repair_health) = repair_health {
         parts.push(repair_health.summary());
-        findings.extend(repair_health.findings());
     }
+    let mut findings: Vec<Finding> = findings.into_iter().map(|it| it.finding).collect();
     findings.sort_by_key(urgency);
     let level = findings.iter().map(|finding| finding.level).max().unwrap_or(HealthLevel::Ok);
     Health { level, summary: parts.join(" · "), findings }

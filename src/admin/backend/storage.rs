@@ -113,7 +113,7 @@ fn server_of(name: &str, mut disks: Vec<StorageDisk>, offline: Vec<OfflineDisk>)
     for OfflineDisk { node, path, state, reason } in offline {
         // For these states, the supervisor's reason only repeats the state and the remedy.
         let is_plain =
-            ["empty", "missing"].contains(&state.as_str()) && reason.contains("disk replace");
+            [ServerDiskState::Empty, ServerDiskState::Missing].iter().any(|it| it.name() == state);
         let (path, reason) = (Some(path), Some(reason).filter(|it| !it.is_empty() && !is_plain));
         let is_unnamed =
             |disk: &StorageDisk| disk.path.is_none() && disk_number(&disk.node, name).is_none();
@@ -336,5 +336,17 @@ mod tests {
 
         let labels: Vec<&str> = server.disks.iter().map(StorageDisk::label).collect();
         assert_eq!(labels, ["s1-d2", "/j", "/c", "/unused"]);
+    }
+
+    #[test]
+    fn the_state_and_not_the_wording_decides_whether_a_reason_is_shown() {
+        let reason_of = |state: &str| {
+            let [node, path, state, reason] = ["s1-d1", "/a", state, "mount it"].map(str::to_owned);
+            let offline = vec![OfflineDisk { node, path, state, reason }];
+            server_of("s1", Vec::new(), offline).disks.remove(0).reason
+        };
+
+        assert_eq!((reason_of("missing"), reason_of("empty")), (None, None));
+        assert_eq!(reason_of("failed").as_deref(), Some("mount it"));
     }
 }

@@ -65,7 +65,7 @@ impl RpcDispatcher {
                 None => Err(HandlerError::Refused("the node is stopping".to_owned())),
             },
             WATCH_SERVICE => self.watch_hub.serve(context.peer, &request),
-            ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
+            _ => Err(HandlerError::unknown_service(service)),
         }
     }
 }

@@ -67,7 +67,7 @@ impl Node {
         } else if self.coordinator.is_live(node) {
             let deadline = deadline_in(&*self.environment().clock, QUERY_TIMEOUT);
             match self.coordinator.transport().call(node, LINK_SERVICE, request, deadline).await {
-                Err(PeerError::Refused { reason, .. }) if reason.contains("unknown service") => {
+                Err(error) if error.is_unknown_service() => {
                     return Err(QueryError::Unsupported);
                 }
                 response => response.map_err(failed)?,

@@ -12,9 +12,7 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, timeline};
 use quorate_base::types::{KEY_BYTES_MAX, NodeId};
 use quorate_cluster::membership::Liveness;
-use quorate_network::net::{
-    BulkStream, Handler, HandlerError, Message, PeerError, RequestContext, ServiceId,
-};
+use quorate_network::net::{BulkStream, Handler, HandlerError, Message, RequestContext, ServiceId};
 
 use crate::cluster::rpc_dispatcher::RpcDispatcher;
 use crate::start::Node;
@@ -107,7 +105,7 @@ impl Node {
         let request = Message::from(encode_message(query)?);
         let deadline = deadline_in(&*self.environment().clock, POLL_TIMEOUT);
         match self.coordinator.transport().call(peer, TRACE_SERVICE, request, deadline).await {
-            Err(PeerError::Refused { reason, .. }) if reason.contains("unknown service") => {
+            Err(error) if error.is_unknown_service() => {
                 anyhow::bail!("the node runs a release without tracing")
             }
             response => Ok(decode_message(&response?.body)?),

@@ -19,8 +19,9 @@ use quorate_cluster::membership::Liveness;
 use quorate_topology::{HealingMember, PlanProgress};
 
 use super::codes::HealthCode;
+use super::diagnosis::{Diagnosis, Remedy};
 use super::disks::BEING_RESTORED;
-use super::servers::{disk_named, outage, return_step, subject};
+use super::servers::{disk_named, outage, return_step};
 
 /// The recovery procedure that needs no majority and works for any number of lost nodes.
 const REBUILD_ADVICE: &str = "start it with an empty data directory and the same node.name, either after running 'quorate \
@@ -32,10 +33,6 @@ const ISOLATION_ADVICE: &str = "check whether this node is cut off: if the other
 
 const WATCH_PLAN_ADVICE: &str =
     "wait for the running plan, which restores the replicas: quorate transfers --watch";
-
-/// Commands that need a majority of the metadata voters.
-const MEMBERSHIP_COMMANDS: [&str; 4] =
-    ["quorate node add", "quorate node replace", "quorate node remove", "quorate layout"];
 
 /// The node failures that determine which remedies can work.
 pub(crate) struct FailureState<'a> {
@@ -212,7 +209,7 @@ impl<'a> FailureState<'a> {
 
     /// Replaces the generic next step of each finding with the step that applies to the current
     /// failures.
-    pub(crate) fn adapt_next_steps(&self, findings: &mut [Finding]) {
+    pub(crate) fn adapt_next_steps(&self, findings: &mut [Diagnosis]) {
         let is_reported = |code| findings.iter().any(|it| HealthCode::of(it) == Some(code));
         let is_paused = is_reported(HealthCode::RepairPaused);
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
@@ -243,10 +240,9 @@ impl<'a> FailureState<'a> {
                 Some(HealthCode::PartitionReadOnly) => {
                     self.start_members().map(|start| format!("{}; or {start}", finding.next))
                 }
-                _ if MEMBERSHIP_COMMANDS.iter().any(|command| finding.next.contains(command)) => {
-                    self.restore_majority()
-                        .map(|first| format!("first {first}; then {}", finding.next))
-                }
+                _ if finding.remedy == Remedy::ChangeLayout => self
+                    .restore_majority()
+                    .map(|first| format!("first {first}; then {}", finding.next)),
                 _ => None,
             };
             if let Some(next) = next {
@@ -259,7 +255,7 @@ impl<'a> FailureState<'a> {
 /// Corrects the findings that assume other replicas, for the nodes whose names `is_last_replica`
 /// accepts.
 pub(crate) fn protect_last_replicas(
-    findings: &mut [Finding],
+    findings: &mut [Diagnosis],
     is_last_replica: &dyn Fn(&str) -> bool,
 ) {
     for finding in findings {
@@ -269,7 +265,7 @@ pub(crate) fn protect_last_replicas(
             Some(HealthCode::DiskFailed | HealthCode::DiskMissing) => "",
             _ => continue,
         };
-        if !subject(&finding.summary).is_some_and(is_last_replica) {
+        if !finding.node.as_deref().is_some_and(is_last_replica) {
             continue;
         }
         if first.is_empty() {
@@ -280,6 +276,7 @@ pub(crate) fn protect_last_replicas(
                 "{first}; erase nothing, because some data may have no other replica; if the fault \
                  remains, stop the node and export its data with 'quorate salvage'"
             );
+            finding.remedy = Remedy::Salvage;
         }
     }
 }
@@ -299,7 +296,9 @@ pub(crate) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{FailureState, HealthCode, ISOLATION_ADVICE, protect_last_replicas};
+    use super::{
+        Diagnosis, FailureState, HealthCode, ISOLATION_ADVICE, Remedy, protect_last_replicas,
+    };
     use crate::admin_api::NodeStatus;
     use crate::backend::health::servers::tests::server;
     use quorate_base::types::NodeId;
@@ -329,10 +328,10 @@ mod tests {
         let voters: Vec<NodeId> = nodes.iter().map(|node| node.node_id).collect();
         let lost: BTreeSet<NodeId> = lost.iter().copied().map(id).collect();
         let failure_state = FailureState::from_voters(nodes, &voters, &lost);
-        let mut findings = vec![code.finding("", next)];
-        findings.extend(failure_state.findings(&|_| false));
+        let mut findings = vec![code.diagnosis("n1", "", next).with_remedy(Remedy::ChangeLayout)];
+        findings.extend(failure_state.findings(&|_| false).into_iter().map(Diagnosis::from));
         failure_state.adapt_next_steps(&mut findings);
-        findings.into_iter().map(|finding| finding.next).collect()
+        findings.into_iter().map(|it| it.finding.next).collect()
     }
 
     #[test]
@@ -365,13 +364,13 @@ mod tests {
 
     #[test]
     fn the_last_replica_is_salvaged_and_not_rebuilt() {
-        let mut findings = ["n1", "n2"].map(|name| {
-            HealthCode::DiskStopped.finding(format!("failed on node {name}, which"), "rebuild")
-        });
+        let mut findings = ["n1", "n2"]
+            .map(|name| HealthCode::DiskStopped.diagnosis(name, "a write failed", "rebuild"));
 
         protect_last_replicas(&mut findings, &|name| name == "n1");
 
         assert!(findings[0].next.ends_with("'quorate salvage'"), "{findings:?}");
+        assert_eq!(findings[0].remedy, Remedy::Salvage);
         assert_eq!(findings[1].next, "rebuild");
     }
 
@@ -397,5 +396,19 @@ mod tests {
             blocked[0].starts_with(&format!("first {ISOLATION_ADVICE}start n2, n3;"))
                 && blocked[0].ends_with(command)
         );
+    }
+
+    #[test]
+    fn the_remedy_and_not_its_wording_decides_whether_a_step_needs_the_majority() {
+        let nodes = nodes(3, &[2, 3]);
+        let state = FailureState::from_voters(&nodes, &[1, 2, 3].map(id), &BTreeSet::new());
+        let step = |next| HealthCode::CapacityReached.diagnosis("n1", "", next);
+        let mut findings =
+            [step("add a node").with_remedy(Remedy::ChangeLayout), step("quorate layout show")];
+
+        state.adapt_next_steps(&mut findings);
+
+        assert!(findings[0].next.starts_with("first "), "{findings:?}");
+        assert_eq!(findings[1].next, "quorate layout show");
     }
 }

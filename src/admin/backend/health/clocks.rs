@@ -1,14 +1,19 @@
 //! Health findings about wrong system clocks and unconfirmed time.
 
-use crate::admin_api::{Finding, HealthLevel, NodeStatus};
+use crate::admin_api::{HealthLevel, NodeStatus};
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
 use quorate_cluster::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts};
 
 use super::codes::HealthCode;
+use super::diagnosis::Diagnosis;
 
 impl dyn LocalNode {
-    pub(super) fn clock_findings(&self, peers: &[PeerState], nodes: &[NodeStatus]) -> Vec<Finding> {
+    pub(super) fn clock_findings(
+        &self,
+        peers: &[PeerState],
+        nodes: &[NodeStatus],
+    ) -> Vec<Diagnosis> {
         let clock = self.coordinator.context().time();
         // Without confirmed time, the finding cannot say which of two clocks is wrong.
         let reference = match clock.confirmed() {
@@ -19,7 +24,7 @@ impl dyn LocalNode {
         skewed.chain(peers.iter().filter_map(|it| self.unconfirmed_finding(it))).collect()
     }
 
-    fn unconfirmed_finding(&self, peer: &PeerState) -> Option<Finding> {
+    fn unconfirmed_finding(&self, peer: &PeerState) -> Option<Diagnosis> {
         let fault = peer.facts.get(facts::TIME_FAULT);
         let fault = fault.filter(|fault| !fault.is_empty() && peer.liveness == Liveness::Up)?;
         let (name, context) = (name_of(peer), self.coordinator.context());
@@ -27,22 +32,24 @@ impl dyn LocalNode {
             true => (HealthLevel::Critical, "writes fail"),
             false => (HealthLevel::Warn, "automatic deletions are paused"),
         };
-        Some(HealthCode::TimeUnconfirmed.conditional_finding(
+        let finding = HealthCode::TimeUnconfirmed.conditional_finding(
             level,
             format!("{effect} on node {name}, which {fault}"),
             format!(
                 "correct the clocks and start any member that is down; if the clock of node {name} \
                  is right, run 'quorate cluster confirm-time' on it"
             ),
-        ))
+        );
+        Some(Diagnosis::about(&name, finding))
     }
 }
 
 /// Compares the clock of `node` with a reference, of which the local clock is `own_error` ms ahead.
-fn skew_finding(node: &NodeStatus, (own_error, reference): &(i64, String)) -> Option<Finding> {
+fn skew_finding(node: &NodeStatus, (own_error, reference): &(i64, String)) -> Option<Diagnosis> {
     let (name, offset) = (&node.name, node.clock_offset_ms?.saturating_add(*own_error));
     (u128::from(offset.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis()).then(|| {
-        HealthCode::ClockSkew.finding(
+        HealthCode::ClockSkew.diagnosis(
+            name,
             format!("the clock of node {name} differs from {reference} by {offset:+} ms"),
             format!("synchronize the clock of node {name} (chronyc tracking; chronyc makestep)"),
         )

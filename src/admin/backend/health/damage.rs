@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::IntGaugeVec;
 
-use crate::admin_api::Finding;
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
 use quorate_base::env::{NextStep, Step, Worker, metrics};
@@ -15,6 +14,7 @@ use quorate_base::types::counted;
 use quorate_cluster::membership::{Liveness, PeerState};
 
 use super::codes::HealthCode;
+use super::diagnosis::Diagnosis;
 
 /// The gossip key for a node's damage, as `KIND:COUNT` pairs separated by spaces.
 const FACT: &str = "damage";
@@ -73,7 +73,7 @@ pub fn has_corrupt_rows(peer: &PeerState) -> bool {
 }
 
 /// Returns a finding if `peer` is up and has damage that awaits repair.
-pub(super) fn finding(peer: &PeerState) -> Option<Finding> {
+pub(super) fn finding(peer: &PeerState) -> Option<Diagnosis> {
     let fact = peer.facts.get(FACT).filter(|it| !it.is_empty() && peer.liveness == Liveness::Up)?;
     let describe = |pair: &str| {
         let (kind, count) = pair.split_once(':')?;
@@ -90,5 +90,5 @@ pub(super) fn finding(peer: &PeerState) -> Option<Finding> {
         ),
     };
     let summary = format!("node {name} has damaged data that awaits repair: {}", items.join(", "));
-    Some(HealthCode::DataDamaged.finding(summary, next))
+    Some(HealthCode::DataDamaged.diagnosis(&name, summary, next))
 }

@@ -1,7 +1,7 @@
 //! Health findings about disks and capacities, derived from the state that nodes publish through
 //! gossip.
 
-use crate::admin_api::{DiskState, Finding, NodeStatus};
+use crate::admin_api::{DiskState, NodeStatus};
 use crate::backend::published::{
     CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, FULL_DIRECTORY, REACHED, StallReport, WORST_DISK,
 };
@@ -10,6 +10,7 @@ use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_store::{DiskCondition, DiskDetails};
 
 use super::codes::HealthCode;
+use super::diagnosis::{Diagnosis, Remedy};
 
 /// Maximum length in bytes of a directory path in a gossip value.
 const PATH_BYTES_MAX: usize = 200;
@@ -79,7 +80,7 @@ pub fn worst_disk_gossip_value(disks: &[DiskDetails]) -> String {
 }
 
 /// Returns the findings about the data disks and capacities of the nodes that are up.
-pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+pub(super) fn findings(peers: &[PeerState]) -> Vec<Diagnosis> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
     up.flat_map(|peer| [disk_finding(peer), capacity_finding(peer)]).flatten().collect()
 }
@@ -90,7 +91,7 @@ pub(super) fn is_at_capacity(peer: &PeerState) -> bool {
     peer.facts.get(CAPACITY_STATE).is_some_and(|state| state == REACHED)
 }
 
-fn disk_finding(peer: &PeerState) -> Option<Finding> {
+fn disk_finding(peer: &PeerState) -> Option<Diagnosis> {
     let mut fields = peer.facts.get(WORST_DISK)?.splitn(3, ' ');
     let (condition, count, directory) = (fields.next()?, fields.next()?, fields.next()?);
     let condition = DiskCondition::ALL.into_iter().find(|known| known.name() == condition)?;
@@ -108,13 +109,14 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
         "1" => String::new(),
         count => format!(" ({count} of its disks need attention)"),
     };
-    Some(code.finding(
+    Some(code.diagnosis(
+        &name,
         format!("disk {directory} of node {name} {description}{progress}{more}"),
         format!("on node {name}: {next}"),
     ))
 }
 
-fn capacity_finding(peer: &PeerState) -> Option<Finding> {
+fn capacity_finding(peer: &PeerState) -> Option<Diagnosis> {
     let name = name_of(peer);
     let set = format!("quorate layout stage set {name} --capacity SIZE && quorate layout commit");
     let (code, summary, next) = match peer.facts.get(CAPACITY_STATE)?.as_str() {
@@ -133,11 +135,11 @@ fn capacity_finding(peer: &PeerState) -> Option<Finding> {
         ),
         _ => return None,
     };
-    Some(code.finding(summary, next))
+    Some(code.diagnosis(&name, summary, next).with_remedy(Remedy::ChangeLayout))
 }
 
 /// Returns a finding if `node` is up and its storage as a whole is nearly full, full or stopped.
-pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding> {
+pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Diagnosis> {
     let name = &node.name;
     let peer = peers.iter().find(|peer| peer.node == node.node_id);
     let directory =
@@ -171,7 +173,7 @@ pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Opti
             ),
         ),
     };
-    Some(code.finding(summary, next))
+    Some(code.diagnosis(name, summary, next))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub(crate) mod availability;
 mod clocks;
 pub(crate) mod codes;
 pub(crate) mod damage;
+pub(super) mod diagnosis;
 pub(crate) mod disks;
 pub(super) mod healing;
 mod imports;

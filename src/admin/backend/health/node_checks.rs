@@ -10,6 +10,7 @@ use quorate_catalog::ClassFault;
 use quorate_cluster::membership::{Liveness, PeerState, facts, find_node_conflict};
 
 use super::codes::HealthCode;
+use super::diagnosis::{Diagnosis, Remedy, general};
 use super::{disks, providers, vault};
 
 /// Returns the rebuild progress that `peer` publishes, or `None` if it is not being rebuilt.
@@ -26,18 +27,19 @@ impl dyn LocalNode {
         peers: &[PeerState],
         nodes: &[NodeStatus],
         servers: &[StorageServer],
-    ) -> Vec<Finding> {
+    ) -> Vec<Diagnosis> {
         // A wrong secret comes first, because it causes other findings.
-        let mut findings = self.secret_findings();
+        let secrets = self.secret_findings().into_iter();
+        let mut findings: Vec<_> = secrets.map(|it| Diagnosis::about(&self.name, it)).collect();
         findings.extend(nodes.iter().filter_map(rebuilding_finding));
         findings.extend(nodes.iter().filter_map(no_vote_finding));
         findings.extend(super::stalls::findings(peers));
-        findings.extend(super::links::findings(peers, servers));
+        findings.extend(general(super::links::findings(peers, servers)));
         findings.extend(disks::findings(peers));
-        findings.extend(self.media_findings(peers));
+        findings.extend(general(self.media_findings(peers)));
         findings.extend(peers.iter().filter_map(super::slow_disks::finding));
-        findings.extend(self.site_findings());
-        findings.extend(self.placement_findings());
+        findings.extend(general(self.site_findings()));
+        findings.extend(general(self.placement_findings()));
         let is_reported_at_capacity = |node: &&NodeStatus| {
             let is_same_node_at_capacity =
                 |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
@@ -50,22 +52,23 @@ impl dyn LocalNode {
                 .filter_map(|node| disks::disk_state_finding(node, peers)),
         );
         findings.extend(self.clock_findings(peers, nodes));
-        findings.extend(duplicate_node_finding(peers));
+        findings.extend(general(duplicate_node_finding(peers)));
         findings.extend(self.certificate_finding());
-        findings.extend(vault::findings(peers));
+        findings.extend(general(vault::findings(peers)));
         findings.extend(audit_findings(peers));
-        findings.extend(providers::findings(peers));
+        findings.extend(general(providers::findings(peers)));
         findings.extend(peers.iter().filter_map(super::damage::finding));
         findings.extend(peers.iter().filter_map(backup_finding));
-        findings.extend(self.target_findings());
-        findings.extend(self.catalog.class_faults().iter().map(class_finding));
-        findings.extend(self.zone_unsafe_finding(peers));
-        findings.extend(self.voter_zone_finding());
+        findings.extend(general(self.target_findings()));
+        findings.extend(general(self.catalog.class_faults().iter().map(class_finding)));
+        findings.extend(general(self.zone_unsafe_finding(peers)));
+        findings.extend(general(self.voter_zone_finding()));
         findings.extend(packing_finding(peers));
         findings.extend(crate::backend::backlogs::finding(peers));
-        findings.extend(self.upgrade_finding(peers));
+        findings.extend(general(self.upgrade_finding(peers)));
         for peer in self.membership.strangers_among(peers) {
-            findings.push(HealthCode::ClusterMismatch.finding(
+            findings.push(HealthCode::ClusterMismatch.diagnosis(
+                &name_of(peer),
                 format!(
                     "node {} ({}) uses this cluster's secret but belongs to cluster {}",
                     name_of(peer),
@@ -78,16 +81,19 @@ impl dyn LocalNode {
         if let Some(reason) = self.membership.verdict().borrow().clone() {
             let next = "stop this node; if other nodes hold replicas, start it once with --rebuild on empty \
                  directories; otherwise keep its directories and run 'quorate salvage'";
-            findings.push(HealthCode::DataDirectoryRolledBack.finding(reason, next));
+            let diagnosis =
+                Diagnosis::from(HealthCode::DataDirectoryRolledBack.finding(reason, next));
+            findings.push(diagnosis.with_remedy(Remedy::Salvage));
         }
         findings
     }
 
     /// Returns a finding if this node's TLS certificate is outside its validity period or expires
     /// soon.
-    fn certificate_finding(&self) -> Option<Finding> {
+    fn certificate_finding(&self) -> Option<Diagnosis> {
         let fault = self.certificate()?.fault_of_time(self.clock.wall())?;
-        Some(HealthCode::CertificateExpired.finding(
+        Some(HealthCode::CertificateExpired.diagnosis(
+            &self.name,
             format!("the TLS certificate of node {} {fault}", self.name),
             "renew the files in s3.tls_cert and s3.tls_key, then send SIGHUP to the node",
         ))
@@ -131,7 +137,7 @@ fn duplicate_node_finding(peers: &[PeerState]) -> Option<Finding> {
 
 /// Returns a finding for a rebuilt node that cannot vote yet. While the rebuild runs, `REBUILDING`
 /// is reported instead.
-fn no_vote_finding(node: &NodeStatus) -> Option<Finding> {
+fn no_vote_finding(node: &NodeStatus) -> Option<Diagnosis> {
     (!node.votes && node.rebuilding.is_none()).then(|| {
         let summary = format!(
             "node {} lost its data directory and cannot vote in Paxos rounds yet, so strong \
@@ -139,13 +145,14 @@ fn no_vote_finding(node: &NodeStatus) -> Option<Finding> {
             node.name
         );
         let next = "keep all nodes running; the node regains its vote automatically";
-        HealthCode::NoVote.finding(summary, next)
+        HealthCode::NoVote.diagnosis(&node.name, summary, next)
     })
 }
 
-fn rebuilding_finding(node: &NodeStatus) -> Option<Finding> {
+fn rebuilding_finding(node: &NodeStatus) -> Option<Diagnosis> {
     let RebuildProgress { done, total } = node.rebuilding?;
-    Some(HealthCode::Rebuilding.finding(
+    Some(HealthCode::Rebuilding.diagnosis(
+        &node.name,
         format!(
             "node {} lost its data directory and is being rebuilt ({done} of {total} partitions \
              restored); it does not count toward quorums for the remaining partitions",
@@ -156,10 +163,11 @@ fn rebuilding_finding(node: &NodeStatus) -> Option<Finding> {
 }
 
 /// Returns a finding if the packer of a live node keeps failing.
-fn packing_finding(peers: &[PeerState]) -> Option<Finding> {
+fn packing_finding(peers: &[PeerState]) -> Option<Diagnosis> {
     peers.iter().filter(|peer| peer.liveness == Liveness::Up).find_map(|peer| {
         let bucket = peer.facts.get(facts::PACKING_STALLED).filter(|name| !name.is_empty())?;
-        Some(HealthCode::PackingStalled.finding(
+        Some(HealthCode::PackingStalled.diagnosis(
+            &name_of(peer),
             format!(
                 "node {} keeps failing to pack the small objects of bucket {bucket}",
                 name_of(peer)
@@ -208,10 +216,11 @@ impl dyn LocalNode {
 }
 
 /// Returns a finding for each live node whose audit log has a fault.
-fn audit_findings(peers: &[PeerState]) -> Vec<Finding> {
+fn audit_findings(peers: &[PeerState]) -> Vec<Diagnosis> {
     let finding = |peer: &PeerState| {
         let fault = peer.facts.get(facts::AUDIT_FAULT).filter(|fault| !fault.is_empty())?;
-        Some(HealthCode::AuditLogIncomplete.finding(
+        Some(HealthCode::AuditLogIncomplete.diagnosis(
+            &name_of(peer),
             format!("node {} {fault}", name_of(peer)),
             "repair the destination; if it is only too slow, raise audit.webhook_batch_size or \
              audit.queue_size",
@@ -221,12 +230,13 @@ fn audit_findings(peers: &[PeerState]) -> Vec<Finding> {
 }
 
 /// Returns a finding if `peer` is up and its last backup failed.
-fn backup_finding(peer: &PeerState) -> Option<Finding> {
+fn backup_finding(peer: &PeerState) -> Option<Diagnosis> {
     let fault = peer
         .facts
         .get(BACKUP_FAULT)
         .filter(|it| !it.is_empty() && peer.liveness == Liveness::Up)?;
-    Some(HealthCode::MetadataBackupFailed.finding(
+    Some(HealthCode::MetadataBackupFailed.diagnosis(
+        &name_of(peer),
         format!("node {} cannot back up its metadata: {fault}", name_of(peer)),
         "remove the cause, or set node.metadata_backup_dir to a directory on another disk and \
          restart the node",

@@ -1,15 +1,16 @@
 //! Findings in terms of servers and disks. This module performs no I/O.
 //!
-//! The health checks know only nodes, and name their subject as `node NAME`. For the nodes of a
+//! The health checks know only nodes, and write their subject as `node NAME`. For the nodes of a
 //! supervisor, this module names the disk instead, substitutes the commands for servers, and reports a
 //! fault of the whole machine once.
 
 use std::collections::BTreeSet;
 
-use crate::admin_api::{Finding, StorageDisk, StorageServer};
+use crate::admin_api::{StorageDisk, StorageServer};
 use quorate_base::types::counted;
 
 use super::codes::HealthCode;
+use super::diagnosis::{Diagnosis, Remedy};
 
 /// The faults that all nodes of a machine share.
 const MACHINE_FAULTS: [HealthCode; 5] = [
@@ -28,11 +29,6 @@ pub(crate) fn disk_named<'a>(
     servers.iter().find_map(|server| {
         Some((server, server.disks.iter().find(|disk| !name.is_empty() && disk.node == name)?))
     })
-}
-
-/// Returns the name of the node that a summary is about.
-pub(super) fn subject(summary: &str) -> Option<&str> {
-    summary.split_once("node ")?.1.split([' ', ',', ';', ':']).next()
 }
 
 /// Returns the disk's path as one word of a shell command.
@@ -122,14 +118,14 @@ fn remedy(code: HealthCode, server: &StorageServer, disk: &StorageDisk) -> Optio
 }
 
 /// Rewrites the findings about the nodes of `servers`.
-pub(crate) fn translate(findings: &mut Vec<Finding>, servers: &[StorageServer]) {
+pub(crate) fn translate(findings: &mut Vec<Diagnosis>, servers: &[StorageServer]) {
     let mut reported = BTreeSet::new();
     findings.retain_mut(|finding| {
         if HealthCode::of(finding) == Some(HealthCode::NoLayout) && !servers.is_empty() {
             let next = "start all servers with all their disks, and check their peers and secrets";
             next.clone_into(&mut finding.next);
         }
-        let found = subject(&finding.summary).and_then(|name| disk_named(servers, name));
+        let found = finding.node.as_deref().and_then(|name| disk_named(servers, name));
         let (Some(code), Some((server, disk))) = (HealthCode::of(finding), found) else {
             return true;
         };
@@ -149,9 +145,10 @@ pub(crate) fn translate(findings: &mut Vec<Finding>, servers: &[StorageServer]) 
         }
         finding.summary = finding.summary.replace("lost its data directory", "was replaced");
         // The advice to salvage a last replica must not give way to a replacement.
-        let remedy =
-            remedy(code, server, disk).filter(|_| !finding.next.contains("quorate salvage"));
-        finding.next = remedy.unwrap_or_else(|| finding.next.replace(&node, &name));
+        match remedy(code, server, disk).filter(|_| finding.remedy != Remedy::Salvage) {
+            Some(next) => (finding.finding.next, finding.remedy) = (next, Remedy::Plain),
+            None => finding.next = finding.next.replace(&node, &name),
+        }
         !is_machine || reported.insert((code.name(), name))
     });
 }
@@ -172,7 +169,7 @@ pub(crate) fn headline(servers: &[StorageServer]) -> Option<String> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::{HealthCode, StorageDisk, StorageServer, next_step, translate};
+    use super::{HealthCode, Remedy, StorageDisk, StorageServer, next_step, translate};
 
     /// Returns a server with the nodes `n1`, `n2` and so on, whose disks are in `states`.
     pub(crate) fn server(states: &[&str]) -> StorageServer {
@@ -192,10 +189,10 @@ pub(super) mod tests {
     #[test]
     fn a_fault_of_the_machine_is_reported_once_and_a_fault_of_a_disk_names_its_path() {
         let mut findings = vec![
-            HealthCode::ClockSkew.finding("the clock of node n1 differs", "set node n1"),
-            HealthCode::ClockSkew.finding("the clock of node n2 differs", "set node n2"),
-            HealthCode::ClockSkew.finding("the clock of node n12 differs", "set node n12"),
-            HealthCode::DiskSlow.finding("reads from disk /d2 of node n2 are slow", ""),
+            HealthCode::ClockSkew.diagnosis("n1", "the clock of node n1 differs", "set node n1"),
+            HealthCode::ClockSkew.diagnosis("n2", "the clock of node n2 differs", "set node n2"),
+            HealthCode::ClockSkew.diagnosis("n12", "the clock of node n12 differs", "set node n12"),
+            HealthCode::DiskSlow.diagnosis("n2", "reads from disk /d2 of node n2 are slow", ""),
         ];
 
         translate(&mut findings, &[server(&["ok", "ok"])]);
@@ -211,5 +208,19 @@ pub(super) mod tests {
         );
         assert_eq!(findings[0].next, "set server s1");
         assert!(findings[2].next.ends_with("quorate disk replace /d2"), "{findings:?}");
+    }
+
+    #[test]
+    fn the_remedy_and_not_its_wording_protects_the_advice_to_salvage() {
+        let damaged = |next| HealthCode::DataDamaged.diagnosis("n1", "data is damaged", next);
+        let mut findings = vec![
+            damaged("export the data").with_remedy(Remedy::Salvage),
+            damaged("no need for quorate salvage"),
+        ];
+
+        translate(&mut findings, &[server(&["ok"])]);
+
+        assert_eq!(findings[0].next, "export the data");
+        assert!(findings[1].next.ends_with("quorate disk replace /d1"), "{findings:?}");
     }
 }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use prometheus::IntGaugeVec;
 
-use crate::admin_api::{DiskInfo, Finding};
+use crate::admin_api::DiskInfo;
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
 use quorate_base::env::metrics::gauges;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 
 use super::codes::HealthCode;
+use super::diagnosis::Diagnosis;
 
 /// The gossip key for slow disks. The value is empty, or holds their number and the directory of
 /// the first.
@@ -114,12 +115,13 @@ impl dyn LocalNode {
 }
 
 /// Returns a finding if `peer` is up and has a slow disk.
-pub(super) fn finding(peer: &PeerState) -> Option<Finding> {
+pub(super) fn finding(peer: &PeerState) -> Option<Diagnosis> {
     let value = peer.facts.get(SLOW_DISKS).filter(|_| peer.liveness == Liveness::Up)?;
     let ((count, directory), name) = (value.split_once(' ')?, name_of(peer));
     let more =
         if count == "1" { String::new() } else { format!(" ({count} of its disks are slow)") };
-    Some(HealthCode::DiskSlow.finding(
+    Some(HealthCode::DiskSlow.diagnosis(
+        &name,
         format!("reads from disk {directory} of node {name} are persistently slow{more}"),
         format!("on node {name}: {}", next_step(directory)),
     ))

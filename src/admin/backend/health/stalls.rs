@@ -1,23 +1,23 @@
 //! Health findings about disks that are hung or whose fsyncs are slow.
 
-use crate::admin_api::Finding;
 use crate::backend::published::{AffectedDisks, HUNG_AFTER, SLOW_PROBE, StallReport};
 use crate::backend::status::name_of;
 use quorate_cluster::membership::{Liveness, PeerState};
 
 use super::codes::HealthCode;
+use super::diagnosis::Diagnosis;
 
 /// The next step for a hung or slow disk.
 pub(super) const NEXT_STEP: &str =
     "check the kernel log, and the disk's load, connection and SMART data";
 
 /// Returns the findings about the nodes that are up.
-pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+pub(super) fn findings(peers: &[PeerState]) -> Vec<Diagnosis> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
     up.flat_map(findings_of).flatten().collect()
 }
 
-fn findings_of(peer: &PeerState) -> [Option<Finding>; 2] {
+fn findings_of(peer: &PeerState) -> [Option<Diagnosis>; 2] {
     let (report, name) = (StallReport::of(peer), name_of(peer));
     let next = || format!("on node {name}: {NEXT_STEP}");
     let describe = |AffectedDisks { directory, count }| match count {
@@ -31,11 +31,11 @@ fn findings_of(peer: &PeerState) -> [Option<Finding>; 2] {
     let hung = report.hung.map(describe).map(|disk| {
         let seconds = HUNG_AFTER.as_secs();
         let summary = format!("{disk} has not responded for at least {seconds} s; {effect}");
-        HealthCode::DiskHung.finding(summary, next())
+        HealthCode::DiskHung.diagnosis(&name, summary, next())
     });
     let slow = report.slow.map(describe).map(|disk| {
         let summary = format!("{disk} takes at least {} ms for each fsync", SLOW_PROBE.as_millis());
-        HealthCode::DiskSyncSlow.finding(summary, next())
+        HealthCode::DiskSyncSlow.diagnosis(&name, summary, next())
     });
     [hung, slow]
 }
