@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin_api::StopObstacle;
 use crate::backend::LocalNode;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 
@@ -67,8 +66,7 @@ impl dyn LocalNode {
         for (&node, check) in remaining.iter().zip(checks) {
             match check {
                 Ok(check) => {
-                    let is_hung = !check.do_disks_respond && !has_bug("stop-ignores-hung-disk");
-                    evidence.hung.extend(is_hung.then_some(node));
+                    evidence.hung.extend((!check.do_disks_respond).then_some(node));
                     evidence.unchecked.extend((!check.are_files_checked).then_some(node));
                     let peers = &check.unreachable & &remaining;
                     evidence.unreachable.entry(peers).or_default().insert(node);
@@ -91,7 +89,7 @@ impl dyn LocalNode {
         ignored: &[String],
     ) -> Option<StopObstacle> {
         evidence.unreachable.iter().find_map(|(peers, gateways)| {
-            if peers.is_subset(absent) || has_bug("stop-ignores-broken-link") {
+            if peers.is_subset(absent) {
                 return None;
             }
             let lost = self.quorum_obstacles(layout, stopping, &(absent | peers), ignored).pop()?;

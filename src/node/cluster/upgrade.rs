@@ -18,6 +18,7 @@ use prometheus::IntGauge;
 
 use quorate_admin::backend::published::SUPPORTED_FACT;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::types::invariant;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
 use quorate_registry::UpgradeHold;
@@ -115,6 +116,7 @@ impl Node {
     async fn follow_hold(&self, stored: &mut Option<u32>) -> anyhow::Result<()> {
         let (own, hold) = (self.revision.announced(), self.registry().upgrade_hold()?);
         let revision = self.revision.next(own, hold, || self.lowest_live_revision());
+        invariant!(revision <= CURRENT_REVISION, "revision {revision} is not supported");
         if *stored != Some(revision) {
             let mut batch = Batch::new();
             batch.put(Family::Local, REVISION_KEY, revision.to_le_bytes().to_vec());

@@ -24,7 +24,6 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use quorate_admin::backend::published::{HUNG_AFTER, StallReport};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Tasks, Worker, blocking};
 use quorate_base::types::DiskId;
 use quorate_store::{Batch, Durability, Family, Rows, StoreError};
@@ -140,7 +139,6 @@ impl Node {
         let volumes = Arc::clone(&self.disk_probes.volumes);
         let probe = async move {
             match volume {
-                Volume::Metadata if has_bug("metadata-disk-unprobed") => {}
                 Volume::Metadata => probe_metadata(&rows, &tasks).await,
                 Volume::Data(disk) => disks.probe(disk).await,
             }

@@ -21,7 +21,6 @@ use prometheus::IntGaugeVec;
 use quorate_admin::admin_api::LinkState;
 use quorate_admin::backend::published::LINK_FAULTS;
 use quorate_base::env::metrics::gauges;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Liveness, PeerState};
@@ -91,9 +90,8 @@ impl Node {
         self.links.histories.lock().retain(|node, _| is_up(node));
         let observe = |peer: NodeId| async move {
             // Keep-alive packets close a connection that no longer works in both directions.
-            let is_connected = transport.round_trip(peer).is_some()
-                || has_bug("gossip-hides-broken-link")
-                || Box::pin(self.reaches(peer)).await;
+            let is_connected =
+                transport.round_trip(peer).is_some() || Box::pin(self.reaches(peer)).await;
             let (stats, mut histories) = (transport.link_stats(peer), self.links.histories.lock());
             match is_connected {
                 true => histories.entry(peer).or_default().observe_connected(stats),

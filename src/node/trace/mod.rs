@@ -32,6 +32,7 @@ use quorate_access::audit::trace::TraceQuery;
 use quorate_access::audit::{Api, Event, Observer};
 use quorate_base::env::timeline::{Resource, Stopwatch, Timeline};
 use quorate_base::env::{Clock, Monotonic};
+use quorate_base::types::invariant;
 
 pub(crate) use peers::TracedHandler;
 use session::Session;
@@ -70,6 +71,7 @@ impl Tracer {
         let (now, mut sessions) = (self.now(), self.sessions.lock());
         sessions.retain(|_, session| now.since(session.started) < LEASE);
         let result = change(&mut sessions);
+        invariant!(sessions.len() <= SESSIONS_MAX, "{} trace sessions exist", sessions.len());
         self.has_sessions.store(!sessions.is_empty(), Ordering::Relaxed);
         result
     }

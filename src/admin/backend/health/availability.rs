@@ -22,6 +22,7 @@ use crate::admin_api::{Finding, QuorumShortfall, WithoutQuorum};
 use crate::backend::published::ability;
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
 use quorate_base::ring::{Layout, Partition, SplitShard};
+use quorate_base::types::invariant;
 use quorate_base::types::{NodeId, counted};
 use quorate_cluster::membership::PeerState;
 use quorate_cluster::tables::{Level, ReplicaSet};
@@ -205,6 +206,11 @@ pub fn availability(
         availability.under_replicated += usize::from(down > 0);
         availability.replicas_down_max = availability.replicas_down_max.max(down);
     }
+    invariant!(
+        availability.unreadable.count() <= availability.unwritable.count()
+            && availability.unwritable.count() <= availability.without_paxos_majority.count(),
+        "a partition lacks a weaker quorum but has a stronger one"
+    );
     availability
 }
 

@@ -4,7 +4,6 @@
 use crate::admin_api::{Finding, Redundancy};
 use crate::backend::LocalNode;
 use crate::object_health::ClusterObjects;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::counted;
 use quorate_cluster::tables::OperatorCommand;
 use quorate_topology::is_range_plan;
@@ -70,10 +69,8 @@ impl dyn LocalNode {
         let now = self.clock.wall().0;
         let mut ages = inventory.nodes.values().map(|it| now.abs_diff(it.awake_since.millis()));
         // The first verification can keep a live member too busy to report in time.
-        let is_present = |node| {
-            inventory.nodes.contains_key(&node)
-                || (self.coordinator.is_live(node) && !has_bug("late-report-warns"))
-        };
+        let is_present =
+            |node| inventory.nodes.contains_key(&node) || self.coordinator.is_live(node);
         let is_new = layout.members().iter().all(|member| is_present(member.node))
             && ages.all(|age| age < FIRST_VERIFICATION_MILLIS)
             && (layout.storage_servers() == 1 || self.registry.buckets().is_empty());
