@@ -120,7 +120,7 @@ impl Services {
 
     /// Handles a request to the key-value port.
     pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
-        Box::pin(self.port.frontends.handle_kv(request.map(Body::new))).await.map(boxed_body)
+        self.port.frontends.handle_kv(request.map(Body::new)).await.map(boxed_body)
     }
 
     /// Handles a request to the admin port.

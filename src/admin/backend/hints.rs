@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use crate::admin_api::{HintsReport, StoredHints};
 use crate::backend::LocalNode;
 use quorate_base::env::{deadline_in, timeout_at};
-use quorate_base::types::{ByteCount, NodeId, name_of};
+use quorate_base::types::{ByteCount, NodeId, SortSmall, name_of};
 use quorate_cluster::membership::Liveness;
 
 /// Timeout for one node's report of its hints.
@@ -58,7 +58,7 @@ impl dyn LocalNode {
                 damaged: stats.damaged,
             }));
         }
-        hints.sort_by(|a, b| (&a.kept_for, &a.kept_by).cmp(&(&b.kept_for, &b.kept_by)));
+        hints.sort_small_by(|a, b| (&a.kept_for, &a.kept_by).cmp(&(&b.kept_for, &b.kept_by)));
         HintsReport { hints, unheard: unresponsive }
     }
 }

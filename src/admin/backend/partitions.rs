@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::admin_api::{PartitionInfo, PartitionMap, PartitionsReport, RangeInfo};
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
 use quorate_registry::bucket_of;
 
@@ -19,7 +19,7 @@ impl dyn LocalNode {
             inventory.partitions.iter().map(|it| (it.partition, it.fully_proven_at)).collect();
         let now = self.clock.wall().0;
         let mut nodes: Vec<NodeId> = Vec::new();
-        let mut indexes: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut indexes: SortedMap<NodeId, usize> = SortedMap::new();
         let mut index_of = |node: &NodeId| {
             *indexes.entry(*node).or_insert_with(|| {
                 nodes.push(*node);

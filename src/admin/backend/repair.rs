@@ -10,7 +10,7 @@ use crate::admin_api::{
 use crate::backend::LocalNode;
 use quorate_base::causality::HybridTime;
 use quorate_base::ring::Partition;
-use quorate_base::types::{NodeId, name_of};
+use quorate_base::types::{NodeId, SortSmall, name_of};
 use quorate_cluster::tables::{Inventory, OperatorCommand, PartitionRedundancy, ReplicationError};
 
 use super::init::init_advice;
@@ -129,7 +129,7 @@ fn nodes(inventory: &Inventory, name: &dyn Fn(NodeId) -> String) -> Vec<RepairNo
             purge_blocked: repair.purge_blocked.clone(),
         })
         .collect();
-    nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    nodes.sort_small_by(|a, b| a.name.cmp(&b.name));
     nodes
 }
 

@@ -1,15 +1,13 @@
 //! The backend of `quorate secret`: reports the state of a cluster secret rotation on all members,
 //! and checks the preconditions of each step.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::join_all;
 
 use crate::admin_api::{
     AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport,
 };
 use quorate_base::env::log;
-use quorate_base::types::name_of;
+use quorate_base::types::{SortSmall, SortedSet, name_of};
 use quorate_registry::SecretState;
 
 use super::control::AdminBackend;
@@ -24,7 +22,7 @@ fn names_where(nodes: &[NodeSecret], matches: impl Fn(Option<&SecretState>) -> b
 /// secret. Obstacles are checked in the order in which the operator must resolve them.
 fn stage_of(nodes: &[NodeSecret], previous_root: Option<&str>) -> RotationStage {
     let states: Vec<&SecretState> = nodes.iter().filter_map(|node| node.state.as_ref()).collect();
-    let secrets: BTreeSet<&str> = states.iter().map(|state| state.current.as_str()).collect();
+    let secrets: SortedSet<&str> = states.iter().map(|state| state.current.as_str()).collect();
     let any = |matches: fn(&SecretState) -> bool| states.iter().any(|state| matches(state));
     if states.len() < nodes.len() {
         RotationStage::Unknown
@@ -133,7 +131,7 @@ impl AdminBackend {
             }
         });
         let mut nodes = join_all(queries.collect::<Vec<_>>()).await;
-        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        nodes.sort_small_by(|a, b| a.name.cmp(&b.name));
         let root = self.process.previous_root_key();
         let root = root.filter(|id| self.node.registry.credential(id).is_some());
         let is_stored = self.process.stores_previous_secret();

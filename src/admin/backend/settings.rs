@@ -1,7 +1,7 @@
 //! The backend of `quorate config show` and `quorate config reload`.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use crate::admin_api::{
     NodeReload, ReloadReport, ReloadState, SettingInfo, SettingValue, SettingsReport,
 };
 use quorate_base::env::blocking;
+use quorate_base::types::{SortSmall, SortedMap, SortedSet};
 
 use super::control::AdminBackend;
 use super::local_node::ProcessControl;
@@ -29,7 +30,7 @@ impl AdminBackend {
     /// Returns the settings of all nodes.
     pub(super) async fn settings_report(&self) -> SettingsReport {
         let (nodes, missing) = self.ask_all::<LocalSettings>(PeerQuery::Settings).await;
-        let keys: BTreeSet<&String> = nodes.iter().flat_map(|node| node.values.keys()).collect();
+        let keys: SortedSet<&String> = nodes.iter().flat_map(|node| node.values.keys()).collect();
         let settings = keys.into_iter().map(|key| compare(key, &nodes, &*self.process)).collect();
         SettingsReport {
             settings,
@@ -80,13 +81,13 @@ impl AdminBackend {
 
 /// Groups `nodes` by their value of `key`.
 fn compare(key: &str, nodes: &[LocalSettings], process: &dyn ProcessControl) -> SettingInfo {
-    let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut groups: SortedMap<String, Vec<String>> = SortedMap::new();
     for node in nodes {
         let value = node.values.get(key).cloned().unwrap_or_default();
         groups.entry(value).or_default().push(node.state.name.clone());
     }
     let mut values: Vec<_> =
         groups.into_iter().map(|(value, nodes)| SettingValue { value, nodes }).collect();
-    values.sort_by_cached_key(|it| (Reverse(it.nodes.len()), it.nodes.first().cloned()));
+    values.sort_small_by_key(|it| (Reverse(it.nodes.len()), it.nodes.first().cloned()));
     SettingInfo { key: key.to_owned(), reloadable: process.is_reloadable(key), values }
 }

@@ -10,7 +10,7 @@ use crate::admin_api::{
 };
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
 use quorate_base::ring::{Capacity, Layout, Member};
-use quorate_base::types::{ByteCount, NodeId, Zone};
+use quorate_base::types::{ByteCount, NodeId, SortSmall, SortedMap, SortedSet, Zone};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::{Level, ReplicaSet};
 use quorate_store::StoreError;
@@ -37,8 +37,8 @@ fn capacity_bytes(capacity: Capacity) -> ByteCount {
 }
 
 /// Returns each node's fraction of all partition replicas, at the default replication factor.
-fn replica_shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
-    let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
+fn replica_shares(layout: &Layout) -> SortedMap<NodeId, f64> {
+    let mut counts: SortedMap<NodeId, u32> = SortedMap::new();
     for partition in layout.ring_partitions() {
         for &replica in ReplicaSet::of(layout, partition).owners(DEFAULT_REPLICATION_FACTOR) {
             *counts.entry(replica).or_default() += 1;
@@ -51,7 +51,7 @@ fn replica_shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
 /// Counts the partitions whose replicas span the highest possible number of zones.
 fn count_zone_spread_partitions(layout: &Layout) -> usize {
     let zones = |replicas: &[NodeId]| {
-        let zones: BTreeSet<&Zone> = replicas
+        let zones: SortedSet<&Zone> = replicas
             .iter()
             .filter_map(|&replica| layout.member(replica).map(|member| &member.zone))
             .collect();
@@ -219,7 +219,7 @@ impl dyn LocalNode {
                 node.owns = Some(shares.get(&node.node_id).copied().unwrap_or(0.0));
             }
         }
-        nodes.sort_by(|a, b| (&a.zone, &a.name).cmp(&(&b.zone, &b.name)));
+        nodes.sort_small_by(|a, b| (&a.zone, &a.name).cmp(&(&b.zone, &b.name)));
         nodes
     }
 
@@ -317,7 +317,7 @@ impl dyn LocalNode {
                 scatter_width: clamp(node.scatter_width),
             })
             .collect();
-        nodes.sort_by(|a, b| (&a.zone, &a.name).cmp(&(&b.zone, &b.name)));
+        nodes.sort_small_by(|a, b| (&a.zone, &a.name).cmp(&(&b.zone, &b.name)));
         RingReport {
             layout_version: layout.version().0,
             partitions: layout.ring_size().get(),
@@ -407,7 +407,7 @@ fn health(
         parts.push(repair_health.summary());
     }
     let mut findings: Vec<Finding> = findings.into_iter().map(|it| it.finding).collect();
-    findings.sort_by_key(urgency);
+    findings.sort_small_by_key(urgency);
     let level = findings.iter().map(|finding| finding.level).max().unwrap_or(HealthLevel::Ok);
     Health { level, summary: parts.join(" · "), findings }
 }

@@ -17,7 +17,7 @@ use crate::backend::published::{ability, is_draining};
 use quorate_base::consensus::majority;
 use quorate_base::env::Monotonic;
 use quorate_base::ring::Layout;
-use quorate_base::types::{NodeId, counted};
+use quorate_base::types::{NodeId, SortSmall, counted};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{RepairBacklog, ReplicationError};
 use quorate_topology::{MemberSelector, UncountedReplicas};
@@ -119,7 +119,7 @@ impl dyn LocalNode {
         let known = self.names();
         let mut names: Vec<_> =
             nodes.iter().map(|it| quorate_base::types::name_of(&known, *it)).collect();
-        names.sort();
+        names.sort_small();
         names
     }
 

@@ -3,7 +3,7 @@
 //! A health finding appears only after a fault has lasted for a while. The stop check cannot wait
 //! for that, so each remaining member syncs its disks and pings its peers during the check.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::admin_api::StopObstacle;
 use crate::backend::LocalNode;
 use quorate_base::ring::Layout;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 
 use super::health::node_checks::abbreviated_list;
 use super::stop_check::obstacle;
@@ -51,7 +51,7 @@ pub(super) struct StopEvidence {
     /// The members that may have damaged files of which they do not know yet.
     unchecked: BTreeSet<NodeId>,
     /// Each set of unreachable peers, with the members that reported it.
-    unreachable: BTreeMap<BTreeSet<NodeId>, BTreeSet<NodeId>>,
+    unreachable: SortedMap<BTreeSet<NodeId>, BTreeSet<NodeId>>,
 }
 
 impl dyn LocalNode {

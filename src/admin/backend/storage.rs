@@ -3,7 +3,6 @@
 //! A disk that is down cannot describe itself, so the other disks of its server gossip its path and
 //! the state that their supervisor reports.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use crate::json::decode_json;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::{NextStep, Step, Worker, blocking, log};
 use quorate_base::ring::Layout;
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{DiskSize, Liveness, PeerState, facts};
 use quorate_registry::settings::StorageClass;
 use quorate_topology::Topology;
@@ -126,7 +125,7 @@ fn server_of(name: &str, mut disks: Vec<StorageDisk>, offline: Vec<OfflineDisk>)
             None => disks.push(StorageDisk { path, node, state, reason, ..<_>::default() }),
         }
     }
-    disks.sort_by_key(|disk| disk_number(&disk.node, name).unwrap_or(u32::MAX));
+    disks.sort_small_by_key(|disk| disk_number(&disk.node, name).unwrap_or(u32::MAX));
     let mut server = StorageServer { name: name.to_owned(), disks };
     if server.is_up() {
         server.disks.iter_mut().for_each(|disk| disk.next = next_step(name, disk));
@@ -135,7 +134,7 @@ fn server_of(name: &str, mut disks: Vec<StorageDisk>, offline: Vec<OfflineDisk>)
 }
 
 fn shared_device_notices(peers: &[PeerState]) -> Vec<Finding> {
-    let mut drives: BTreeMap<(&String, String), BTreeSet<String>> = BTreeMap::new();
+    let mut drives: SortedMap<(&String, String), SortedSet<String>> = SortedMap::new();
     for peer in peers.iter().filter(|peer| peer.liveness == Liveness::Up) {
         let place = peer.facts.get(facts::SERVER).zip(peer.facts.get(facts::DATA_DIR));
         if let (Some((server, path)), Some(size)) = (place, DiskSize::of(peer)) {
@@ -199,8 +198,8 @@ impl dyn LocalNode {
         peers: &[PeerState],
         layout: Option<&Layout>,
     ) -> Vec<StorageServer> {
-        let mut disks: BTreeMap<&str, Vec<StorageDisk>> = BTreeMap::new();
-        let mut offline: BTreeMap<String, Vec<OfflineDisk>> =
+        let mut disks: SortedMap<&str, Vec<StorageDisk>> = SortedMap::new();
+        let mut offline: SortedMap<String, Vec<OfflineDisk>> =
             self.offline_disks().into_iter().collect();
         for peer in peers.iter().filter(|peer| peer.liveness == Liveness::Up) {
             if let Some((server, text)) =

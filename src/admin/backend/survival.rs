@@ -3,7 +3,7 @@
 //! Every figure is the worst case over all partitions and over all choices of failing nodes. A node
 //! that is down, and a replica that does not count toward quorums, has already failed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::admin_api::{
@@ -14,7 +14,7 @@ use crate::backend::LocalNode;
 use crate::backend::published::ability;
 use quorate_base::consensus::majority;
 use quorate_base::ring::{FailuresSurvived, Layout, Partition};
-use quorate_base::types::{Code, NodeId};
+use quorate_base::types::{Code, NodeId, SortedMap};
 use quorate_blob::fragment_write_quorum;
 use quorate_cluster::tables::{Level, METADATA_PARTITION, ReplicaSet};
 use quorate_registry::settings::KvMode;
@@ -170,7 +170,7 @@ impl ClusterView<'_> {
     /// Removes the buckets in which some requests fail, and returns their names.
     pub(super) fn take_unavailable(&self, buckets: &mut Vec<Arc<BucketRecord>>) -> Vec<String> {
         // Most buckets have the same settings, so the ring is visited only a few times.
-        let mut served = BTreeMap::new();
+        let mut served = SortedMap::new();
         let unavailable = buckets.extract_if(.., |bucket| {
             let (n, level) = (usize::from(bucket.n), bucket.level);
             let mut codes = bucket.settings.codes.iter().copied().map(Some).chain([None]);

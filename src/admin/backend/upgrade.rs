@@ -10,7 +10,7 @@ use crate::backend::LocalNode;
 use crate::backend::published::SUPPORTED_FACT;
 use quorate_base::env::log;
 use quorate_base::ring::{Layout, Member};
-use quorate_base::types::name_of;
+use quorate_base::types::{SortSmall, name_of};
 use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
 use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_registry::UpgradeHold;
@@ -77,7 +77,7 @@ impl dyn LocalNode {
             }
         };
         let mut members: Vec<_> = layout.members().iter().map(release).collect();
-        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.sort_small_by(|a, b| a.name.cmp(&b.name));
         members
     }
 

@@ -129,6 +129,6 @@ pub(super) async fn set_quota(call: &Call<'_>) -> Result<(), ApiError> {
     let bytes = [request.size, request.quota].into_iter().find(|bytes| *bytes != 0);
     let bucket = call.registry.bucket_at_principal(&bucket).await.map_err(IamError::from)?;
     let change = SettingsChange::Quota(Quota { bytes, ..bucket.settings.quota });
-    Box::pin(call.registry.change_settings(&bucket, change)).await.map_err(IamError::from)?;
+    call.registry.change_settings(&bucket, change).await.map_err(IamError::from)?;
     Ok(())
 }

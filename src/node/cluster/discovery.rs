@@ -20,7 +20,7 @@ use prometheus::{IntCounterVec, IntGauge};
 use tokio::sync::mpsc;
 
 use quorate_base::env::{Monotonic, deadline_in, metrics};
-use quorate_base::types::{ExponentialBackoff, NodeId};
+use quorate_base::types::{ExponentialBackoff, NodeId, SortSmall};
 use quorate_cluster::membership::{ChitchatGossip, Liveness};
 
 use super::addresses::preferred_address;
@@ -170,7 +170,7 @@ impl Discovery {
             .enumerate()
             .filter(|(_, seed)| seed.is_due(now, up, visibility))
             .collect();
-        due.sort_by_key(|(_, seed)| seed.last_attempt);
+        due.sort_small_by_key(|(_, seed)| seed.last_attempt);
         for (index, seed) in due.into_iter().take(LOOKUPS_MAX.saturating_sub(in_progress)) {
             (seed.last_attempt, seed.attempts, seed.is_in_progress) =
                 (Some(now), seed.attempts.saturating_add(1), true);

@@ -56,7 +56,7 @@ pub struct ServeOptions {
 /// the remedy.
 #[boxed]
 pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
-    let serving = Box::pin(crate::serve(crate::ServeOptions {
+    let serving = crate::serve(crate::ServeOptions {
         config: options.config.into(),
         generated: options.drawn,
         empty: options.empty,
@@ -67,7 +67,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
         reloader: None,
         upgrade_hold: false,
         supervision: <_>::default(),
-    }));
+    });
     serving.await
 }
 

@@ -13,7 +13,6 @@
 mod history;
 mod report;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ use tokio::sync::oneshot;
 
 use quorate_admin::backend::published::{HUNG_AFTER, StallReport};
 use quorate_base::env::{Monotonic, NextStep, Step, Tasks, Worker, blocking};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedMap};
 use quorate_store::{Batch, Durability, Family, Rows, StoreError};
 
 use crate::start::Node;
@@ -61,7 +60,7 @@ struct ProbedVolume {
 /// The state of the probes of one node.
 #[derive(Default)]
 pub(crate) struct DiskProbes {
-    volumes: Arc<Mutex<BTreeMap<Volume, ProbedVolume>>>,
+    volumes: Arc<Mutex<SortedMap<Volume, ProbedVolume>>>,
     report: Mutex<StallReport>,
 }
 
@@ -94,11 +93,11 @@ impl Node {
     }
 
     /// Updates the waiting times, starts the probes that are due, and returns all histories.
-    fn advance_probes(&self, now: Monotonic, elapsed: Duration) -> BTreeMap<Volume, ProbeHistory> {
+    fn advance_probes(&self, now: Monotonic, elapsed: Duration) -> SortedMap<Volume, ProbeHistory> {
         let disks = self.blobs.segments();
-        let mut waits = BTreeMap::from([(Volume::Metadata, Duration::ZERO)]);
+        let mut waits = SortedMap::from([(Volume::Metadata, Duration::ZERO)]);
         waits.extend(disks.longest_waits().into_iter().map(|(id, wait)| (Volume::Data(id), wait)));
-        let (additional, mut histories) = (disks.to_probe(), BTreeMap::new());
+        let (additional, mut histories) = (disks.to_probe(), SortedMap::new());
         self.disk_probes.volumes.lock().retain(|volume, _| waits.contains_key(volume));
         for (volume, wait) in waits {
             let interval = match volume {
@@ -152,7 +151,7 @@ impl Node {
         running
     }
 
-    fn act_on_waits(&self, histories: &BTreeMap<Volume, ProbeHistory>) {
+    fn act_on_waits(&self, histories: &SortedMap<Volume, ProbeHistory>) {
         let disks = self.blobs.segments();
         let waited = |volume| histories.get(&volume).map_or(Duration::ZERO, |it| it.waited);
         let online = disks.longest_waits().into_iter().map(|(disk, _)| disk);

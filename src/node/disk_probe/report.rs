@@ -1,6 +1,5 @@
 //! The publication of hung and slow disks through gossip, metrics, the log and the disk list.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use prometheus::IntGaugeVec;
 use quorate_admin::backend::published::{AffectedDisks, HUNG_AFTER, STALLS, StallReport};
 use quorate_base::env::log;
 use quorate_base::env::metrics::gauges;
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedMap};
 
 use super::Volume;
 use super::history::ProbeHistory;
@@ -66,7 +65,7 @@ impl Node {
     /// Publishes the state of the disks. `write_wait` is the time for which no write was possible.
     pub(super) fn publish_stalls(
         &self,
-        histories: &BTreeMap<Volume, ProbeHistory>,
+        histories: &SortedMap<Volume, ProbeHistory>,
         write_wait: Duration,
     ) {
         // Remove the series of disks that are no longer in use.

@@ -1,13 +1,11 @@
 //! The backend of `quorate node links`, which collects one row of the peer matrix from each node.
 
-use std::collections::BTreeMap;
-
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use quorate_admin::admin_api::{LinkFault, LinkState, LinksReport, MissingResponse, NodeLinks};
 use quorate_admin::backend::published::published_faults;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_macros::boxed;
 
 use super::service::LinkQuery;
@@ -21,7 +19,7 @@ pub(super) struct Link {
     loss: Option<u8>,
 }
 
-type Row = BTreeMap<NodeId, Link>;
+type Row = SortedMap<NodeId, Link>;
 
 impl Node {
     pub(super) fn link_row(&self) -> Row {

@@ -9,7 +9,6 @@ mod matrix;
 pub(crate) mod service;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use quorate_admin::admin_api::LinkState;
 use quorate_admin::backend::published::LINK_FAULTS;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::{NextStep, Step, Worker, log};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall, SortedMap};
 use quorate_cluster::membership::{Liveness, PeerState};
 
 use crate::start::Node;
@@ -53,7 +52,7 @@ static LINKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 /// The state of one node's links.
 #[derive(Default)]
 pub(crate) struct LinkMonitor {
-    histories: Mutex<BTreeMap<NodeId, LinkHistory>>,
+    histories: Mutex<SortedMap<NodeId, LinkHistory>>,
     published: Mutex<String>,
     last_pings: service::PingCache,
 }
@@ -130,7 +129,7 @@ impl Node {
             }
         }
         let first = |mut due: Vec<(u64, bool, NodeId)>| {
-            due.sort_unstable();
+            due.sort_small();
             due.into_iter().take(TCP_PROBES_MAX).map(|(_, _, peer)| peer)
         };
         first(working).chain(first(failing)).collect()
@@ -143,7 +142,7 @@ impl Node {
             set(&LINKS, &[state.name()], links.iter().filter(|it| it.1 == state).count() as u64);
         }
         links.retain(|(_, state)| *state != LinkState::Ok);
-        links.sort_by_key(|(_, state)| Reverse(*state));
+        links.sort_small_by_key(|(_, state)| Reverse(*state));
         links.truncate(PUBLISHED_FAULTS_MAX);
         let pairs = links.iter().map(|(peer, state)| format!("{peer}:{}", state.name()));
         let faults = pairs.collect::<Vec<_>>().join(",");

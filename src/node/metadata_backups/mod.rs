@@ -25,6 +25,7 @@ use prometheus::IntGauge;
 use quorate_admin::backend::published::BACKUP_FAULT;
 use quorate_base::env::metrics::gauge;
 use quorate_base::env::{NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
+use quorate_base::types::SortSmall;
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_store::{DiskCondition, StoreError};
 
@@ -81,7 +82,7 @@ impl Retention {
     /// Returns the times of the backups to keep, starting with the newest.
     fn select(self, mut times: Vec<u64>) -> Vec<u64> {
         // A backup from the future stems from a wrong clock, and must not displace current ones.
-        times.sort_by_key(|time| time.abs_diff(self.now));
+        times.sort_small_by_key(|time| time.abs_diff(self.now));
         let ranked = times.into_iter().take(BACKUPS_KEPT).enumerate();
         let kept = ranked.filter(|(rank, time)| *rank < self.count_min || !self.is_expired(*time));
         kept.map(|(_, time)| time).collect()
@@ -200,7 +201,7 @@ impl Round {
                 accepts_backups,
             };
             let mut all: Vec<Destination> = all.into_iter().map(open).collect();
-            all.sort_by_key(|it| Reverse(it.times().last().copied()));
+            all.sort_small_by_key(|it| Reverse(it.times().last().copied()));
             Ok(all)
         })
         .await

@@ -114,7 +114,7 @@ impl S3Port {
     #[boxed]
     pub(crate) async fn handle(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
         if Sites::is_call(&request) {
-            return boxed_future(|| self.sites.serve(request.map(boxed_body))).await.map(Body::new);
+            return self.sites.serve(request.map(boxed_body)).await.map(Body::new);
         }
         if self.frontends.placements.recognizes(&request) {
             return boxed_future(|| self.frontends.handle_site(request)).await;
@@ -126,7 +126,7 @@ impl S3Port {
             return response;
         }
         if self.minio_admin.recognizes(&request) {
-            return boxed_future(|| self.minio_admin.handle(request)).await;
+            return self.minio_admin.handle(request).await;
         }
         self.s3.handle(request).await
     }

@@ -66,7 +66,7 @@ impl SiteFrontends {
 
     /// Handles a request that [`Placements::recognizes`].
     pub(crate) async fn handle_site(&self, request: Request<Body>) -> Response<Body> {
-        match Box::pin(self.placements.accept(request)).await {
+        match self.placements.accept(request).await {
             SiteRequest::Answered(response) => response,
             SiteRequest::Client(ClientApi::S3, request) => self.s3.handle(request).await,
             SiteRequest::Client(ClientApi::Kv, request) => self.handle_kv(request).await,

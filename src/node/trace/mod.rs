@@ -21,7 +21,6 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -32,7 +31,7 @@ use quorate_access::audit::trace::TraceQuery;
 use quorate_access::audit::{Api, Event, Observer};
 use quorate_base::env::timeline::{Resource, Stopwatch, Timeline};
 use quorate_base::env::{Clock, Monotonic};
-use quorate_base::types::invariant;
+use quorate_base::types::{SortedMap, invariant};
 
 pub(crate) use peers::TracedHandler;
 use session::Session;
@@ -54,7 +53,7 @@ struct TooManySessions;
 pub(crate) struct Tracer {
     clock: Arc<dyn Clock>,
     has_sessions: AtomicBool,
-    sessions: Mutex<BTreeMap<u64, Session>>,
+    sessions: Mutex<SortedMap<u64, Session>>,
 }
 
 impl Tracer {
@@ -67,7 +66,7 @@ impl Tracer {
     }
 
     /// Calls `change` with the sessions that have not expired.
-    fn with_sessions<T>(&self, change: impl FnOnce(&mut BTreeMap<u64, Session>) -> T) -> T {
+    fn with_sessions<T>(&self, change: impl FnOnce(&mut SortedMap<u64, Session>) -> T) -> T {
         let (now, mut sessions) = (self.now(), self.sessions.lock());
         sessions.retain(|_, session| now.since(session.started) < LEASE);
         let result = change(&mut sessions);

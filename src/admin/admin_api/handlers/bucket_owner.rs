@@ -50,14 +50,13 @@ async fn set_owner(
     };
     let before = registry.bucket(&name).ok_or_else(missing)?;
     let owner = OwnerId(key.owner_id.clone());
-    let after =
-        Box::pin(registry.set_owner(&before, &owner)).await.map_err(|error| match error {
-            RegistryError::NoSuchBucket => missing(),
-            error => {
-                let message = format!("cannot change the owner of bucket '{name}': {error}");
-                AdminError::new(ErrorKind::Unavailable, message).next("quorate status")
-            }
-        })?;
+    let after = registry.set_owner(&before, &owner).await.map_err(|error| match error {
+        RegistryError::NoSuchBucket => missing(),
+        error => {
+            let message = format!("cannot change the owner of bucket '{name}': {error}");
+            AdminError::new(ErrorKind::Unavailable, message).next("quorate status")
+        }
+    })?;
     Ok(OwnerReport {
         warnings: warnings(&registry, &after, &before.owner),
         bucket: name,

@@ -116,7 +116,7 @@ async fn start(
         return Err(AdminError::new(ErrorKind::Conflict, message));
     }
     let options = ImportOptions { bandwidth: bandwidth.filter(|rate| *rate > 0), manual_finish };
-    let status = Box::pin(importer.start(&bucket, &from, options)).await?;
+    let status = importer.start(&bucket, &from, options).await?;
     Ok(StartImportReport { status, created, owner: actual, warnings })
 }
 

@@ -66,7 +66,7 @@ async fn add(Call { control, input, .. }: Call<0, AddSite>) -> ApiResult<SitesRe
     if let Some(local) = request.local.as_mut().filter(|local| local.endpoints.is_empty()) {
         local.endpoints = control.s3_endpoints();
     }
-    Box::pin(sites.add(request)).await?;
+    sites.add(request).await?;
     sites.poll().await;
     Ok(sites.report())
 }
@@ -88,7 +88,7 @@ async fn remove(Call { control, path: [name], input }: Call<1, RemoveSiteQuery>)
         RemoveSiteQuery { force: true, .. } => Removal::DropCopies,
         _ => Removal::Safe,
     };
-    Box::pin(sites_of(&*control)?.remove(&name, removal)).await?;
+    sites_of(&*control)?.remove(&name, removal).await?;
     Ok(())
 }
 

@@ -22,8 +22,8 @@ use crate::admin_api::{Finding, QuorumShortfall, WithoutQuorum};
 use crate::backend::published::ability;
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
 use quorate_base::ring::{Layout, Partition, SplitShard};
-use quorate_base::types::invariant;
 use quorate_base::types::{NodeId, counted};
+use quorate_base::types::{SortedMap, invariant};
 use quorate_cluster::membership::PeerState;
 use quorate_cluster::tables::{Level, ReplicaSet};
 use quorate_macros::boxed;
@@ -170,7 +170,7 @@ pub fn availability(
     uncounted: &UncountedReplicas,
 ) -> QuorumAvailability {
     let members = layout.members().iter();
-    let members: BTreeMap<NodeId, NodeAbility> =
+    let members: SortedMap<NodeId, NodeAbility> =
         members.map(|member| (member.node, ability_of(member.node))).collect();
     let mut availability = QuorumAvailability::default();
 

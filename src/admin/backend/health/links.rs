@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::admin_api::{Finding, LinkState, StorageDisk, StorageServer};
 use crate::backend::published::{SLOW_ROUND_TRIP, published_faults};
 use crate::backend::status::name_of;
-use quorate_base::types::{NodeId, counted};
+use quorate_base::types::{NodeId, SortedMap, counted};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 
 use super::codes::HealthCode;
@@ -22,9 +22,9 @@ type Links = BTreeSet<[NodeId; 2]>;
 
 pub(super) fn findings(peers: &[PeerState], servers: &[StorageServer]) -> Vec<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
-    let up: BTreeMap<NodeId, &PeerState> = up.map(|peer| (peer.node, peer)).collect();
+    let up: SortedMap<NodeId, &PeerState> = up.map(|peer| (peer.node, peer)).collect();
     let server_of = |node: NodeId| up.get(&node).and_then(|peer| peer.facts.get(facts::SERVER));
-    let representatives: BTreeMap<&String, NodeId> =
+    let representatives: SortedMap<&String, NodeId> =
         up.keys().filter_map(|node| Some((server_of(*node)?, *node))).collect();
     let machine_of = |node: NodeId| {
         server_of(node).and_then(|it| representatives.get(it).copied()).unwrap_or(node)
@@ -69,13 +69,13 @@ fn name_ends(mut nodes: BTreeSet<String>, servers: &[StorageServer]) -> Vec<Stri
     names
 }
 
-fn faulty_links(up: &BTreeMap<NodeId, &PeerState>) -> BTreeMap<LinkState, Links> {
+fn faulty_links(up: &SortedMap<NodeId, &PeerState>) -> SortedMap<LinkState, Links> {
     let mut states = BTreeMap::new();
     for (from, peer) in up {
         let faults = published_faults(peer).filter(|(to, _)| up.contains_key(to));
         states.extend(faults.map(|(to, state)| ([*from, to], state)));
     }
-    let mut links: BTreeMap<LinkState, Links> = BTreeMap::new();
+    let mut links: SortedMap<LinkState, Links> = SortedMap::new();
     for (&[from, to], &state) in &states {
         let state = match (state, states.get(&[to, from])) {
             // The other node knows which direction fails.
@@ -91,7 +91,7 @@ fn faulty_links(up: &BTreeMap<NodeId, &PeerState>) -> BTreeMap<LinkState, Links>
 
 /// Removes and returns the largest set of links from one machine or to one machine.
 fn take_largest_group(links: &mut Links, machine_of: &dyn Fn(NodeId) -> NodeId) -> Option<Links> {
-    let mut counts: BTreeMap<(usize, NodeId), usize> = BTreeMap::new();
+    let mut counts: SortedMap<(usize, NodeId), usize> = SortedMap::new();
     for end in links.iter().flat_map(|link| link.map(machine_of).into_iter().enumerate()) {
         *counts.entry(end).or_default() += 1;
     }

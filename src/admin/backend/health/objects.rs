@@ -15,7 +15,7 @@ use crate::backend::LocalNode;
 use crate::backend::status::urgency;
 use crate::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
 use quorate_base::env::{deadline_in, log, timeout_at};
-use quorate_base::types::counted;
+use quorate_base::types::{SortSmall, counted};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Inventory, Level};
 use quorate_registry::{BucketRecord, ShardId};
@@ -127,7 +127,7 @@ impl dyn LocalNode {
             }
         }
         health.findings.extend(possible_loss_finding(self.possible_losses(objects)));
-        health.findings.sort_by_key(urgency);
+        health.findings.sort_small_by_key(urgency);
         if let Some(worst) = health.findings.first() {
             health.level = worst.level;
             status.next = Some(worst.next.clone());

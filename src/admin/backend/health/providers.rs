@@ -2,6 +2,7 @@
 
 use crate::admin_api::Finding;
 use crate::backend::status::name_of;
+use quorate_base::types::SortSmall;
 use quorate_cluster::membership::{Liveness, PeerState};
 
 use super::codes::HealthCode;
@@ -47,7 +48,7 @@ pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
         };
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
         let mut reports: Vec<(String, String)> = up.filter_map(report_of).collect();
-        reports.sort_unstable();
+        reports.sort_small();
         let (_, message) = reports.first()?;
         let nodes: Vec<&str> = reports.iter().map(|(node, _)| node.as_str()).collect();
         Some(provider.finding(format!("{message} (reported by {})", nodes.join(", "))))

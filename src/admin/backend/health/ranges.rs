@@ -1,12 +1,12 @@
 //! Health findings about ranges: buckets whose metadata is narrower than their erasure codes
 //! need, and the limit on the number of ranges.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::admin_api::Finding;
 use crate::backend::LocalNode;
 use quorate_base::ring::{Layout, RANGES_MAX, SharedPool, SplitShard};
+use quorate_base::types::SortedMap;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
@@ -69,7 +69,7 @@ impl dyn LocalNode {
     pub fn narrow_buckets(&self, layout: &Layout) -> Vec<Arc<BucketRecord>> {
         let counted =
             |pool| Some((pool, counting_replicas(layout, layout.splits().shared_in(pool))?));
-        let shared: BTreeMap<SharedPool, usize> =
+        let shared: SortedMap<SharedPool, usize> =
             layout.complete_pools().filter_map(counted).collect();
         let (nodes, mut buckets) = (layout.storage_nodes(), self.registry.buckets());
         buckets.retain(|bucket| {
@@ -117,7 +117,7 @@ impl dyn LocalNode {
 
     /// Returns the findings about narrow metadata and about the range limit.
     pub(crate) fn range_findings(&self, layout: &Layout) -> Vec<Finding> {
-        let mut narrow: BTreeMap<NarrowCause, Vec<String>> = BTreeMap::new();
+        let mut narrow: SortedMap<NarrowCause, Vec<String>> = SortedMap::new();
         let nodes = layout.storage_nodes();
         let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
         let is_all_up =

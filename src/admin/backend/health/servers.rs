@@ -4,10 +4,8 @@
 //! supervisor, this module names the disk instead, substitutes the commands for servers, and reports a
 //! fault of the whole machine once.
 
-use std::collections::BTreeSet;
-
 use crate::admin_api::{StorageDisk, StorageServer};
-use quorate_base::types::counted;
+use quorate_base::types::{SortedSet, counted};
 
 use super::codes::HealthCode;
 use super::diagnosis::{Diagnosis, Remedy};
@@ -119,7 +117,7 @@ fn remedy(code: HealthCode, server: &StorageServer, disk: &StorageDisk) -> Optio
 
 /// Rewrites the findings about the nodes of `servers`.
 pub(crate) fn translate(findings: &mut Vec<Diagnosis>, servers: &[StorageServer]) {
-    let mut reported = BTreeSet::new();
+    let mut reported = SortedSet::new();
     findings.retain_mut(|finding| {
         if HealthCode::of(finding) == Some(HealthCode::NoLayout) && !servers.is_empty() {
             let next = "start all servers with all their disks, and check their peers and secrets";

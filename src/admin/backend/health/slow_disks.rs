@@ -9,6 +9,7 @@ use crate::admin_api::DiskInfo;
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
 use quorate_base::env::metrics::gauges;
+use quorate_base::types::SortSmall;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 
 use super::codes::HealthCode;
@@ -62,7 +63,7 @@ impl dyn LocalNode {
         });
         let mut times: Vec<u64> =
             others.filter_map(|peer| peer.facts.get(READ_MILLIS)?.parse().ok()).collect();
-        times.sort_unstable();
+        times.sort_small();
         Some(Duration::from_millis(times.get(times.len() / 2).copied().unwrap_or(0)))
     }
 

@@ -3,6 +3,7 @@
 use crate::admin_api::{Finding, HealthLevel};
 use crate::backend::published::VAULT_FAULT;
 use crate::backend::status::name_of;
+use quorate_base::types::SortSmall;
 use quorate_catalog::KmsError;
 use quorate_cluster::membership::{Liveness, PeerState};
 
@@ -80,7 +81,7 @@ pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
         let reports: Vec<_> = up.filter_map(report_of).collect();
         let (is_critical, message, _) = reports.iter().max()?;
         let mut nodes: Vec<&str> = reports.iter().map(|(_, _, node)| node.as_str()).collect();
-        nodes.sort_unstable();
+        nodes.sort_small();
         let summary = format!("{message} (reported by {})", nodes.join(", "));
         let level = if *is_critical { HealthLevel::Critical } else { HealthLevel::Warn };
         Some(kind.code.conditional_finding(level, summary, kind.remedy))
