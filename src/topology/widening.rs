@@ -119,7 +119,8 @@ fn shared_width(
             width = wanted.min(current.unwrap_or(width));
         }
     }
-    while demand.range(width + 1..).map(|(_, shards)| shards).sum::<usize>() > threshold {
+    let wider_than = |width: u8| demand.iter().filter(move |(wanted, _)| **wanted > width);
+    while wider_than(width).map(|(_, shards)| shards).sum::<usize>() > threshold {
         width += 1;
     }
     (current.is_some() || width > pool.factor()).then_some(width)

@@ -237,7 +237,7 @@ impl Sites {
     /// for session tokens.
     async fn prepare_for_sites(&self, local: &str) -> Result<(), SiteError> {
         let registry = self.registry();
-        Box::pin(registry.share_sessions()).await?;
+        registry.share_sessions().await?;
         let place = |settings: &mut BucketSettings| {
             settings.placement.get_or_insert_with(|| Box::new(Placement::at(local)));
             Ok(())

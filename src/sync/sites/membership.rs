@@ -296,7 +296,7 @@ impl Sites {
                 result => result?,
             }
         }
-        Box::pin(registry.stop_sharing_sessions()).await?;
+        registry.stop_sharing_sessions().await?;
         for document in [FORMER_KEYS_DOCUMENT, RESTORE_DOCUMENT, MEMBERSHIP_DOCUMENT] {
             registry.remove_document(document).await?;
         }

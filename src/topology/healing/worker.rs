@@ -172,7 +172,9 @@ impl Topology {
         let state = self.healer.state.lock();
         let mut view = state.timers.view(state.settings, layout, down);
         for node in replaced {
-            view.until_in.entry(node).and_modify(|left| *left = Duration::ZERO);
+            if let Some(left) = view.until_in.get_mut(&node) {
+                *left = Duration::ZERO;
+            }
         }
         view
     }

@@ -4,6 +4,7 @@
 //! *leaving*. That copy deletes nothing until [`Placements::prove_redundant`] has succeeded.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -60,7 +61,8 @@ impl Placements {
     /// Lets `site` run a check, and waits for as long as that site responds.
     pub(super) async fn check_data_at(&self, site: &str, query: &CheckQuery) -> CheckResult {
         let clock = self.clock();
-        let mut call = self.sites.call::<_, CheckResult>(site, CHECK_DATA, query, CHECK_TIMEOUT);
+        let mut call =
+            pin!(self.sites.call::<_, CheckResult>(site, CHECK_DATA, query, CHECK_TIMEOUT));
         loop {
             match timeout_at(clock, deadline_in(clock, QUERY_TIMEOUT), &mut call).await {
                 Some(Err(error)) if error == SiteError::unknown_route(CHECK_DATA) => {
