@@ -13,7 +13,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, deadline_in};
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortSmall};
 use quorate_catalog::{
     KV_PAGE_BYTES_MAX, KV_VALUE_MAX, KvChange, KvConditions, KvListed, KvState, KvWrite,
 };
@@ -349,11 +349,11 @@ pub(super) async fn run(call: Call<'_>, body: &[u8]) -> Result<KvResponse, KvErr
     }
     // The keys start in the order of the request, so a full response omits the last values.
     let mut groups: Vec<_> = by_key.into_values().collect();
-    groups.sort_by_key(|group| group.first().map(|(index, _)| *index));
+    groups.sort_small_by_key(|group| group.first().map(|(index, _)| *index));
     let progress = Progress::start(call);
     let groups = stream::iter(groups).map(|group| progress.run_all(group).boxed());
     let mut results = groups.buffer_unordered(CONCURRENT_KEYS).concat().await;
-    results.sort_by_key(|(index, _)| *index);
+    results.sort_small_by_key(|(index, _)| *index);
     let results = results.into_iter().map(|(_, result)| result).collect();
     Ok(progress.respond(&ResultsDocument { results }))
 }

@@ -161,7 +161,13 @@ impl KvFrontend {
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let (parts, body) = request.map(Body::new).into_parts();
+        self.serve_here(request.map(Body::new)).await
+    }
+
+    /// Serves a request from this cluster's data.
+    #[boxed]
+    pub(super) async fn serve_here(&self, request: http::Request<Body>) -> Response<Body> {
+        let (parts, body) = request.into_parts();
         let id = self.new_request_id();
         let span = log::debug_span!("kv", request_id = %id);
         let (started, method) = (self.shared.clock.monotonic(), parts.method.clone());
@@ -169,15 +175,14 @@ impl KvFrontend {
         // Each kind of request has a future of its own size, so a waiting read holds little memory.
         let (name, operation) = match span.in_scope(|| self.admit(parts, &mut traffic)) {
             Ok(Admitted::InBucket(request)) if request.request_parts.query.has("wait") => {
-                ("wait", boxed_future(|| self.wait(request)))
+                ("wait", self.wait(request))
             }
             Ok(Admitted::InBucket(request)) => {
-                (request.route.operation.name(), boxed_future(|| self.run(request, body)))
+                (request.route.operation.name(), self.run(request, body))
             }
-            Ok(Admitted::CreateBucket(name, parts, caller)) => (
-                Operation::CreateBucket.name(),
-                boxed_future(|| self.create_bucket(name, parts, caller)),
-            ),
+            Ok(Admitted::CreateBucket(name, parts, caller)) => {
+                (Operation::CreateBucket.name(), self.create_bucket(name, parts, caller))
+            }
             Ok(Admitted::Document) => {
                 (Operation::Document.name(), ready(Ok(openapi::document().map(Body::from))).boxed())
             }
@@ -288,6 +293,7 @@ impl KvFrontend {
         })
     }
 
+    #[boxed]
     async fn create_bucket(
         &self,
         name: String,

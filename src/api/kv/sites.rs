@@ -31,7 +31,7 @@ impl KvFrontend {
         request: Request<Body>,
     ) -> Response<Body> {
         let Some(bucket) = bucket_of(request.uri().path()) else {
-            return self.handle(request).await;
+            return self.serve_here(request).await;
         };
         // A write waits for the end of a switch. In the mode `active`, that class would also wait for
         // all of this site's objects to reach the home.
@@ -54,10 +54,10 @@ impl KvFrontend {
             forwarded: request.extensions().get::<Arc<Forwarded>>().cloned(),
         };
         let method = request.method().clone();
-        let result = match Box::pin(placements.route(&routed)).await {
-            Ok(None) => return self.handle(request).await,
+        let result = match placements.route(&routed).await {
+            Ok(None) => return self.serve_here(request).await,
             Ok(Some(site)) => match self.authenticate_outgoing(request) {
-                Ok(request) => Box::pin(placements.forward(&site, &routed, request)).await,
+                Ok(request) => placements.forward(&site, &routed, request).await,
                 Err(error) => {
                     return response::error(&error, &method, &self.new_request_id())
                         .map(Body::from);

@@ -156,6 +156,27 @@ fn unavailable(message: &'static str) -> KvError {
     KvError::new(Kind::Unavailable, message).outcome(Outcome::None)
 }
 
+/// The event that makes a group read its subject.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadCause {
+    Request,
+    Change,
+    Expiry,
+    Poll,
+}
+
+impl ReadCause {
+    /// Returns the value of the metric label `cause`.
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Request => "request",
+            Self::Change => "change",
+            Self::Expiry => "expiry",
+            Self::Poll => "poll",
+        }
+    }
+}
+
 impl WaitingReads {
     /// Creates the state for a node that accepts `readers_max` waiting readers.
     pub(super) fn new(catalog: Catalog, readers_max: usize) -> Arc<Self> {
@@ -274,7 +295,7 @@ impl WaitingReads {
         };
         let watch = hub.watch_values(current_bucket()?.name.as_str(), selector).await;
         let watch = watch.map_err(|error| slow_down(error.to_string()))?;
-        let (mut cause, mut last_tag) = ("request", None);
+        let (mut cause, mut last_tag) = (ReadCause::Request, None);
         loop {
             // The read below covers all notices so far.
             while let Some(notice) = watch.try_next() {
@@ -289,7 +310,7 @@ impl WaitingReads {
             if !bucket.settings.is_home() {
                 return Err(unavailable("the bucket has moved to another site; retry the request"));
             }
-            metrics::WAIT_READS.with_label_values(&[cause]).inc();
+            metrics::WAIT_READS.with_label_values(&[cause.label()]).inc();
             let started = self.clock().monotonic();
             let (arrived_before, observation) = self.observe(&bucket, key).await;
             let finished = self.clock().monotonic();
@@ -297,7 +318,7 @@ impl WaitingReads {
                 Ok(observation) => (observation.tag, observation.next_expiry),
                 Err(_) => (last_tag, None),
             };
-            let is_unconfirmed = cause == "change" && tag == last_tag;
+            let is_unconfirmed = cause == ReadCause::Change && tag == last_tag;
             last_tag = tag;
             self.answer((key, &bucket.owner), arrived_before, observation);
             if self.remove_if_empty(key) {
@@ -308,10 +329,10 @@ impl WaitingReads {
             let poll = if is_unconfirmed { CONFIRMATION_DELAY } else { POLL_INTERVAL };
             cause = tokio::select! {
                 biased;
-                () = wake.notified() => "request",
+                () = wake.notified() => ReadCause::Request,
                 cause = self.next_notice(&watch, rest) => cause,
-                () = self.expiry(next_expiry) => "expiry",
-                () = self.poll_after(poll) => "poll",
+                () = self.expiry(next_expiry) => ReadCause::Expiry,
+                () = self.poll_after(poll) => ReadCause::Poll,
             };
         }
     }
@@ -404,17 +425,17 @@ impl WaitingReads {
     }
 
     /// Waits until a notice calls for a read, but at least until `earliest`.
-    async fn next_notice(&self, watch: &Watch, earliest: Monotonic) -> &'static str {
+    async fn next_notice(&self, watch: &Watch, earliest: Monotonic) -> ReadCause {
         loop {
             match watch.next().await {
                 // All groups receive this notice at once, so they leave it to their paced polls.
                 Notice::Missed => {}
-                Notice::Closed => return "change",
+                Notice::Closed => return ReadCause::Change,
                 Notice::Change(_) | Notice::Overflowed => break,
             }
         }
         self.clock().sleep_until(earliest).await;
-        "change"
+        ReadCause::Change
     }
 
     async fn expiry(&self, expires: Option<UnixMillis>) {

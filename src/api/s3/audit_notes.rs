@@ -80,7 +80,7 @@ pub(super) fn error(error: &S3Error) {
     audit::error(error.code.text());
     audit::note(|event| {
         // The authorizer has already explained a plain denial.
-        if event.timeline.is_some() && error.message.trim_end_matches('.') != "Access Denied" {
+        if event.timeline.is_some() && !error.is_plain_denial {
             event.reason = is_harmless(error, event).then(|| clipped(&error.message));
         }
     });

@@ -208,18 +208,22 @@ pub(crate) struct S3Error {
     pub(crate) outcome: Option<Outcome>,
     /// Additional response headers.
     pub(crate) headers: Vec<(&'static str, String)>,
+    /// Whether the error is an `AccessDenied` whose message gives no reason.
+    pub(crate) is_plain_denial: bool,
 }
 
 impl S3Error {
     /// Creates an error with the default message for `code`.
     pub(crate) fn new(code: Code) -> Self {
         let message = Cow::Borrowed(code.message());
-        Self { code, message, details: Vec::new(), outcome: None, headers: Vec::new() }
+        let (details, headers) = (Vec::new(), Vec::new());
+        let is_plain_denial = code == Code::AccessDenied;
+        Self { code, message, details, outcome: None, headers, is_plain_denial }
     }
 
     /// Creates an error with a custom message.
     pub(crate) fn with(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { message: message.into(), ..Self::new(code) }
+        Self { message: message.into(), is_plain_denial: false, ..Self::new(code) }
     }
 
     /// Adapts the error to the request's method. A read can lose a race while it settles a contested
@@ -322,7 +326,7 @@ impl From<AuthError> for S3Error {
             AuthCode::RequestTimeTooSkewed => Code::RequestTimeTooSkewed,
             AuthCode::SignatureDoesNotMatch => Code::SignatureDoesNotMatch,
         };
-        Self { message: error.message, details: error.details, ..Self::new(code) }
+        Self { details: error.details, ..Self::with(code, error.message) }
     }
 }
 
@@ -432,6 +436,15 @@ mod tests {
 
         assert_eq!([Method::GET, Method::HEAD].map(code), [Code::SlowDown; 2]);
         assert_eq!([Method::PUT, Method::POST].map(code), [Code::ConditionalRequestConflict; 2]);
+    }
+
+    #[test]
+    fn a_denial_is_plain_only_without_a_message_of_its_own() {
+        assert!(S3Error::from(Code::AccessDenied).is_plain_denial);
+        assert!(S3Error::denied("no grant").is_plain_denial);
+        assert!(!S3Error::with(Code::AccessDenied, "Request has expired").is_plain_denial);
+        assert!(!S3Error::with(Code::InvalidRequest, "Access Denied").is_plain_denial);
+        assert!(!S3Error::from(Code::NoSuchKey).is_plain_denial);
     }
 
     #[test]

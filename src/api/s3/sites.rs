@@ -158,7 +158,7 @@ impl S3Frontend {
         };
         let is_completion =
             matches!(routed.class, RequestClass::Upload(..)) && method == Method::POST;
-        let result = match Box::pin(placements.route(&routed)).await {
+        let result = match placements.route(&routed).await {
             Ok(None) if is_completion && is_conditional && is_at_copy() => {
                 Err(condition_needs_home("A multipart upload that is completed"))
             }

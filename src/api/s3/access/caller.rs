@@ -46,7 +46,7 @@ impl Caller {
     /// Returns the error for a denied request. Programs that were written for MinIO compare its message.
     pub(super) fn denial(&self) -> S3Error {
         match self.limited().is_some_and(Principal::has_minio_policies) {
-            true => S3Error::with(Code::AccessDenied, "Access Denied."),
+            true => S3Error { message: "Access Denied.".into(), ..Code::AccessDenied.into() },
             false => Code::AccessDenied.into(),
         }
     }

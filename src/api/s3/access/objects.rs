@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::conditions;
-use quorate_base::types::{Key, boxed_future};
+use quorate_base::types::Key;
 use quorate_catalog::{
     Catalog, CatalogError, DeliveryState, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
     ObjectSettingsChange, PutReceipt, VersionId, WriteCondition,
@@ -36,9 +36,7 @@ impl Access {
         if permit.allows_any_object() {
             return Ok(());
         }
-        let found =
-            boxed_future(|| catalog.head_object(permit.bucket_for_lookup(), key, permit.version()))
-                .await;
+        let found = catalog.head_object(permit.bucket_for_lookup(), key, permit.version()).await;
         match found.map_err(S3Error::from) {
             Ok((record, _)) => permit.check_object(&record.settings),
             // A missing object reveals nothing. The object can be missing because the request is a

@@ -229,7 +229,7 @@ impl AccessLog {
         let mut body = MemoryBody { bytes: batch.body.clone(), sent: 0, md5: Md5::default() };
         let put =
             self.catalog.put_object(&target, key, object, WriteCondition::default(), &mut body);
-        Box::pin(put).await?;
+        put.await?;
         Ok(())
     }
 

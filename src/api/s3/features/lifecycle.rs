@@ -3,12 +3,12 @@
 //! MinIO's clients omit an element whose value is zero or empty, so the parser supplies such values.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::xml::{self, Element, Schema, Xml, malformed};
 use quorate_base::env::UnixMillis;
+use quorate_base::types::SortedSet;
 use quorate_registry::settings::lifecycle::{
     DAY, Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,
     Transition, TransitionTime,
@@ -93,7 +93,7 @@ pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
         return Err(malformed(format!("specify between 1 and {RULES_MAX} Rule elements")));
     }
     let rules = root.children.iter().map(rule).collect::<Result<Vec<_>, _>>()?;
-    let mut names = BTreeSet::new();
+    let mut names = SortedSet::new();
     if rules.iter().any(|rule| !rule.id.is_empty() && !names.insert(rule.id.as_str())) {
         let message = "Rule ID must be unique. Found same ID for more than one rule.";
         return Err(invalid(message));
@@ -192,7 +192,7 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
     let actions: [(_, Vec<StorageClass>); 2] =
         [("Transition", current.collect()), ("NoncurrentVersionTransition", noncurrent.collect())];
     for (action, classes) in actions {
-        if classes.iter().collect::<BTreeSet<_>>().len() < classes.len() {
+        if classes.iter().collect::<SortedSet<_>>().len() < classes.len() {
             let message = format!(
                 "'StorageClass' must be different for '{action}' actions in same 'Rule' with prefix \
                  '{prefix}'"

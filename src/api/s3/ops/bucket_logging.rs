@@ -1,7 +1,5 @@
 //! The GetBucketLogging and PutBucketLogging operations.
 
-use std::collections::BTreeSet;
-
 use http::StatusCode;
 
 use crate::s3::access_log::{self, PREFIX_BYTES_MAX};
@@ -11,6 +9,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
+use quorate_base::types::SortedSet;
 use quorate_registry::settings::{AccessLogging, LogKeyFormat, SettingsChange};
 use quorate_registry::{BucketName, BucketRecord};
 
@@ -111,7 +110,7 @@ fn check_no_loop(
     target: &BucketName,
     target_of: impl Fn(&BucketName) -> Option<BucketName>,
 ) -> Result<(), S3Error> {
-    let (mut visited, mut next) = (BTreeSet::new(), Some(target.clone()));
+    let (mut visited, mut next) = (SortedSet::new(), Some(target.clone()));
     while let Some(name) = next.filter(|name| !visited.contains(name)) {
         if name == *source {
             let message = "The target bucket must not be the source bucket or log to it, directly \

@@ -3,8 +3,6 @@
 //! A configuration names targets by ARN. No response reveals a target's address or state, or
 //! whether a target exists that the bucket may not use.
 
-use std::collections::BTreeSet;
-
 use http::StatusCode;
 use ring::digest::{SHA256, digest};
 
@@ -15,6 +13,7 @@ use crate::s3::features::event_filters::{as_written, to_stored};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
+use quorate_base::types::{SortSmall, SortedSet};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
     BucketSettings, DestinationKind, EventSupport, NotificationRule, Purpose, SubscriptionRules,
@@ -73,7 +72,7 @@ impl GetBucketNotificationConfiguration {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let mut rules: Vec<_> = stored_rules(call.bucket()?).iter().map(as_written).collect();
-        rules.sort_by_key(|rule| rule.position);
+        rules.sort_small_by_key(|rule| rule.position);
         Ok(reply::xml(render(&rules)))
     }
 }
@@ -201,7 +200,7 @@ pub(super) fn parse(document: &[u8]) -> Result<Vec<NotificationRule>, S3Error> {
         let message = format!("A bucket can have at most {RULES_MAX} notification rules.");
         return Err(S3Error::with(Code::InvalidArgument, message));
     }
-    let (mut rules, mut ids) = (Vec::new(), BTreeSet::new());
+    let (mut rules, mut ids) = (Vec::new(), SortedSet::new());
     for (element, position) in root.children.iter().zip(0..) {
         let rule = parse_rule(element, position)?;
         if !ids.insert(rule.id.clone()) {

@@ -4,7 +4,7 @@
 //! has a top-level `Prefix` and replicates delete markers. MinIO's clients send every optional
 //! element, so an empty element counts as absent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use http::StatusCode;
 use quorate_cluster::membership::Feature;
@@ -19,7 +19,7 @@ use crate::s3::features::tagging::{OBJECT_TAGS_MAX, TAG};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
-use quorate_base::types::KEY_BYTES_MAX;
+use quorate_base::types::{KEY_BYTES_MAX, SortSmall, SortedSet};
 use quorate_registry::settings::{
     Purpose, ReplicationRule, ReplicationRuleForm, StorageClass, Tags,
 };
@@ -92,7 +92,7 @@ impl GetBucketReplication {
         let bucket = call.bucket()?;
         let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
         let mut rules: Vec<_> = subscriptions.flat_map(|it| it.replication_rules()).collect();
-        rules.sort_by_key(|rule| rule.form.position);
+        rules.sort_small_by_key(|rule| rule.form.position);
         match rules.is_empty() {
             true => Err(S3Error::for_bucket(Code::ReplicationNotFound, bucket)),
             false => Ok(reply::xml(render(&rules))),
@@ -237,7 +237,7 @@ fn invalid(message: String) -> S3Error {
 /// Returns `MalformedXML`, `InvalidRequest`, `InvalidArgument`, `InvalidTag` or `NotImplemented`.
 pub(super) fn parse(document: &[u8]) -> Result<Vec<ReplicationRule>, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
-    let (mut rules, mut ids) = (Vec::new(), BTreeSet::new());
+    let (mut rules, mut ids) = (Vec::new(), SortedSet::new());
     for (position, element) in root.all("Rule").enumerate() {
         if position == RULES_MAX {
             return Err(invalid(format!("A configuration can have at most {RULES_MAX} rules.")));

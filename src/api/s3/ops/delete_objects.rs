@@ -17,6 +17,7 @@ use crate::s3::request::{Request, to_key};
 use crate::s3::sites::condition_needs_home;
 use crate::s3::xml::{self, Element, Schema, Xml};
 use quorate_access::audit::{self, DeletedKey, clipped};
+use quorate_base::types::SortedMap;
 use quorate_catalog::{DeletionRequest, DeletionResult, VersionId, WriteCondition};
 use quorate_cluster::tables::ServiceLevel;
 
@@ -141,8 +142,8 @@ fn write_key_and_version(xml: &mut Xml, entry: &DeleteEntry) {
 }
 
 /// Groups the entries by key. Each group is indexed by position in the document.
-fn group_by_key(entries: Vec<DeleteEntry>) -> Vec<BTreeMap<usize, DeleteEntry>> {
-    let mut keys: BTreeMap<String, BTreeMap<usize, DeleteEntry>> = BTreeMap::new();
+fn group_by_key(entries: Vec<DeleteEntry>) -> Vec<SortedMap<usize, DeleteEntry>> {
+    let mut keys: BTreeMap<String, SortedMap<usize, DeleteEntry>> = BTreeMap::new();
     for (position, entry) in entries.into_iter().enumerate() {
         keys.entry(entry.key.clone()).or_default().insert(position, entry);
     }
@@ -157,7 +158,7 @@ fn group_by_key(entries: Vec<DeleteEntry>) -> Vec<BTreeMap<usize, DeleteEntry>> 
 async fn delete_sequentially(
     call: &Call,
     own_slot: &Semaphore,
-    entries: BTreeMap<usize, DeleteEntry>,
+    entries: SortedMap<usize, DeleteEntry>,
 ) -> BTreeMap<usize, EntryResult> {
     // The block ends the other wait, which would otherwise keep a second slot.
     let _slot = {

@@ -22,7 +22,7 @@ use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::headers::CLASS_HEADER;
 use crate::s3::request::range::{self, RequestedRange};
 use quorate_base::env::log;
-use quorate_base::types::{Key, boxed_future};
+use quorate_base::types::Key;
 use quorate_catalog::{BucketTraffic, Checksum, DeliveryState, ObjectReader, ObjectRecord};
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
@@ -94,7 +94,7 @@ impl GetObject {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         if self.needs_parts() {
-            boxed_future(|| permit.fetch_from_origin(call.catalog(), &self.key)).await?;
+            permit.fetch_from_origin(call.catalog(), &self.key).await?;
         }
         let mut reader = permit.open(call.catalog(), &self.key).await?;
         let found = (permit, &self.key);

@@ -9,6 +9,7 @@ use crate::s3::features::acl;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;
+use quorate_base::types::SortSmall;
 
 use super::listing::{decode_token, encode_token};
 
@@ -60,7 +61,7 @@ impl ListBuckets {
                 && self.after.as_deref().is_none_or(|after| name > after)
                 && call.access.shows_bucket(bucket)
         });
-        buckets.sort_by(|one, other| one.name.cmp(&other.name));
+        buckets.sort_small_by(|one, other| one.name.cmp(&other.name));
         let more = buckets.len() > self.max;
         buckets.truncate(self.max);
 

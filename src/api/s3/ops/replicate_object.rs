@@ -110,7 +110,7 @@ impl ReplicateObject {
         let sender = SenderAccess { sender: &sender, entries, may_read: &may_read };
         let received =
             receive_with_access(call.catalog(), call.bucket()?, sender, self.token, pieces.boxed());
-        let ExactResponse { status, body } = Box::pin(received).await;
+        let ExactResponse { status, body } = received.await;
         let mut reply = reply::empty(status).map(|_| Body::from(body));
         reply::set(&mut reply, "content-type", "application/octet-stream");
         Ok(reply)

@@ -93,7 +93,17 @@ pub(crate) async fn respond<D: Into<OperationOutput>>(
     early_headers: Vec<(&'static str, String)>,
     work: impl Future<Output = Result<D, S3Error>> + Send + 'static,
 ) -> Result<Reply, S3Error> {
-    let work: Work = Box::pin(async move { work.await.map(Into::into) });
+    let work = Box::pin(async move { work.await.map(Into::into) });
+    respond_when_due(call, late, early_headers, work).await
+}
+
+/// Implements [`respond`] once for all operations.
+async fn respond_when_due(
+    call: &Call,
+    late: LateFailure,
+    early_headers: Vec<(&'static str, String)>,
+    work: Work,
+) -> Result<Reply, S3Error> {
     match select(work, call.shared.clock.sleep(EARLY_RESPONSE_DELAY)).await {
         Either::Left((outcome, _)) => {
             let OperationOutput { document, served, headers } = outcome?;
