@@ -1,28 +1,33 @@
 //! Forwarders that keep the former methods of [`Catalog`] available. New code calls
 //! [`Catalog::uploads`], [`Catalog::kv`], [`Catalog::key_rotation`] and
-//! [`Catalog::garbage_collector`] instead.
+//! [`Catalog::garbage_collector`], or the renamed method, instead.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use quorate_base::env::Worker;
-use quorate_base::types::{Key, UploadId};
+use quorate_base::ring::ScanRange;
+use quorate_base::types::{Key, UploadId, with_names};
 use quorate_cluster::tables::{Level, ServiceLevel};
-use quorate_registry::{BucketRecord, KeyName};
+use quorate_registry::settings::Usage;
+use quorate_registry::{BucketRecord, KeyName, Registry};
 
 use super::body::BodySource;
+use super::encryption::kms_keys::KeyManagementService;
 use super::error::CatalogError;
 use super::model::records::{NewObject, UploadSummary};
 use super::model::version_name::VersionId;
 use super::object_record::PutReceipt;
+use super::objects::{BodyPlacement, InspectError, InspectedPage, ShardCursor};
 use super::rotation::{KeyCensus, RetireError, RewrapResult, WhenInUse};
 use super::service::Catalog;
 use super::uploads::{CompletionRequest, ListParts, ListUploads, NewPart, PartsPage, UploadsPage};
 use super::values::{KvBase, KvBodyPermit, KvPage, KvRead, KvScan, KvWriteReceipt};
 
+#[doc(hidden)]
 impl Catalog {
-    #[doc(hidden)]
     pub async fn create_upload(
         &self,
         bucket: &BucketRecord,
@@ -32,7 +37,6 @@ impl Catalog {
         self.uploads().create(bucket, key, object).await
     }
 
-    #[doc(hidden)]
     pub async fn upload(
         &self,
         bucket: &BucketRecord,
@@ -42,7 +46,6 @@ impl Catalog {
         self.uploads().get(bucket, key, upload).await
     }
 
-    #[doc(hidden)]
     pub async fn upload_as_created(
         &self,
         bucket: &BucketRecord,
@@ -52,7 +55,6 @@ impl Catalog {
         self.uploads().get_as_created(bucket, key, upload).await
     }
 
-    #[doc(hidden)]
     pub async fn list_uploads(
         &self,
         bucket: &BucketRecord,
@@ -61,7 +63,6 @@ impl Catalog {
         self.uploads().list(bucket, request).await
     }
 
-    #[doc(hidden)]
     pub async fn complete_upload(
         &self,
         bucket: &BucketRecord,
@@ -72,7 +73,6 @@ impl Catalog {
         self.uploads().complete(bucket, key, upload, request).await
     }
 
-    #[doc(hidden)]
     pub async fn abort_upload(
         &self,
         bucket: &BucketRecord,
@@ -82,7 +82,6 @@ impl Catalog {
         self.uploads().abort(bucket, key, upload).await
     }
 
-    #[doc(hidden)]
     pub async fn put_part(
         &self,
         bucket: &BucketRecord,
@@ -94,7 +93,6 @@ impl Catalog {
         self.uploads().put_part(bucket, key, upload, part, body).await
     }
 
-    #[doc(hidden)]
     pub async fn put_encrypted_part(
         &self,
         bucket: &BucketRecord,
@@ -106,7 +104,6 @@ impl Catalog {
         self.uploads().put_encrypted_part(bucket, key, upload, part, body).await
     }
 
-    #[doc(hidden)]
     pub async fn list_parts(
         &self,
         bucket: &BucketRecord,
@@ -117,7 +114,6 @@ impl Catalog {
         self.uploads().list_parts(bucket, key, upload, request).await
     }
 
-    #[doc(hidden)]
     pub async fn kv_get(
         &self,
         bucket: &BucketRecord,
@@ -127,7 +123,6 @@ impl Catalog {
         self.kv().get(bucket, key, level).await
     }
 
-    #[doc(hidden)]
     pub async fn kv_put(
         &self,
         bucket: &BucketRecord,
@@ -138,7 +133,6 @@ impl Catalog {
         self.kv().put(bucket, key, options, value).await
     }
 
-    #[doc(hidden)]
     pub async fn kv_delete(
         &self,
         bucket: &BucketRecord,
@@ -148,7 +142,6 @@ impl Catalog {
         self.kv().delete(bucket, key, options).await
     }
 
-    #[doc(hidden)]
     pub async fn kv_scan(
         &self,
         bucket: &BucketRecord,
@@ -158,17 +151,14 @@ impl Catalog {
         self.kv().scan(bucket, level, scan).await
     }
 
-    #[doc(hidden)]
     pub fn kv_place(&self) -> Result<KvBodyPermit<'_>, CatalogError> {
         self.kv().reserve_body()
     }
 
-    #[doc(hidden)]
     pub async fn key_census(&self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
         self.key_rotation().census(limit).await
     }
 
-    #[doc(hidden)]
     pub async fn retire_generation(
         &self,
         name: &KeyName,
@@ -178,7 +168,6 @@ impl Catalog {
         self.key_rotation().retire(name, generation, when_in_use).await
     }
 
-    #[doc(hidden)]
     pub async fn rewrap_keys(
         &self,
         bucket: &BucketRecord,
@@ -187,9 +176,43 @@ impl Catalog {
         self.key_rotation().rewrap(bucket, after).await
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn reference_checker(&self) -> Worker {
         self.garbage_collector().reference_checker()
+    }
+
+    pub async fn inspect_segment(
+        &self,
+        bucket: &BucketRecord,
+        scan_range: &ScanRange,
+        cursor: &ShardCursor,
+    ) -> Result<InspectedPage, InspectError> {
+        self.inspect_scan_range(bucket, scan_range, cursor).await
+    }
+
+    pub async fn kept_body(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<BodyPlacement, CatalogError> {
+        self.current_body_placement(bucket, key).await
+    }
+
+    pub async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
+        let contents = self.recent_counts_of(bucket).await;
+        (contents.usage, contents.is_complete)
+    }
+
+    #[must_use]
+    pub fn with_names(&self, text: &str) -> String {
+        with_names(text, &self.coordinator.peers().names())
+    }
+
+    pub fn rely_on_keeper(&self, kms: Arc<dyn KeyManagementService>) {
+        self.set_kms(kms)
+    }
+
+    pub const fn directory(&self) -> &Registry {
+        self.registry()
     }
 }

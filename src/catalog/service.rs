@@ -10,7 +10,7 @@ use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::Partition;
-use quorate_base::types::{ByteCount, with_names};
+use quorate_base::types::ByteCount;
 use quorate_blob::Blobs;
 use quorate_cluster::tables::{
     ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record,
@@ -242,14 +242,6 @@ impl Catalog {
         KmsClient { coordinator: &self.coordinator, kms_keys: &self.kms_keys }
     }
 
-    /// Replaces the node IDs in a message with node names. This method remains only for
-    /// compatibility, because error messages already contain node names.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_names(&self, text: &str) -> String {
-        with_names(text, &self.coordinator.peers().names())
-    }
-
     /// Sets the external KMS, which is used for key names that the cluster does not have. Only the
     /// first call has an effect.
     #[doc(hidden)]
@@ -257,20 +249,10 @@ impl Catalog {
         self.kms_keys.set_kms(kms);
     }
 
-    #[doc(hidden)]
-    pub fn rely_on_keeper(&self, kms: Arc<dyn KeyManagementService>) {
-        self.set_kms(kms)
-    }
-
     /// Returns the registry of buckets and credentials.
     #[must_use]
     pub const fn registry(&self) -> &Registry {
         &self.registry
-    }
-
-    #[doc(hidden)]
-    pub const fn directory(&self) -> &Registry {
-        self.registry()
     }
 
     /// Returns the extent store.

@@ -112,7 +112,7 @@ impl Catalog {
             level: bucket.level,
             shown: ScanVisibility::All,
         };
-        let page = Box::pin(self.coordinator.scan(&query)).await?;
+        let page = self.coordinator.scan(&query).await?;
         let mut deletions = Vec::new();
         for entry in page.entries {
             let ScanEntry::Row { sort, .. } = entry else { continue };

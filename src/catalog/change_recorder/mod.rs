@@ -4,7 +4,6 @@
 mod relay;
 mod version_notes;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -12,7 +11,7 @@ use parking_lot::Mutex;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortedMap};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
     BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, SiteAccess, Subscription, Tags,
@@ -106,7 +105,7 @@ pub(super) struct ChangeRecorder {
     /// The lower bound of the sequencer, and the time of the change.
     times: (HybridTime, UnixMillis),
     /// The targets whose backlog has reached its limit.
-    overflowing: Arc<BTreeMap<String, OverflowPolicy>>,
+    overflowing: Arc<SortedMap<String, OverflowPolicy>>,
     /// The targets for which the latest attempt dropped its event.
     dropped: Mutex<Vec<String>>,
     /// The source of the write's stamp, if other clusters receive the bucket's objects.

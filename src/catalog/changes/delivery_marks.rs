@@ -4,13 +4,12 @@
 //! names the state that a subscription has received, and the row is pending while it has any other
 //! state. A merge can therefore cause a needless delivery, but it cannot hide a change.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::{Dot, HybridTime, VersionVector};
 use quorate_base::codec::{decode_message, murmur128};
 use quorate_base::env::UnixMillis;
+use quorate_base::types::SortedMap;
 use quorate_cluster::tables::Version;
 use quorate_registry::settings::{EventKind, SubscriptionId};
 
@@ -47,7 +46,7 @@ pub(crate) enum Mark {
 /// The marks of one row, each with the time from which changes may be undelivered. The later mark
 /// wins a merge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeliveryMarks(BTreeMap<SubscriptionId, (HybridTime, Mark)>);
+pub(crate) struct DeliveryMarks(SortedMap<SubscriptionId, (HybridTime, Mark)>);
 
 impl DeliveryMarks {
     pub(crate) fn is_empty(&self) -> bool {

@@ -4,14 +4,12 @@
 //! membership changes therefore move the index together with the rows. The index only schedules
 //! deliveries: it may list a change that was never decided.
 
-use std::collections::BTreeMap;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{decode_format, decode_message};
 use quorate_base::env::UnixMillis;
-use quorate_base::types::BucketId;
+use quorate_base::types::{BucketId, SortedMap};
 use quorate_cluster::tables::{RowKey, TableId};
 use quorate_registry::bucket_of;
 use quorate_registry::settings::SubscriptionId;
@@ -106,7 +104,7 @@ pub(crate) fn outbox_in(table: TableId, record: &[u8]) -> Option<Box<Outbox>> {
 /// Returns the index entries of a row with this outbox.
 pub(crate) fn entries_of(row: &RowKey, outbox: Option<&Outbox>) -> Vec<IndexEntry> {
     let (Some(outbox), Some(bucket)) = (outbox, bucket_of(&row.routing)) else { return Vec::new() };
-    let mut by_subscription = BTreeMap::new();
+    let mut by_subscription = SortedMap::new();
     for entry in &outbox.entries {
         for &subscription in &entry.pending {
             let indexed = by_subscription.entry(subscription).or_insert_with(|| IndexEntry {
@@ -123,7 +121,8 @@ pub(crate) fn entries_of(row: &RowKey, outbox: Option<&Outbox>) -> Vec<IndexEntr
 
 /// Adds the writes to `batch` that replace the index entries `before` with `after`.
 pub(crate) fn replace_entries(before: &[IndexEntry], after: &[IndexEntry], batch: &mut Batch) {
-    let after: BTreeMap<Bytes, u8> = after.iter().map(|entry| (entry.key(), entry.count)).collect();
+    let after: SortedMap<Bytes, u8> =
+        after.iter().map(|entry| (entry.key(), entry.count)).collect();
     for key in before.iter().map(IndexEntry::key).filter(|key| !after.contains_key(key)) {
         batch.delete(Family::Local, key);
     }

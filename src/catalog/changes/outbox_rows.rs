@@ -116,7 +116,7 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
-        edit: impl Fn(&mut Outbox) -> bool + Clone + Send + Sync + 'static,
+        edit: Arc<dyn Fn(&mut Outbox) -> bool + Send + Sync>,
     ) -> Result<(), CatalogError> {
         let (blank, epoch, deadline) = (R::blank(bucket), bucket.epoch, self.retry_deadline());
         let build = move |current: Option<&R>, inline: &Bytes| {
@@ -163,10 +163,11 @@ impl Catalog {
         };
         if !has_bug("overflow-not-stored") {
             let overflow = overflow_row(&object_name(&row), sequencer);
-            self.edit_outbox::<VersionRow>(bucket, &overflow, store).await?;
+            self.edit_outbox::<VersionRow>(bucket, &overflow, Arc::new(store)).await?;
         }
         probe::crash_point("overflow row stored, object record not trimmed");
-        self.edit_outbox::<ObjectRow>(bucket, &row, move |it| it.mark_overflow(sequencer)).await
+        let mark = move |outbox: &mut Outbox| outbox.mark_overflow(sequencer);
+        self.edit_outbox::<ObjectRow>(bucket, &row, Arc::new(mark)).await
     }
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use quorate_base::env::{UnixMillis, metrics};
-use quorate_base::types::BucketId;
+use quorate_base::types::{BucketId, SortedMap};
 use quorate_cluster::tables::{Change, RowKey};
 use quorate_registry::settings::{Purpose, SubscriptionId};
 use quorate_store::Batch;
@@ -103,7 +103,7 @@ pub(crate) struct OutboxState {
     /// The overdue changes of the whole cluster, as of the last census.
     pub(crate) target_backlogs: ArcSwap<Vec<TargetBacklog>>,
     /// The targets whose backlog has reached its limit.
-    pub(crate) overflowing: ArcSwap<BTreeMap<String, OverflowPolicy>>,
+    pub(crate) overflowing: ArcSwap<SortedMap<String, OverflowPolicy>>,
 }
 
 impl OutboxState {

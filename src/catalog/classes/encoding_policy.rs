@@ -2,10 +2,10 @@
 //! extents that differ from that form. A *form* is either replication or a specific erasure code.
 //! This module performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use quorate_base::ring::{FragmentPlacement, Layout};
-use quorate_base::types::{Code, Medium};
+use quorate_base::types::{Code, Medium, SortedMap};
 use quorate_blob::{CHUNK_BYTES, ExtentRef};
 use quorate_registry::settings::StorageClass;
 
@@ -111,7 +111,7 @@ struct ClassRule {
 pub(crate) struct EncodingPolicy {
     placement: FragmentPlacement,
     replicas: usize,
-    rules: BTreeMap<StorageClass, ClassRule>,
+    rules: SortedMap<StorageClass, ClassRule>,
     media: ClassMedia,
     /// The number of storage nodes in each zone or server once the members that are out have
     /// returned. It is empty if no member is out.

@@ -2,14 +2,14 @@
 //! written extents, and the remaining work in each index shard. A restarted node rebuilds this state
 //! from the job index.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use quorate_base::ring::{LayoutVersion, ScanRange};
-use quorate_base::types::{BucketId, Code};
+use quorate_base::types::{BucketId, Code, SortedMap, SortedSet};
 use quorate_registry::bucket_of;
 use quorate_registry::settings::StorageAmount;
 
@@ -19,7 +19,7 @@ use crate::rows::BodyLocation;
 /// The counts of one shard's objects that do not match their storage class, grouped by their most
 /// urgent mismatch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MismatchCounts(pub(crate) BTreeMap<Mismatch, StorageAmount>);
+pub(crate) struct MismatchCounts(pub(crate) SortedMap<Mismatch, StorageAmount>);
 
 impl MismatchCounts {
     pub(crate) fn of(&self, mismatch: Mismatch) -> StorageAmount {
@@ -63,7 +63,7 @@ pub(crate) struct ShardStatus {
 #[derive(Default)]
 pub(crate) struct ReencodeBacklog {
     /// The codes written to each index shard since the job last collected them.
-    pub(crate) written: Mutex<BTreeMap<Bytes, BTreeSet<Code>>>,
+    pub(crate) written: Mutex<BTreeMap<Bytes, SortedSet<Code>>>,
     /// The scan ranges that this node is responsible for.
     pub(crate) shards: Mutex<BTreeMap<ScanRange, ShardStatus>>,
     /// The amount re-encoded since the node started.

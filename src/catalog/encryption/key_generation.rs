@@ -1,7 +1,6 @@
 //! Generations of master keys, and their fences. A *fence* makes a node reject new references to a
 //! generation while that generation is being retired.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::OperationId;
+use quorate_base::types::{OperationId, SortedMap};
 use quorate_registry::KeyName;
 
 /// The lifetime of a fence that is not lifted. The count of references must finish within this
@@ -65,7 +64,7 @@ struct Fence {
 /// restart removes them. After a retirement has counted the references, it therefore confirms that
 /// every fence is still in place.
 #[derive(Default)]
-pub(crate) struct KeyFences(RwLock<BTreeMap<OperationId, Fence>>);
+pub(crate) struct KeyFences(RwLock<SortedMap<OperationId, Fence>>);
 
 impl KeyFences {
     pub(crate) fn set_fence(&self, id: OperationId, key: KeyGeneration, now: Monotonic) {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::deadline_in;
-use quorate_base::types::{BucketId, NodeId, OperationId};
+use quorate_base::types::{BucketId, NodeId, OperationId, SortSmall};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Coordinator, Revision};
 use quorate_network::net::{Message, PeerError};
@@ -136,7 +136,7 @@ pub(crate) fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, 
     let mut nodes: Vec<NodeId> =
         layout.members().iter().chain(planned).map(|member| member.node).collect();
     nodes.retain(|node| !(rebalance.lost.contains(node) && seems_down(coordinator, *node)));
-    nodes.sort_unstable();
+    nodes.sort_small();
     nodes.dedup();
     Ok(nodes)
 }

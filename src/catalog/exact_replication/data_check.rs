@@ -13,8 +13,6 @@ use futures_util::future::try_join_all;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use quorate_macros::boxed;
-
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::jobs::Pace;
@@ -33,6 +31,7 @@ use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     ReadDetail, Record as _, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
+use quorate_macros::boxed;
 use quorate_registry::settings::ReplicationRule;
 use quorate_registry::{BucketRecord, routing_of, shards};
 

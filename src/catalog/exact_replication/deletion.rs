@@ -68,7 +68,7 @@ impl ReplicaReceiver<'_> {
             Ok(Step::Write(RecordUpdate { effect, ..RecordUpdate::unchanged(current, inline) }))
         };
         let begun = self.catalog.coordinator.context().now();
-        self.update_record(&incoming.change.key, begun, step).await.map(drop)
+        self.update_record(&incoming.change.key, begun, Box::new(step)).await.map(drop)
     }
 
     /// Records that a version survives a deletion that missed one of its locks, and queues the version
@@ -91,13 +91,13 @@ impl ReplicaReceiver<'_> {
                 }
                 _ => Err(CatalogError::Overtaken),
             };
-            return self.update_record(&incoming.change.key, begun, step).await;
+            return self.update_record(&incoming.change.key, begun, Box::new(step)).await;
         }
         let step = move |row: Option<&VersionRow>| match merge_in_row(&shared, None, row)? {
             Step::Write(update) if update.1.changes_metadata => Ok(Step::Write(update)),
             _ => Err(CatalogError::Overtaken),
         };
-        self.update_row_of(incoming, (name, record), begun, step).await
+        self.update_row_of(incoming, (name, record), begun, Box::new(step)).await
     }
 
     /// Follows the steps of a local deletion, but writes a tombstone for an unknown version too.
@@ -127,7 +127,7 @@ impl ReplicaReceiver<'_> {
         let (shared, is_held) = (Arc::clone(incoming), held.is_some());
         let step = move |row: Option<&VersionRow>| tombstone(&shared, row, held.as_ref());
         let begun = catalog.coordinator.context().now();
-        let written = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
+        let written = self.update_row_of(incoming, (name, record.as_ref()), begun, Box::new(step));
         let outcome = match Box::pin(written).await {
             Err(CatalogError::Locked) if incoming.is_from_site() => {
                 return Box::pin(self.void_deletion(incoming, record.as_ref())).await;

@@ -2,15 +2,12 @@
 //! what clients see, so it does not depend on the layout, the storage class or the encryption.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-
-use quorate_macros::boxed;
 
 use crate::error::CatalogError;
 use crate::model::records::ObjectRecord;
@@ -19,8 +16,9 @@ use crate::service::{Catalog, ReplicationParams};
 use crate::versions::{ListVersions, VersionEntry, version_row};
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::env::UnixMillis;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortedMap, SortedSet};
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, ReplicationRule, SubscriptionId, Tags};
 
@@ -166,7 +164,7 @@ impl DigestScope {
         let data = object.map(|it| (it.size, &it.etag, &it.headers, &it.checksums, &it.parts));
         let access = object.filter(|_| self.rules.is_none());
         let access = access.map(|it| (&it.settings.owner, &it.settings.acl, it.lock));
-        let tags: BTreeMap<&str, &str> = tags.iter().collect();
+        let tags: SortedMap<&str, &str> = tags.iter().collect();
         let fields = (coordinate, modified, data, tags, access);
         let encoded = match withdrawal {
             Some(_) => encode_message(&(fields, "withdrawn"))?,
@@ -202,7 +200,7 @@ pub struct DigestPage {
 }
 
 impl DigestPage {
-    fn add_version(&mut self, version: VersionDigest, wanted: &BTreeSet<u16>) {
+    fn add_version(&mut self, version: VersionDigest, wanted: &SortedSet<u16>) {
         let leaf = leaf_of(&version.coordinate.key);
         let sum = &mut self.leaves.0[usize::from(leaf)];
         *sum = sum.wrapping_add(u128::from_be_bytes(version.digest));
@@ -252,7 +250,7 @@ impl Catalog {
     ) -> Result<DigestPage, CatalogError> {
         let clock = &self.coordinator.context().clock;
         let deadline = clock.monotonic() + SCAN_TIME;
-        let wanted: BTreeSet<u16> = query.leaves.iter().copied().collect();
+        let wanted: SortedSet<u16> = query.leaves.iter().copied().collect();
         let mut page = DigestPage { next: query.after.clone(), ..DigestPage::default() };
         loop {
             let request = ListVersions {

@@ -14,8 +14,7 @@
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-
-use quorate_macros::boxed;
+use std::sync::Arc;
 
 use crate::body::BodySource;
 use crate::body::checksum::{ChecksumAlgorithm, ChecksumHasher};
@@ -32,6 +31,7 @@ use quorate_base::codec::{Md5, encode_message};
 use quorate_base::env::UnixMillis;
 use quorate_blob::Availability;
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::settings::StorageClass;
 
 use super::admission::ReplicaSender;
@@ -251,7 +251,7 @@ impl ReplicaReceiver<'_> {
         };
         let version = bucket.is_versioned().then_some(body.version);
         let target = VersionTarget { bucket, key, version };
-        match Box::pin(catalog.update_body_reference(target, change, started_at)).await {
+        match Box::pin(catalog.update_body_reference(target, Arc::new(change), started_at)).await {
             Ok(()) | Err(CatalogError::NoSuchKey | CatalogError::NoSuchVersion) => Ok(()),
             Err(error) => Err(error.into()),
         }

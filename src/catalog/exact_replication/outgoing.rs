@@ -4,8 +4,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use super::conflict::null_term_of;
 use crate::changes::delivery_request::DeliveryRequest;
 use crate::encryption::{Encryption, MasterKeyRef};
@@ -22,6 +20,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionRules, Tags};
 

@@ -112,6 +112,6 @@ impl ReplicaReceiver<'_> {
             outbox.entries.len() < count
         };
         let row = version_row(self.bucket, key, name);
-        self.catalog.edit_outbox::<VersionRow>(self.bucket, &row, edit).await
+        self.catalog.edit_outbox::<VersionRow>(self.bucket, &row, Arc::new(edit)).await
     }
 }

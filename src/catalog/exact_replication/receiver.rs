@@ -5,8 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use quorate_macros::boxed;
-
 use crate::changes::stamper::{is_replicated, term_of};
 use crate::changes::write_context::WriteContext;
 use crate::error::CatalogError;
@@ -20,6 +18,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, StorageAmount};
 
@@ -101,6 +100,10 @@ impl Catalog {
         Ok(ReplicaReceiver { catalog: self.with_context(context), bucket, sender })
     }
 }
+
+/// A function that decides how a received change updates an object record.
+type RecordStepFn =
+    dyn Fn(Option<&ObjectRow>, &Bytes) -> Result<Step<RecordUpdate>, CatalogError> + Send + Sync;
 
 impl ReplicaReceiver<'_> {
     /// Applies a change. `ticket` is a time of this cluster from before the sender read its state.
@@ -220,10 +223,7 @@ impl ReplicaReceiver<'_> {
         &self,
         key: &Key,
         begun: HybridTime,
-        step: impl Fn(Option<&ObjectRow>, &Bytes) -> Result<Step<RecordUpdate>, CatalogError>
-        + Send
-        + Sync
-        + 'static,
+        step: Box<RecordStepFn>,
     ) -> Result<ReplicaOutcome, CatalogError> {
         let reason = SkipReason::new();
         let shared = reason.clone();

@@ -11,8 +11,6 @@ use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use quorate_macros::boxed;
-
 use crate::body::BodySource;
 use crate::error::CatalogError;
 use crate::model::records::{NewObject, UploadSummary};
@@ -23,6 +21,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_message};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, TableId};
+use quorate_macros::boxed;
 use quorate_registry::routing_of;
 
 use super::change::{ReplicaChange, ReplicaError};

@@ -31,7 +31,7 @@ impl ReplicaReceiver<'_> {
             }
             merge_in_record(&shared, current, inline)
         };
-        self.update_record(&incoming.change.key, begun, step).await
+        self.update_record(&incoming.change.key, begun, Box::new(step)).await
     }
 }
 

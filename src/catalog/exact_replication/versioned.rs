@@ -48,6 +48,9 @@ pub(super) type RowUpdate = (VersionUpdate, ReplicaEffect);
 pub(super) type LinkEffect<'a> =
     dyn Fn(Option<VersionState>, &VersionRow) -> ReplicaEffect + Sync + 'a;
 
+/// A function that decides how a received change updates a version row.
+type RowStepFn = dyn Fn(Option<&VersionRow>) -> Result<Step<RowUpdate>, CatalogError> + Send + Sync;
+
 impl ReplicaReceiver<'_> {
     /// Merges a version or a delete marker.
     pub(super) async fn merge_version(
@@ -71,7 +74,7 @@ impl ReplicaReceiver<'_> {
                 }
                 merge_in_record(&shared, current, inline)
             };
-            return self.update_record(key, begun, step).await;
+            return self.update_record(key, begun, Box::new(step)).await;
         }
         if incoming.is_superseded_null(record.as_ref()) {
             return Box::pin(self.discard_null(incoming))
@@ -82,7 +85,7 @@ impl ReplicaReceiver<'_> {
         // The sender has the version, so the version cannot enter the object record anymore.
         let seen = record.clone();
         let step = move |row: Option<&VersionRow>| merge_in_row(&shared, seen.as_ref(), row);
-        let stored = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
+        let stored = self.update_row_of(incoming, (name, record.as_ref()), begun, Box::new(step));
         let outcome = Box::pin(stored).await?;
         if outcome == ReplicaOutcome::NeedsData {
             return Ok(outcome);
@@ -102,10 +105,7 @@ impl ReplicaReceiver<'_> {
         incoming: &Incoming,
         (name, record): (VersionName, Option<&ObjectRow>),
         begun: HybridTime,
-        step: impl Fn(Option<&VersionRow>) -> Result<Step<RowUpdate>, CatalogError>
-        + Send
-        + Sync
-        + 'static,
+        step: Box<RowStepFn>,
     ) -> Result<ReplicaOutcome, CatalogError> {
         let (bucket, key) = (self.bucket, &incoming.change.key);
         let latest = record.and_then(OutboxRow::outbox).map_or(0, |outbox| outbox.sequencer);
@@ -210,7 +210,7 @@ impl ReplicaReceiver<'_> {
             let effect = Effect::Replica(Box::new(effect.clone()));
             Ok(Step::Write(RecordUpdate { effect, ..update.of(current, inline, &contents) }))
         };
-        self.update_record(key, begun, step).await.map(|_| row)
+        self.update_record(key, begun, Box::new(step)).await.map(|_| row)
     }
 
     /// Deletes the row of a superseded `null` version, which an earlier attempt may have stored.

@@ -9,8 +9,6 @@
 
 use std::sync::Arc;
 
-use quorate_macros::boxed;
-
 use crate::change_recorder::{ReplicaEffect, VersionNote};
 use crate::changes::delivery_request::DeliveryRequest;
 use crate::changes::stamper::is_replicated;
@@ -24,6 +22,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionId};
 
@@ -123,7 +122,7 @@ impl Catalog {
             true
         };
         let row = version_row(bucket, &version.key, version.name);
-        self.edit_outbox::<VersionRow>(bucket, &row, edit).await
+        self.edit_outbox::<VersionRow>(bucket, &row, Arc::new(edit)).await
     }
 
     /// Completes the deletion or the withdrawal of a version, unless there is nothing to send.
@@ -139,9 +138,8 @@ impl Catalog {
         let Some(name) = request.withdrawn_version() else { return Ok(Some(change)) };
         let survivor = self.read_survivor(bucket, (key, name), subscription.replication_rules());
         // Expiry is not replicated, so it must not demote the newest version that the backup has.
-        let survivor = Box::pin(survivor)
-            .await?
-            .filter(|it| !change.stamps.is_expiry || it.selected.is_some());
+        let survivor =
+            survivor.await?.filter(|it| !change.stamps.is_expiry || it.selected.is_some());
         let state = survivor.map(|it| SourceState::Withdrawn { hides_current: it.was_hidden });
         Ok(state.map(|state| ReplicaChange { state, ..change }))
     }
@@ -249,6 +247,6 @@ impl ReplicaReceiver<'_> {
             };
             Ok(Step::Write((VersionUpdate { source: VersionRow::source_of(row), stored }, effect)))
         };
-        self.update_row_of(incoming, (incoming.change.name, record), ticket, step).await
+        self.update_row_of(incoming, (incoming.change.name, record), ticket, Box::new(step)).await
     }
 }

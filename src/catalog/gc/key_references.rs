@@ -13,7 +13,7 @@ use crate::versions::VersionCursor;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::ExtentId;
+use quorate_base::types::{ExtentId, SortSmall};
 use quorate_blob::{ExtentRef, ObjectName};
 use quorate_cluster::tables::{
     HeldBy, Level, ReadDetail, ScanEntry, ScanQuery, ScanVisibility, TableId,
@@ -141,7 +141,7 @@ impl GarbageCollector {
             // is always checked.
             single.push(VersionName::FIRST);
         }
-        single.sort_unstable();
+        single.sort_small();
         single.dedup();
         for name in single {
             let row = version_row_of(object, name);

@@ -9,7 +9,7 @@
 //! confirms nothing, so this check can never cause a deletion. An extent that the replica has already
 //! queued is confirmed too, because the collector will check it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 
@@ -17,7 +17,7 @@ use crate::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
 use crate::model::row_keys::object_row_of;
 use crate::rows::ObjectRow;
 use quorate_base::codec::decode_format;
-use quorate_base::types::{ExtentId, NodeId};
+use quorate_base::types::{ExtentId, NodeId, SortedMap};
 use quorate_blob::ObjectName;
 use quorate_cluster::tables::{Level, ReplicaPlan};
 use quorate_registry::call_peer;
@@ -35,7 +35,7 @@ impl GarbageCollector {
         &self,
         queries: Vec<ReferenceQuery>,
     ) -> BTreeSet<ExtentId> {
-        let mut by_node: BTreeMap<NodeId, Vec<ReferenceQuery>> = BTreeMap::new();
+        let mut by_node: SortedMap<NodeId, Vec<ReferenceQuery>> = SortedMap::new();
         for query in queries {
             if let Some(node) = self.nearest_replica(&query) {
                 by_node.entry(node).or_default().push(query);

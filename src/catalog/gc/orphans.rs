@@ -223,7 +223,7 @@ impl GarbageCollector {
 
     async fn mark_checked(&self, row: &RowKey) -> Result<(), CatalogError> {
         self.catalog
-            .edit_entries(row, |entries, batch| {
+            .edit_entries(row, &|entries, batch| {
                 if let [entry] = entries
                     && let Some(checked) = &entry.successor
                 {

@@ -1,7 +1,5 @@
 //! Tests for the detection of dropped references and for the keys of the garbage collection queue.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::*;
 
 use crate::gc::key_references::KeyReferences;
@@ -15,7 +13,7 @@ use crate::rows::{
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::Partition;
-use quorate_base::types::{BucketId, ExtentId};
+use quorate_base::types::{BucketId, ExtentId, SortedMap};
 use quorate_blob::{ExtentRef, ObjectName};
 use quorate_cluster::tables::Version;
 
@@ -41,7 +39,7 @@ fn extents(ids: &[u8]) -> BodyLocation {
 
 fn upload(kind: UploadKind) -> UploadRow {
     let bucket = BucketId::from_bytes([1; 16]);
-    let conditional = BTreeMap::new();
+    let conditional = SortedMap::new();
     UploadRow { version: Version::unminted(), bucket, bucket_epoch: 1, kind, conditional }
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::error::CatalogError;
 use crate::objects::load_manifest;
 use quorate_base::causality::HybridTime;
-use quorate_base::types::ExtentId;
+use quorate_base::types::{ExtentId, SortSmall};
 use quorate_blob::{ExtentRef, ObjectName};
 
 use super::collector::{Candidate, DueEntries};
@@ -45,7 +45,7 @@ impl QueuedManifests {
             let newest = group.rows.iter().map(|it| it.row.since).max();
             let later = manifests.iter().filter(|(since, _)| Some(*since) > newest);
             group.later_manifests = later.copied().collect();
-            group.later_manifests.sort_by_key(|(since, _)| *since);
+            group.later_manifests.sort_small_by_key(|(since, _)| *since);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::rows::ObjectRow;
 use quorate_base::codec::decode_format;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::ExtentId;
+use quorate_base::types::{ExtentId, SortedSet};
 use quorate_cluster::tables::{RowKey, TableId};
 
 use super::collector::DueEntries;
@@ -101,7 +101,7 @@ impl GarbageCollector {
 /// Returns the extents that any replica's object record references. Returns `None` if no record is
 /// on a majority, or if a record leads to further references.
 fn all_references(records: &[Option<Bytes>]) -> Option<BTreeSet<ExtentId>> {
-    let distinct: BTreeSet<&Option<Bytes>> = records.iter().collect();
+    let distinct: SortedSet<&Option<Bytes>> = records.iter().collect();
     let agreeing = distinct.iter().map(|one| records.iter().filter(|it| it == one).count());
     agreeing.max().filter(|count| *count >= majority(records.len()))?;
     let mut references = KeyReferences::default();

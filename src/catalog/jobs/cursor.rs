@@ -147,7 +147,7 @@ impl Catalog {
         if self.jobs.derive(row, record.as_deref()).entries.iter().any(|it| it.has_key(entry)) {
             return Ok(record);
         }
-        self.edit_entries(row, |entries, batch| {
+        self.edit_entries(row, &|entries, batch| {
             if !entries.iter().any(|it| it.has_key(entry)) {
                 batch.delete(Family::Local, entry.clone());
             }

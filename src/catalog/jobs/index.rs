@@ -234,7 +234,7 @@ impl Catalog {
     pub(crate) async fn edit_entries(
         &self,
         row: &RowKey,
-        edit: impl FnOnce(&[DerivedEntry], &mut Batch) + Send,
+        edit: &(dyn Fn(&[DerivedEntry], &mut Batch) + Sync),
     ) -> Result<(), CatalogError> {
         let partition = row.partition(&*self.coordinator.layout()?);
         let derive = |record: Option<&[u8]>| {

@@ -17,7 +17,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, decode_message, encode_message};
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
-use quorate_base::types::{BucketId, ByteCount};
+use quorate_base::types::{BucketId, ByteCount, SortSmall};
 use quorate_blob::ExtentRow;
 use quorate_cluster::tables::{LocalRow, NodeContext, ReplicaSet, ReplicationError, TableId};
 use quorate_registry::shards;
@@ -330,7 +330,7 @@ impl Indexer {
         }
         let is_checked = row.table == TableId::Extents && self.was_checked(record) == Some(true);
         self.catalog
-            .edit_entries(row, |entries, batch| {
+            .edit_entries(row, &|entries, batch| {
                 for entry in entries {
                     match entry.successor.clone().filter(|_| is_checked) {
                         Some(checked) => batch.put(Family::Local, checked, Bytes::new()),
@@ -349,7 +349,7 @@ impl Indexer {
     ) -> Result<Option<Position>, CatalogError> {
         let (catalog, mut buckets) = (&self.catalog, self.catalog.registry.buckets());
         buckets.retain(|bucket| Some(bucket.id) > after);
-        buckets.sort_by_key(|bucket| bucket.id);
+        buckets.sort_small_by_key(|bucket| bucket.id);
         buckets.truncate(BUCKETS_PER_STEP);
         let mut cells = Vec::new();
         for shard in buckets.iter().flat_map(|bucket| shards(bucket)) {

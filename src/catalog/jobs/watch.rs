@@ -3,13 +3,14 @@
 //! A node stores few distinct forms, and its buckets have few distinct policies. The watch compares
 //! these two sets, so its cost without work depends neither on the rows nor on the buckets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::error::CatalogError;
 use crate::service::Catalog;
+use quorate_base::types::{SortedMap, SortedSet};
 use quorate_cluster::tables::Level;
 use quorate_registry::{BucketRecord, bucket_of};
 
@@ -51,12 +52,12 @@ pub(crate) struct FormWatch<P> {
     assignment: Option<Arc<Assignment>>,
     bucket_changes: Option<u64>,
     /// One bucket of each kind.
-    examples: BTreeMap<BucketKind, Arc<BucketRecord>>,
-    policies: BTreeMap<BucketKind, Arc<P>>,
+    examples: SortedMap<BucketKind, Arc<BucketRecord>>,
+    policies: SortedMap<BucketKind, Arc<P>>,
     /// All forms that the node may store, or `None` before the first refresh.
-    stored: Option<BTreeSet<RowForm>>,
+    stored: Option<SortedSet<RowForm>>,
     /// The forms that some policy needs, each with the shards that may store it.
-    followed: BTreeMap<RowForm, BTreeSet<Bytes>>,
+    followed: SortedMap<RowForm, BTreeSet<Bytes>>,
     /// The changes that a failed refresh has not reported.
     changes: WatchChanges,
 }
@@ -91,7 +92,7 @@ impl<P: PartialEq> FormWatch<P> {
                 .extend(catalog.registry.buckets().into_iter().map(|it| (kind_of(&it), it)));
             self.changes.is_reassigned = true;
         }
-        let mut policies = BTreeMap::new();
+        let mut policies = SortedMap::new();
         policies.extend(self.examples.iter().map(|(kind, it)| (*kind, Arc::new(policy_of(it)))));
         let previous = self.assignment.replace(Arc::clone(assignment));
         self.changes.is_reassigned |=

@@ -24,6 +24,7 @@ use quorate_base::causality::{Dot, Stamp};
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::{UnixMillis, log, metrics};
 use quorate_base::ring::Partition;
+use quorate_base::types::SortSmall;
 use quorate_cluster::tables::{Change, NodeContext, Record, ReplicationError, RowKey, TableId};
 use quorate_registry::RegistryCache;
 use quorate_store::{Batch, Family, KeyRange, RowUpdate, Rows, StoreError, Visit};
@@ -248,7 +249,7 @@ impl LostWrites {
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
         let mut listed = self.listed(conflict_row)?;
-        listed.sort_by_key(|(_, lost)| std::cmp::Reverse(lost.stamp));
+        listed.sort_small_by_key(|(_, lost)| std::cmp::Reverse(lost.stamp));
         let now = self.context.confirmed_time().get();
         for (at, (key, lost)) in listed.iter().enumerate() {
             if at + 1 >= PER_KEY_MAX || lost.is_expired(now) {
@@ -279,7 +280,7 @@ impl LostWrites {
     ) -> Result<Vec<LostWrite>, StoreError> {
         let listed = self.listed(&ConflictRow { partition, row: row.clone() })?;
         let mut lost: Vec<LostWrite> = listed.into_iter().map(|(_, lost)| lost).collect();
-        lost.sort_by_key(|lost| std::cmp::Reverse(lost.stamp));
+        lost.sort_small_by_key(|lost| std::cmp::Reverse(lost.stamp));
         Ok(lost)
     }
 

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use crate::body::checksum::Checksum;
 use crate::body::{BodySource, VerifiedBody};
 use crate::classes::encoding_policy::manifest_code;
-use crate::encryption::{BodyKey, Encryption};
+use crate::encryption::{BodyKey, Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::model::row_keys::{object_name, object_row};
 use crate::rows::BodyLocation;
@@ -18,7 +18,7 @@ use quorate_base::cipher::Encryptor;
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::compression::{Compression, Compressor, compress_body};
 use quorate_base::ring::Layout;
-use quorate_base::types::{Key, Medium, boxed_future};
+use quorate_base::types::{Key, Medium, boxed_future, invariant};
 use quorate_blob::{BlobWriteParams, BlobWriter, CHUNK_BYTES, ExtentRef};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
@@ -210,7 +210,7 @@ impl Catalog {
             return body_cipher.stored((location, data), size as u64, compression, verified);
         }
         let _turn = self.bodies.wait_to_send(&*self.coordinator.context().clock, size).await?;
-        let extent = boxed_future(|| self.blobs.put_small(params, data)).await?;
+        let extent = self.blobs.put_small(params, data).await?;
         let location = BodyLocation::Extents(vec![extent]);
         body_cipher.stored((location, Bytes::new()), size as u64, compression, verified)
     }
@@ -263,6 +263,8 @@ impl Catalog {
         body: &mut dyn BodySource,
         BodySteps { compresses, encryption }: BodySteps,
     ) -> Result<StoredBody, CatalogError> {
+        let is_sse_c = encryption.as_ref().is_some_and(|it| it.kept_by == MasterKeyRef::Client);
+        invariant!(!(compresses && is_sse_c), "an SSE-C body is compressed");
         let body_cipher = self.body_cipher(encryption)?;
         let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
         let mut compressor = compresses.then(Compressor::default);

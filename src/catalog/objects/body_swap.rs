@@ -14,6 +14,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Level, ReadDetail, Record, RowKey};
 use quorate_registry::BucketRecord;
+use std::sync::Arc;
 
 use super::transition::VersionTarget;
 
@@ -48,7 +49,7 @@ impl Catalog {
                 false => Err(CatalogError::ConditionFailed),
             };
         let target = VersionTarget { bucket, key, version: bucket.is_versioned().then_some(id) };
-        match Box::pin(self.update_body_reference(target, change, started_at)).await {
+        match Box::pin(self.update_body_reference(target, Arc::new(change), started_at)).await {
             Ok(()) => Ok(true),
             Err(
                 CatalogError::ConditionFailed

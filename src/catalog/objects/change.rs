@@ -8,16 +8,15 @@
 
 use std::sync::Arc;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::object_record::{PutReceipt, UpdateRecordFn};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::probe;
-use quorate_base::types::{Key, boxed_future};
+use quorate_base::types::{Key, boxed_future, invariant};
 use quorate_cluster::tables::{Level, ReadDetail};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 impl Catalog {
@@ -106,6 +105,7 @@ impl Catalog {
         update: &UpdateRecordFn,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        invariant!(bucket.level != Level::Strong, "a strong bucket is updated without Paxos");
         let row = object_row(bucket, key);
         let current =
             self.read(&row, ReplicationParams::of(bucket), ReadDetail::RecordAndBytes).await?;

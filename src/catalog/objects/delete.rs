@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::object_record::RecordUpdate;
@@ -30,7 +28,7 @@ impl Catalog {
     /// Returns the errors of [`Catalog::put_object`], or [`CatalogError::Locked`] if object lock
     /// protects the version. [`CatalogError::NoSuchKey`] is returned only if no version is
     /// specified and the condition requires an ETag.
-    #[boxed]
+    #[cfg_attr(not(test), quorate_macros::boxed)]
     pub async fn delete_object(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,6 @@
 //! A test of the size of the futures that every small request creates and copies.
+//!
+//! The measured functions are not boxed in unit tests, because a box would hide their size.
 
 use crate::service::Catalog;
 

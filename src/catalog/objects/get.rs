@@ -6,8 +6,6 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 
-use quorate_macros::boxed;
-
 use crate::changes::delivery_state::DeliveryState;
 use crate::error::CatalogError;
 use crate::model::records::ObjectRecord;
@@ -61,7 +59,7 @@ impl Catalog {
     /// Returns [`CatalogError::NoSuchKey`] only if a quorum confirms that the key is missing.
     /// Returns [`CatalogError::NoSuchVersion`] for a missing version and
     /// [`CatalogError::DeleteMarker`] for a delete marker.
-    #[boxed]
+    #[cfg_attr(not(test), quorate_macros::boxed)]
     pub async fn get_object(
         &self,
         bucket: &BucketRecord,

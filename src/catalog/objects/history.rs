@@ -1,11 +1,7 @@
 //! The write history of a key: its current write, and the lost writes that its replicas have
 //! recorded. A *lost write* is a write that a concurrent write replaced.
 
-use std::collections::BTreeMap;
-
 use futures_util::future::join_all;
-
-use quorate_macros::boxed;
 
 use crate::encryption::MasterKeyRef;
 use crate::error::CatalogError;
@@ -14,8 +10,9 @@ use crate::model::row_keys::object_row;
 use crate::service::Catalog;
 use quorate_base::causality::{Dot, Stamp, VersionVector};
 use quorate_base::env::log;
-use quorate_base::types::{Key, NodeId};
+use quorate_base::types::{Key, NodeId, SortSmall, SortedMap};
 use quorate_cluster::tables::ReplicaSet;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 /// The current write of a key.
@@ -68,7 +65,7 @@ impl Catalog {
         let replicas = replica_set.owners(n);
         let response =
             join_all(replicas.iter().map(|replica| self.lost_writes_on(*replica, &row))).await;
-        let mut lost: BTreeMap<Dot, LostWrite> = BTreeMap::new();
+        let mut lost: SortedMap<Dot, LostWrite> = SortedMap::new();
         let mut unresponsive = Vec::new();
         for (replica, response) in replicas.iter().zip(response) {
             match response {
@@ -80,7 +77,7 @@ impl Catalog {
             }
         }
         let mut lost: Vec<LostWrite> = lost.into_values().collect();
-        lost.sort_by_key(|write| std::cmp::Reverse(write.stamp));
+        lost.sort_small_by_key(|write| std::cmp::Reverse(write.stamp));
         Ok(ObjectHistory { current, lost, unheard: unresponsive })
     }
 }

@@ -11,8 +11,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::body::BodySource;
 use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::changes::write_context::WriteContext;
@@ -28,7 +26,8 @@ use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::compression::Compression;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortSmall};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, Subscription};
 
@@ -215,7 +214,7 @@ impl Catalog {
                 None => Some(ListEntry::CommonPrefix(entry.position.clone())),
             }));
             // The sort is stable, so the bucket's own entry wins.
-            page.entries.sort_by(|one, other| one.position().cmp(other.position()));
+            page.entries.sort_small_by(|one, other| one.position().cmp(other.position()));
             page.entries.dedup_by(|later, first| later.position() == first.position());
             page.next = earlier_end(page.next, origin.end);
             if let Some(end) = &page.next {

@@ -9,8 +9,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
@@ -26,6 +24,7 @@ use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     Level, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::get::load_manifest;
@@ -249,16 +248,6 @@ impl Catalog {
     ) -> Result<InspectedPage, InspectError> {
         let page = self.inspect_page(bucket, scan_range, cursor, ANY_KEYS).await?;
         Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
-    }
-
-    #[doc(hidden)]
-    pub async fn inspect_segment(
-        &self,
-        bucket: &BucketRecord,
-        scan_range: &ScanRange,
-        cursor: &ShardCursor,
-    ) -> Result<InspectedPage, InspectError> {
-        self.inspect_scan_range(bucket, scan_range, cursor).await
     }
 
     /// Checks the versions of one key, or the first objects in the key range of a pack. The result

@@ -3,8 +3,6 @@
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::pagination::{page_start, scan_nonempty_page};
 use crate::model::records::ObjectRecord;
@@ -15,6 +13,7 @@ use quorate_base::types::Key;
 use quorate_cluster::tables::{
     ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
+use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, shards};
 
 /// A request for one page of a bucket's keys.

@@ -1,7 +1,5 @@
 //! The location report, which shows operators the partition and the replicas of a key.
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::rows::ObjectRow;
@@ -11,6 +9,7 @@ use quorate_base::codec::decode_format;
 use quorate_base::ring::{Partition, Token};
 use quorate_base::types::{Key, NodeId};
 use quorate_cluster::tables::ReplicaSet;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 /// The record that one replica holds for a key.

@@ -2,8 +2,6 @@
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::rows::BodyLocation;
@@ -11,6 +9,7 @@ use crate::service::Catalog;
 use quorate_base::types::{Key, NodeId};
 use quorate_blob::{ExtentRef, Share};
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 /// An extent of an object and the data that each of its replicas holds.
@@ -60,15 +59,6 @@ impl Catalog {
         key: &Key,
     ) -> Result<BodyPlacement, CatalogError> {
         Ok(self.body_placement(bucket, key).await?.0)
-    }
-
-    #[doc(hidden)]
-    pub async fn kept_body(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<BodyPlacement, CatalogError> {
-        self.current_body_placement(bucket, key).await
     }
 
     /// Works like [`Catalog::current_body_placement`], and also returns the offset of a packed body

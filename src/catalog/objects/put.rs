@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::body::BodySource;
 use crate::body::checksum::split_by_compatibility;
 use crate::error::CatalogError;
@@ -45,7 +43,7 @@ impl Catalog {
     /// - [`CatalogError::Unconditional`] if a condition is used in a bucket that is not strong.
     /// - [`CatalogError::Class`] if the cluster has too few nodes for the object's storage class.
     /// - [`CatalogError::QuotaExceeded`] if the object would exceed a quota.
-    #[boxed]
+    #[cfg_attr(not(test), quorate_macros::boxed)]
     pub async fn put_object(
         &self,
         bucket: &BucketRecord,
@@ -108,7 +106,6 @@ impl Catalog {
 
     /// Checks a condition early, so that a write that would fail is rejected at once. The check
     /// always passes if the current object was completed from `upload`.
-    #[boxed]
     pub(crate) async fn check_condition(
         &self,
         bucket: &BucketRecord,

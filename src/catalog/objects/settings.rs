@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::model::records::{ObjectRecord, ObjectSettings};
@@ -16,12 +14,17 @@ use crate::versions::UpdateObjectFn;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 /// A function that computes new settings from the current settings. It may be called more than
 /// once.
 pub type ObjectSettingsChange =
     Arc<dyn Fn(&ObjectSettings) -> Result<ObjectSettings, CatalogError> + Send + Sync>;
+
+/// A function that computes new settings from the record that a write replaces.
+type SettingsOfRecordFn =
+    dyn Fn(&ObjectRecord) -> Result<ObjectSettings, CatalogError> + Send + Sync;
 
 impl Catalog {
     /// Updates the settings of an object or of one of its versions. The last modification time does
@@ -128,6 +131,18 @@ impl Catalog {
         headers: Vec<(String, String)>,
         condition: WriteCondition,
         change: impl Fn(&ObjectRecord) -> Result<ObjectSettings, CatalogError> + Send + Sync + 'static,
+    ) -> Result<PutReceipt, CatalogError> {
+        self.replace_headers_with(bucket, key, headers, condition, Box::new(change)).await
+    }
+
+    #[boxed]
+    async fn replace_headers_with(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        headers: Vec<(String, String)>,
+        condition: WriteCondition,
+        change: Box<SettingsOfRecordFn>,
     ) -> Result<PutReceipt, CatalogError> {
         self.fetch_from_origin(bucket, key).await?;
         self.check_condition(bucket, key, &condition, None).await?;

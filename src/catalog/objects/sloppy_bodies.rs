@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
@@ -18,6 +16,7 @@ use quorate_base::env::log;
 use quorate_base::types::BucketId;
 use quorate_blob::ObjectName;
 use quorate_cluster::tables::{Change, NodeContext, ReadDetail, RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, RegistryCache, bucket_of};
 use quorate_store::{Batch, Family, KeyRange};
 

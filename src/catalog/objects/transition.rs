@@ -28,7 +28,7 @@ use crate::error::CatalogError;
 use crate::object_record::RecordUpdate;
 use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::service::Catalog;
-use crate::versions::ListedVersion;
+use crate::versions::{ListedVersion, UpdateObjectFn};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{Backlog, UnixMillis, deadline_in, probe};
 use quorate_base::types::{Code, ExponentialBackoff, Key, Medium};
@@ -129,7 +129,7 @@ impl Catalog {
                 let class = if is_last { class } else { object.class };
                 Ok(StoredObject { body: body.clone(), class, ..object.clone() })
             };
-            self.update_body_reference(target, change, started_at).await?;
+            self.update_body_reference(target, Arc::new(change), started_at).await?;
             if is_last {
                 probe::sometimes("an object moves to another storage class");
                 return Ok(());
@@ -231,13 +231,11 @@ impl Catalog {
     pub(crate) async fn update_body_reference(
         &self,
         VersionTarget { bucket, key, version }: VersionTarget<'_>,
-        change: impl Fn(&StoredObject) -> Result<StoredObject, CatalogError> + Send + Sync + 'static,
+        change: Arc<UpdateObjectFn>,
         started_at: HybridTime,
     ) -> Result<(), CatalogError> {
         if bucket.is_versioned() {
-            let changed =
-                self.change_version(bucket, key, version, Arc::new(change), started_at).await;
-            return changed.map(drop);
+            return self.change_version(bucket, key, version, change, started_at).await.map(drop);
         }
         let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;

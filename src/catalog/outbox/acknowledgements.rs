@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use quorate_base::env::Monotonic;
+use quorate_base::types::invariant;
 use quorate_blob::ObjectName;
 
 /// The shortest delay, which lets one Paxos round cover consecutive writes of a key.
@@ -73,7 +74,8 @@ impl AcknowledgementQueue {
         self.next_due().filter(|due| *due <= now)?;
         let (_, batch) = self.batches.pop_front()?;
         for acknowledgement in &batch {
-            self.queued.remove(&acknowledgement.id());
+            let was_queued = self.queued.remove(&acknowledgement.id());
+            invariant!(was_queued, "an acknowledgement was in two batches");
         }
         Some(batch)
     }

@@ -1,6 +1,7 @@
 //! Queuing of existing objects for a subscription, as a backfill or a resync needs it.
 
 use quorate_macros::boxed;
+use std::sync::Arc;
 
 use crate::changes::write_context::Requester;
 use crate::error::CatalogError;
@@ -87,7 +88,7 @@ impl Catalog {
                 }
                 true
             };
-            Box::pin(self.edit_outbox::<ObjectRow>(bucket, &row, edit)).await?;
+            Box::pin(self.edit_outbox::<ObjectRow>(bucket, &row, Arc::new(edit))).await?;
         }
         Ok(())
     }

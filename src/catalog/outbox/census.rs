@@ -4,7 +4,7 @@
 //! backlogs through gossip. Every node adds up those backlogs to enforce the limits, so a backlog
 //! can exceed its limit by the writes of a few seconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::service::Catalog;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, BacklogReport, NextStep, Step, UnixMillis, Worker};
 use quorate_base::ring::Partition;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{Gossip, Liveness, facts};
 use quorate_cluster::tables::{Level, ReplicaSet, ReplicationError, RowKey};
 use quorate_registry::settings::{Purpose, SubscriptionId};
@@ -116,7 +116,7 @@ struct LaneCount {
     /// Whether a change is so recent that a later census may treat it differently.
     has_recent: bool,
     /// Overdue rows, by the other node that is responsible for them.
-    to_report: BTreeMap<NodeId, Vec<RowKey>>,
+    to_report: SortedMap<NodeId, Vec<RowKey>>,
 }
 
 impl LaneCount {
@@ -145,7 +145,7 @@ pub(super) struct Census {
     /// The number of consecutive censuses for which each lane had no work.
     idle: BTreeMap<LaneId, u32>,
     /// The label values of the gauges, and the gossip value, as last published.
-    labels: BTreeSet<(String, Purpose)>,
+    labels: SortedSet<(String, Purpose)>,
     published: String,
     /// The assignment and the counter of bucket changes at the last census.
     inputs: Option<(Arc<Assignment>, u64)>,
@@ -159,7 +159,7 @@ impl Census {
         gossip: Arc<dyn Gossip>,
         delivery: Arc<dyn Delivery>,
     ) -> Worker {
-        let (idle, labels, published) = (BTreeMap::new(), BTreeSet::new(), String::new());
+        let (idle, labels, published) = (BTreeMap::new(), SortedSet::new(), String::new());
         let step: Step<Self> = |census| census.step().map(Some).boxed();
         let census = Self {
             catalog,
@@ -221,7 +221,7 @@ impl Census {
                         oldest: None,
                         has_overdue: false,
                         has_recent: false,
-                        to_report: BTreeMap::new(),
+                        to_report: SortedMap::new(),
                     })
                 });
                 if let Some(lane) = lane {
@@ -295,7 +295,7 @@ impl Census {
         self.update_gauges(&own, now);
         self.report_backlog(&own, now);
         own.retain(|backlog| is_overdue(backlog.oldest, now));
-        own.sort_by_key(|backlog| std::cmp::Reverse(backlog.pending));
+        own.sort_small_by_key(|backlog| std::cmp::Reverse(backlog.pending));
         own.truncate(PUBLISHED_MAX);
         let fact = encode_backlogs(own.clone());
         if fact != self.published {
@@ -359,7 +359,7 @@ impl Census {
 
 /// Adds up the backlogs that have the same target and purpose.
 fn by_target(backlogs: Vec<TargetBacklog>) -> Vec<TargetBacklog> {
-    let mut sums: BTreeMap<(String, Purpose), TargetBacklog> = BTreeMap::new();
+    let mut sums: SortedMap<(String, Purpose), TargetBacklog> = SortedMap::new();
     for backlog in backlogs {
         let empty = || TargetBacklog { pending: 0, ..backlog.clone() };
         let sum = sums.entry((backlog.target.clone(), backlog.purpose)).or_insert_with(empty);

@@ -335,7 +335,7 @@ impl Catalog {
             failure.into_iter().for_each(|failure| outbox.record_failure(failure));
             is_changed || failure.is_some()
         };
-        self.edit_outbox::<R>(&bucket, row, edit).await
+        self.edit_outbox::<R>(&bucket, row, Arc::new(edit)).await
     }
 
     /// Removes an index entry if the local row does not have the change. The write hook leaves such

@@ -20,7 +20,7 @@ use crate::model::row_keys::object_row_of;
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::env::{Clock, Monotonic, log};
-use quorate_base::types::{ExponentialBackoff, Key};
+use quorate_base::types::{ExponentialBackoff, Key, invariant};
 use quorate_cluster::tables::RowKey;
 use quorate_registry::BucketRecord;
 use quorate_store::KeyRange;
@@ -351,6 +351,7 @@ impl Lane {
         let now = self.clock.monotonic();
         let KeyDrain { object, delivered, needs_acknowledgement, observed, made_progress, .. } =
             *drain;
+        invariant!(self.busy.contains_key(&object.sort), "two drains of one key ran at once");
         for waiting in self.busy.remove(&object.sort).unwrap_or_default() {
             self.settle(waiting, now);
         }

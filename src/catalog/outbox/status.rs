@@ -7,8 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use quorate_macros::boxed;
-
 use crate::changes::outbox_index::{LaneId, read_page};
 use crate::changes::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::error::CatalogError;
@@ -20,6 +18,7 @@ use quorate_base::env::{UnixMillis, deadline_in};
 use quorate_base::types::{BucketId, Key, NodeId};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError, RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_registry::settings::{Purpose, SubscriptionId};
 use quorate_registry::{BucketRecord, call_peer};
 

@@ -10,6 +10,7 @@ use crate::changes::outbox_index::LaneId;
 use crate::changes::outbox_state::LaneMailbox;
 use crate::service::Catalog;
 use quorate_base::env::{NextStep, Step, TaskHandle, Worker};
+use quorate_base::types::SortedMap;
 use quorate_cluster::membership::Gossip;
 
 use super::census::Census;
@@ -24,7 +25,7 @@ struct Dispatcher {
     delivery: Arc<dyn Delivery>,
     lanes: BTreeMap<LaneId, (Arc<LaneMailbox>, TaskHandle)>,
     /// The permits of each target that has a lane.
-    permits: BTreeMap<String, Weak<Semaphore>>,
+    permits: SortedMap<String, Weak<Semaphore>>,
 }
 
 impl Catalog {
@@ -37,7 +38,7 @@ impl Catalog {
             let next = NextStep::called(&dispatcher.catalog.outbox.lanes_changed);
             std::future::ready(Some(next)).boxed()
         };
-        let (lanes, permits) = (BTreeMap::new(), BTreeMap::new());
+        let (lanes, permits) = (BTreeMap::new(), SortedMap::new());
         let dispatcher = Dispatcher { catalog: self.clone(), delivery, lanes, permits };
         [Worker::new("dispatcher", NextStep::now(), dispatcher, step), census]
     }

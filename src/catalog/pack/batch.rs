@@ -1,7 +1,7 @@
 //! The rules that divide bodies into packs. This module performs no I/O.
 
 use crate::jobs::{is_efficient, stripe_bytes};
-use quorate_base::types::{ByteCount, Code};
+use quorate_base::types::{ByteCount, Code, invariant};
 use quorate_blob::EXTENT_BYTES_MAX;
 
 use super::index::ENTRY_OVERHEAD;
@@ -63,6 +63,8 @@ impl Batch {
         let count = efficient_prefix(code, self.members.iter());
         let pack: Vec<PackMember> = self.members.drain(..count).collect();
         self.bytes -= pack.iter().map(PackMember::length).sum::<u64>();
+        invariant!(count <= MEMBERS_MAX, "a pack has {count} members");
+        invariant!(!self.members.is_empty() || self.bytes == 0, "an empty batch counts bytes");
         (count > 0).then_some(pack)
     }
 }

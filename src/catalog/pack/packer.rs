@@ -12,8 +12,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_macros::boxed;
-
 use crate::classes::pack_state::{PackSettings, PackingStatus};
 use crate::error::CatalogError;
 use crate::jobs::{Follower, FormWatch, Pace, RowKind, stripe_bytes};
@@ -24,6 +22,7 @@ use quorate_base::ring::ScanRange;
 use quorate_base::types::{BucketId, Code};
 use quorate_cluster::membership::facts;
 use quorate_cluster::tables::{Repair, TableId};
+use quorate_macros::boxed;
 use quorate_registry::settings::StorageAmount;
 use quorate_registry::{BucketRecord, bucket_of, call_peer, shards};
 

@@ -4,7 +4,7 @@
 //! A pack never spans two scan ranges. Reviewing a pack then needs only the replicas of one range,
 //! and the scan that replaces a lost index does not cross unrelated ranges.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -14,7 +14,7 @@ use crate::error::CatalogError;
 use crate::jobs::{NEVER, RowForm, ShardWork};
 use crate::service::Catalog;
 use quorate_base::ring::ScanRange;
-use quorate_base::types::{Code, Medium};
+use quorate_base::types::{Code, Medium, SortedMap};
 use quorate_cluster::tables::TableId;
 use quorate_registry::settings::StorageClass;
 
@@ -22,7 +22,7 @@ use super::batch::Batch;
 use super::members::{CONCURRENT_MEMBERS, PackMember, RowVersion};
 
 /// The code of new packs for each storage class of a bucket that is packed.
-pub(super) type PackCodes = BTreeMap<StorageClass, Code>;
+pub(super) type PackCodes = SortedMap<StorageClass, Code>;
 
 /// Returns whether bodies of `form` should be packed.
 pub(super) fn qualifies(codes: &PackCodes, form: RowForm) -> bool {
@@ -35,7 +35,7 @@ pub(super) struct RangeScan {
     pub(super) work: ShardWork<PackCodes>,
     /// The table and the sort key of the next page, or `None` if no page remains.
     pub(super) cursor: Option<(TableId, Bytes)>,
-    open: BTreeMap<(Code, Medium), Batch>,
+    open: SortedMap<(Code, Medium), Batch>,
     /// The code and the members of each pack that the last page completed.
     pub(super) planned: VecDeque<(Code, Vec<PackMember>)>,
     /// The time at which the scan range needs another scan even without a write.
@@ -51,7 +51,7 @@ impl RangeScan {
             scan_range,
             work,
             cursor: None,
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             planned: VecDeque::new(),
             due: NEVER,
             wait_reason: None,

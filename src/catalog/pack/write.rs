@@ -1,6 +1,5 @@
 //! The move of bodies into a new pack, or out of a pack into extents of their own.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,7 +15,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, probe};
 use quorate_base::ring::Layout;
-use quorate_base::types::{ByteCount, Code, Medium};
+use quorate_base::types::{ByteCount, Code, Medium, SortedMap, invariant};
 use quorate_blob::{BlobWriteParams, ExtentRef};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome, Repair};
@@ -75,9 +74,9 @@ impl Catalog {
         &self,
         layout: &Layout,
         bucket: &BucketRecord,
-    ) -> BTreeMap<StorageClass, Code> {
+    ) -> SortedMap<StorageClass, Code> {
         if bucket.level != Level::Strong && !has_bug("pack-any-level") {
-            return BTreeMap::new();
+            return SortedMap::new();
         }
         let policy = self.encoding_policy(layout, &self.classes.placements(layout).target, bucket);
         let with_code = |class| {
@@ -122,7 +121,7 @@ impl Catalog {
         let may_pack = bucket.level == Level::Strong
             && self.coordinator.member_without(Feature::Packs)?.is_none();
         let (bodies, failure) = self.load_from_pack(pack, members).await;
-        let mut by_form: BTreeMap<(Option<Code>, Medium), Vec<LoadedBody>> = BTreeMap::new();
+        let mut by_form: SortedMap<(Option<Code>, Medium), Vec<LoadedBody>> = SortedMap::new();
         for body in bodies {
             let code = code_of(body.0.class).filter(|_| may_pack);
             by_form.entry((code, self.medium_of(body.0.class))).or_default().push(body);
@@ -273,6 +272,7 @@ impl Catalog {
                 let swap = BodySwap { before, after, started_at, level: Level::All };
                 swaps.push(self.swap_object_body(bucket, (&member.key, member.version), swap));
                 next.offset += next.length;
+                invariant!(next.offset <= next.pack.length, "a member ends beyond its pack");
             }
             let amount = moved_amount(members, join_all(swaps).await)?;
             probe::crash_point("pack referenced by some of its members");

@@ -2,17 +2,16 @@
 //! reports for operators. A *shrinking plan* is a membership change that shortens the preference
 //! lists by removing nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-
-use quorate_macros::boxed;
 
 use crate::jobs::scan_ranges::scan_ranges_of;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
 use quorate_base::ring::{DomainLevel, Layout, LayoutVersion, ScanRange};
-use quorate_base::types::{Code, ReencodingProgress};
+use quorate_base::types::{Code, ReencodingProgress, SortedMap, SortedSet};
+use quorate_macros::boxed;
 use quorate_registry::settings::{StorageAmount, StorageClass};
 use quorate_registry::{BucketRecord, call_peer};
 
@@ -59,7 +58,7 @@ impl Catalog {
         let blocks_plan = shrinking_plan(layout).is_some_and(|plan| !self.is_cleared(layout, plan));
         let (left, done) = (self.backlog.census(None).pending(), *self.backlog.done.lock());
         let shards = self.backlog.shards.lock();
-        let waits: BTreeSet<&String> =
+        let waits: SortedSet<&String> =
             shards.values().filter_map(|it| it.wait_reason.as_ref()).collect();
         ReencodingProgress {
             objects_left: left.objects,
@@ -118,7 +117,7 @@ impl Catalog {
     #[must_use]
     pub fn reencoding_notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
         let (before, after) = (layout.fragment_placement(), target.fragment_placement());
-        let mut affected: BTreeMap<(Code, Option<Code>), Vec<String>> = BTreeMap::new();
+        let mut affected: SortedMap<(Code, Option<Code>), Vec<String>> = SortedMap::new();
         for bucket in self.registry.buckets() {
             let old = self.encoding_policy(layout, &before, &bucket);
             let new = self.encoding_policy(layout, &after, &bucket);

@@ -107,7 +107,7 @@ impl Schedule {
         }
         let has_work =
             min_urgency.zip(self.status.census.as_ref()).is_some_and(|(min_urgency, census)| {
-                census.0.range(min_urgency..).any(|(_, amount)| amount.objects > 0)
+                census.0.iter().any(|(kind, amount)| *kind >= min_urgency && amount.objects > 0)
             });
         match self.pass.as_ref().map(|pass| pass.kind) {
             Some(PassKind::Rewrite) if has_work => Some(PassKind::Rewrite),

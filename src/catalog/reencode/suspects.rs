@@ -65,7 +65,7 @@ impl Catalog {
     }
 
     async fn mark_unchecked(&self, row: &RowKey) -> Result<(), CatalogError> {
-        self.edit_entries(row, |entries, batch| {
+        self.edit_entries(row, &|entries, batch| {
             if let Some(entry) = entries.iter().find(|entry| entry.successor.is_some()) {
                 batch.put(Family::Local, entry.key.clone(), entry.value.clone());
             }
@@ -120,7 +120,7 @@ impl Catalog {
         let Some(record) = self.indexed_record(&row, key).await? else { return Ok(false) };
         // The count reports a manifest that cannot be read.
         let is_uniform = self.is_uniform(&row, &record).await;
-        self.edit_entries(&row, |entries, batch| {
+        self.edit_entries(&row, &|entries, batch| {
             let Some(entry) = entries.iter().find(|entry| entry.key == *key) else { return };
             let Some(mixed) = entry.successor.clone().filter(|_| entry.value == *value) else {
                 // Another manifest has replaced the one that was read.

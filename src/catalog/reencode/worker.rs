@@ -15,7 +15,7 @@ use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ScanRange};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortSmall, SortedMap};
 use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::{Level, Repair, ReplicaSet};
 use quorate_registry::BucketRecord;
@@ -126,7 +126,7 @@ struct Reencoder {
     review_at: Monotonic,
     retry_manifests_at: Monotonic,
     /// The gossip facts that were published last.
-    published: BTreeMap<&'static str, String>,
+    published: SortedMap<&'static str, String>,
 }
 
 impl Catalog {
@@ -143,7 +143,7 @@ impl Catalog {
             conditions: Conditions::default(),
             retry_manifests_at: self.monotonic(),
             review_at: self.coordinator.context().clock.monotonic(),
-            published: BTreeMap::new(),
+            published: SortedMap::new(),
         };
         LazyLock::force(&OBJECTS);
         LazyLock::force(&FAILURES);
@@ -557,6 +557,6 @@ fn usable_width(layout: &Layout, up: &BTreeSet<NodeId>) -> usize {
         nodes.iter().position(|node| !up.contains(node)).unwrap_or(LIST_LENGTH_MAX)
     };
     let mut widths: Vec<usize> = layout.ring_partitions().map(width).collect();
-    widths.sort_unstable_by(|one, other| other.cmp(one));
+    widths.sort_small_by(|one, other| other.cmp(one));
     widths.get(widths.len() / PARTITIONS_PER_USABLE).copied().unwrap_or(0)
 }

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use quorate_macros::boxed;
-
 use crate::encryption::key_generation::KeyGeneration;
 use crate::encryption::key_messages::{
     CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, storage_members,
@@ -16,6 +14,7 @@ use crate::jobs::RowCursor;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::tables::{LocalRow, TableId};
+use quorate_macros::boxed;
 use quorate_registry::bucket_of;
 
 use super::handle::KeyRotation;

@@ -3,13 +3,12 @@
 
 use futures_util::future::join_all;
 
-use quorate_macros::boxed;
-
 use crate::encryption::key_generation::KeyGeneration;
 use crate::encryption::key_messages::{KeyRequest, storage_members};
 use crate::error::CatalogError;
 use quorate_base::env::log;
 use quorate_base::types::{NodeId, OperationId};
+use quorate_macros::boxed;
 use quorate_registry::{KeyName, RegistryError};
 
 use super::census::KeyCensus;

@@ -5,14 +5,11 @@
 //! replicas, so that replicas differ only briefly. A replica that misses a result rewraps the row
 //! in its own turn.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-
-use quorate_macros::boxed;
 
 use crate::encryption::key_messages::{
     KeyCallError, KeyReply, KeyRequest, RewrapPage, send_key_request, storage_members,
@@ -22,9 +19,10 @@ use crate::jobs::RowCursor;
 use crate::rows::VersionId;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, log};
-use quorate_base::types::{BucketId, NodeId};
+use quorate_base::types::{BucketId, NodeId, SortedMap};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{LocalRow, Outcome, ReplicaSet, Revision};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::handle::KeyRotation;
@@ -198,7 +196,7 @@ impl<'a> KeyRotation<'a> {
         let (layout, context) =
             (self.catalog.coordinator.layout()?, self.catalog.coordinator.context());
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
-        let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
+        let mut outgoing: SortedMap<NodeId, Vec<Revision>> = SortedMap::new();
         for (row, result) in rows.iter().zip(results) {
             let replica_set =
                 ReplicaSet::of(&layout, row.row.partition_near(&layout, row.partition));

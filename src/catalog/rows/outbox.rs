@@ -17,6 +17,7 @@ use crate::model::version_name::VersionId;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
+use quorate_base::types::{SortSmall, invariant};
 use quorate_cluster::tables::Record;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, SubscriptionId};
@@ -215,6 +216,7 @@ impl Outbox {
         pending: Vec<SubscriptionId>,
         summary: ChangeSummary,
     ) {
+        invariant!(!pending.is_empty(), "an outbox entry has no pending subscription");
         self.sequencer = match has_bug("sequencer-from-clock") {
             true => floor.0,
             false => self.sequencer.saturating_add(1).max(floor.0),
@@ -274,7 +276,7 @@ impl Outbox {
         let moved: Vec<Entry> = self.entries.drain(..count).collect();
         let time = moved.iter().map(|entry| entry.time).min().unwrap_or(UnixMillis(0));
         let mut pending: Vec<_> = moved.into_iter().flat_map(|entry| entry.pending).collect();
-        pending.sort_unstable();
+        pending.sort_small();
         pending.dedup();
         self.entries.insert(0, Entry { sequencer: through, time, pending, summary: None });
         true

@@ -1,7 +1,5 @@
 //! Tests for the merge laws and the stored formats of object and upload records.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::*;
 
 use super::{
@@ -17,7 +15,7 @@ use quorate_base::codec::{
     Crc32c, Field, decode_format, decode_message, encode_format, encode_message,
 };
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{BucketId, ExtentId, Key, NodeId, OperationId, UploadId};
+use quorate_base::types::{BucketId, ExtentId, Key, NodeId, OperationId, SortedMap, UploadId};
 use quorate_blob::ExtentRef;
 use quorate_cluster::tables::{Record, Version};
 
@@ -38,13 +36,13 @@ fn upload(node: u8, time: u64, state: UploadState) -> UploadRow {
         bucket: BucketId::from_bytes([9; 16]),
         bucket_epoch: 1,
         kind: UploadKind::Upload { initiated: UnixMillis(1), object: NewObject::default(), state },
-        conditional: BTreeMap::new(),
+        conditional: SortedMap::new(),
     }
 }
 
 /// Returns the record of one conditional completion attempt.
-fn attempt(operation: u8, progress: AttemptProgress) -> BTreeMap<OperationId, AttemptProgress> {
-    BTreeMap::from([(OperationId::from_bytes([operation; 16]), progress)])
+fn attempt(operation: u8, progress: AttemptProgress) -> SortedMap<OperationId, AttemptProgress> {
+    SortedMap::from([(OperationId::from_bytes([operation; 16]), progress)])
 }
 
 /// Generates upload rows. A timestamp identifies one write, so rows with equal timestamps have
@@ -70,7 +68,7 @@ fn uploads() -> impl Strategy<Value = UploadRow> {
         let conditional = match time % 5 {
             0 => attempt(node, AttemptProgress::InProgress),
             1 => attempt(0, AttemptProgress::Failed),
-            _ => BTreeMap::new(),
+            _ => SortedMap::new(),
         };
         UploadRow { conditional, ..upload(node, time, state) }
     })

@@ -1,7 +1,5 @@
 //! The stored record of a multipart upload or of one of its parts.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::body::checksum::Checksum;
@@ -11,7 +9,7 @@ use quorate_base::cipher::Salt;
 use quorate_base::codec::Format;
 use quorate_base::compression::Compression;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{BucketId, Key, OperationId, UploadId};
+use quorate_base::types::{BucketId, Key, OperationId, SortedMap, UploadId};
 use quorate_cluster::tables::{Record, TableId, Version, VersionOrder};
 use quorate_registry::BucketRecord;
 
@@ -126,8 +124,8 @@ pub(crate) struct UploadRow {
     #[serde(rename = "d")]
     pub(crate) kind: UploadKind,
     /// The conditional completion attempts, which an abort must check.
-    #[serde(rename = "c", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) conditional: BTreeMap<OperationId, AttemptProgress>,
+    #[serde(rename = "c", default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) conditional: SortedMap<OperationId, AttemptProgress>,
 }
 
 impl Format for UploadRow {
@@ -153,7 +151,7 @@ impl Format for UploadRow {
 impl UploadRow {
     /// Creates a row for the bucket's current epoch, without a version.
     pub(crate) fn new(bucket: &BucketRecord, kind: UploadKind) -> Self {
-        let (version, conditional) = (Version::unminted(), BTreeMap::new());
+        let (version, conditional) = (Version::unminted(), SortedMap::new());
         Self { version, bucket: bucket.id, bucket_epoch: bucket.epoch, kind, conditional }
     }
 

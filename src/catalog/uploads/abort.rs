@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::upload_row;
 use crate::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
 use quorate_base::types::{ExponentialBackoff, Key, UploadId};
 use quorate_cluster::tables::{Outcome, Record, ServiceLevel};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;

@@ -37,8 +37,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::records::{NewObject, ObjectRecord};
 use crate::model::row_keys::upload_row;
@@ -50,6 +48,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::assembly::{CompletionRequest, check_same_parts};

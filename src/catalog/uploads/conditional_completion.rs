@@ -18,7 +18,6 @@
 //! - *The gateway crashes while its attempt is registered.* It is unknown whether the round will
 //!   commit. An abort reports an unknown outcome unless the object exists.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,7 +31,7 @@ use crate::rows::{AttemptProgress, ObjectRow, StoredObject, UploadKind, UploadRo
 use crate::versions::earliest_version_time;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{log, probe};
-use quorate_base::types::{Key, OperationId, UploadId};
+use quorate_base::types::{Key, OperationId, SortedMap, UploadId};
 use quorate_cluster::tables::{Outcome, RowKey};
 use quorate_registry::BucketRecord;
 
@@ -161,7 +160,7 @@ impl Uploads<'_> {
         progress: AttemptProgress,
     ) -> Result<(), CatalogError> {
         let build = |bucket: &BucketRecord| UploadRow {
-            conditional: BTreeMap::from([(attempt.operation, progress)]),
+            conditional: SortedMap::from([(attempt.operation, progress)]),
             ..UploadRow::new(bucket, attempt.upload.clone())
         };
         // Use the completion's start time, so that this write cannot resurrect an upload that was

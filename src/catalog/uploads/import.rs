@@ -13,8 +13,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::body::checksum::Checksum;
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use crate::error::CatalogError;
@@ -24,6 +22,7 @@ use crate::objects::adopt_checksums;
 use crate::origin::{OriginObject, import_of};
 use quorate_base::env::{Clock, Monotonic, deadline_in, log};
 use quorate_base::types::{Key, UploadId};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
 
@@ -194,7 +193,7 @@ impl<'a> Uploads<'a> {
     pub async fn abort_import_uploads(self, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let mut request = ListUploads { max: PAGE_UPLOADS, ..ListUploads::default() };
         loop {
-            let mut page = Box::pin(self.list(bucket, &request)).await?;
+            let mut page = self.list(bucket, &request).await?;
             page.uploads.retain(|it| is_import_upload(it.upload));
             for open in &page.uploads {
                 self.abort(bucket, &open.key, open.upload).await?;

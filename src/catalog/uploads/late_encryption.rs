@@ -21,8 +21,6 @@
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 
-use quorate_macros::boxed;
-
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use crate::encryption::object_keys::require_encryption_support;
 use crate::error::CatalogError;
@@ -35,6 +33,7 @@ use quorate_base::cipher::Salt;
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Outcome;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;

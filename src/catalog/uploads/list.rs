@@ -2,8 +2,6 @@
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::records::{PartSummary, UploadSummary};
@@ -13,6 +11,7 @@ use quorate_base::codec::decode_format;
 use quorate_base::ring::ScanRange;
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;

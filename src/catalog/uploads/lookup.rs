@@ -15,8 +15,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::rows::{UploadKind, UploadRow};
@@ -30,6 +28,7 @@ use quorate_cluster::tables::{
     HeldBy, Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage,
     ScanQuery, ScanVisibility, ServiceLevel, TableId, VersionOrder,
 };
+use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, routing_of};
 
 use super::handle::Uploads;
@@ -108,7 +107,7 @@ impl Uploads<'_> {
         let Some(level) = weakest.filter(|_| !has_bug("upload-trusts-sloppy-read")) else {
             return Ok(None);
         };
-        let found = Box::pin(self.catalog.coordinator.search(row, (n, level), is_wanted)).await?;
+        let found = self.catalog.coordinator.search(row, (n, level), is_wanted).await?;
         if found.is_some() && !bucket.level.is_sloppy() {
             let reason = "the upload has not reached a majority of its replicas; retry the request";
             return Err(CatalogError::Unavailable {
@@ -195,7 +194,7 @@ impl Uploads<'_> {
             }
         }
         let deletion = (usize::from(bucket.n), Level::Strict);
-        Ok(Box::pin(coordinator.search(&row, deletion, &is_later)).await?.is_some())
+        Ok(coordinator.search(&row, deletion, &is_later).await?.is_some())
     }
 
     /// Scans all parts of an upload.
@@ -296,9 +295,7 @@ impl Uploads<'_> {
         while let Some(&level) = wider.last() {
             let query = ScanQuery { level, ..query.clone() };
             let until = deadline_in(clock, coordinator.timeouts().answer / WIDE_SCAN_DIVISOR);
-            if let Some(Ok(page)) =
-                timeout_at(clock, until, Box::pin(coordinator.scan(&query))).await
-            {
+            if let Some(Ok(page)) = timeout_at(clock, until, coordinator.scan(&query)).await {
                 return Ok(page);
             }
             wider.pop();

@@ -16,8 +16,6 @@
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::body::BodySource;
 use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::encryption::Encryption;
@@ -38,6 +36,7 @@ use quorate_base::codec::decode_format;
 use quorate_base::compression::Compression;
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{RowKey, ServiceLevel, VersionOrder};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
 

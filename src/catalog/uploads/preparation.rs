@@ -7,8 +7,6 @@
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, ready, select, try_join};
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::records::UploadSummary;
 use crate::model::row_keys::upload_row;
@@ -18,6 +16,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::{Monotonic, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{ServiceLevel, VersionOrder};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::assembly::CompletionRequest;

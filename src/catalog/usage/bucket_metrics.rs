@@ -13,6 +13,7 @@ use parking_lot::RwLock;
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 
 use quorate_base::env::metrics::tenant::{counters, gauges, replace};
+use quorate_base::types::SortSmall;
 use quorate_registry::settings::{Quota, StorageAmount};
 use quorate_registry::{BucketRecord, Registry};
 
@@ -171,8 +172,9 @@ pub fn export_bucket_usage(registry: &Registry, counted: &[CountedBucket]) {
 type Tenant = (String, Quota, StorageAmount);
 
 fn fullest(mut tenants: Vec<Tenant>) -> Vec<Tenant> {
-    tenants
-        .sort_by_key(|(_, quota, used)| Reverse((percent(*quota, *used).unwrap_or(0), used.bytes)));
+    tenants.sort_small_by_key(|(_, quota, used)| {
+        Reverse((percent(*quota, *used).unwrap_or(0), used.bytes))
+    });
     tenants.truncate(BUCKETS_MAX);
     tenants
 }

@@ -24,7 +24,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use quorate_base::env::{Monotonic, log, metrics, probe};
-use quorate_base::types::{NodeId, boxed_future};
+use quorate_base::types::{NodeId, SortedMap, boxed_future};
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_registry::settings::{ChangeSource, Quota, StorageAmount, Usage};
@@ -207,7 +207,7 @@ impl Catalog {
             }
         }
         while !pending.is_empty() {
-            let mut by_node: BTreeMap<NodeId, Vec<PendingCount>> = BTreeMap::new();
+            let mut by_node: SortedMap<NodeId, Vec<PendingCount>> = SortedMap::new();
             for (keys, mut replicas) in
                 pending.split_off(pending.len().saturating_sub(SCAN_RANGES_PER_QUERY))
             {
@@ -274,14 +274,6 @@ impl Catalog {
                 Err(CatalogError::Internal { reason: format!("unexpected response: {other:?}") })
             }
         }
-    }
-
-    /// Returns a bucket's usage from counts that may be a few seconds old, and whether every shard
-    /// was counted.
-    #[doc(hidden)]
-    pub async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
-        let contents = self.recent_counts_of(bucket).await;
-        (contents.usage, contents.is_complete)
     }
 
     /// Returns a bucket's contents from counts that may be a few seconds old.

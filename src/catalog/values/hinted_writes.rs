@@ -5,11 +5,10 @@
 
 use futures_util::future::join_all;
 
-use quorate_macros::boxed;
-
 use crate::model::row_keys::kv_row;
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::ReplicaSet;
+use quorate_macros::boxed;
 
 use super::handle::{KeyInBucket, KvStore};
 

@@ -7,11 +7,7 @@
 //! is compared with its arrival time. If two buckets of one cluster exchange siblings, the row
 //! lists the received actors as foreign, so that no node assigns the same dot in both buckets.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-
-use quorate_macros::boxed;
 
 use crate::changes::delivery_marks::Mark;
 use crate::error::CatalogError;
@@ -21,8 +17,9 @@ use quorate_base::causality::{CausalContext, HybridTime, Siblings, VersionVector
 use quorate_base::codec::{decode_message, encode_format};
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortedMap};
 use quorate_cluster::tables::{ChangeOutcome, Level, NewRow};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, KvMode, Purpose, StorageAmount};
 
@@ -132,9 +129,11 @@ fn without_unknown_restored(mut state: SiblingState, known: &VersionVector) -> S
         return state;
     }
     state.siblings.retain(|it| !state.restored.contains(&it.dot));
-    let mut counters: BTreeMap<_, u64> = state.seen.iter().collect();
+    let mut counters: SortedMap<_, u64> = state.seen.iter().collect();
     for dot in &state.restored {
-        counters.entry(dot.actor).and_modify(|it| *it = dot.counter.saturating_sub(1).min(*it));
+        if let Some(counter) = counters.get_mut(&dot.actor) {
+            *counter = dot.counter.saturating_sub(1).min(*counter);
+        }
     }
     state.seen = counters.into_iter().filter(|it| it.1 > 0).collect::<Vec<_>>().into();
     state

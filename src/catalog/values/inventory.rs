@@ -1,12 +1,7 @@
 //! The existing entries of a replicated bucket: their backfill, and their digests for comparisons.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-
-use quorate_macros::boxed;
 
 use crate::changes::write_context::Requester;
 use crate::error::CatalogError;
@@ -15,8 +10,9 @@ use crate::rows::ChangeSummary;
 use quorate_base::causality::VersionVector;
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::UnixMillis;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortedSet};
 use quorate_cluster::tables::{CLOCK_DRIFT_MAX, Level, NewRow};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
     ChangeSource, Purpose, ReplicationRule, Subscription, SubscriptionId,
@@ -123,9 +119,7 @@ impl<'a> KvStore<'a> {
         for batch in records.chunks(CONCURRENT_KEYS) {
             let writes: Vec<_> = batch
                 .iter()
-                .map(|(key, _)| {
-                    self.queue_at((bucket, key), subscription.id, sibling_level, None).boxed()
-                })
+                .map(|(key, _)| self.queue_at((bucket, key), subscription.id, sibling_level, None))
                 .collect();
             try_join_all(writes).await?;
         }
@@ -203,7 +197,7 @@ impl<'a> KvStore<'a> {
         if known.iter().any(|(actor, counter)| seen.counter(actor) < counter) {
             return Ok(None);
         }
-        let mut writes = BTreeSet::new();
+        let mut writes = SortedSet::new();
         // A later update replaces the marker of a set, and the increments of its own actor.
         for live in record.live(self.now()).iter().filter(|it| !is_set_marker(it.value)) {
             let counter = if live.value.kind() == KvType::Counter { 1 } else { live.dot.counter };

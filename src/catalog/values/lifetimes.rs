@@ -6,10 +6,11 @@
 //! starts a new *lifetime* beside them. If a merge reveals a renewal, both lifetimes are live and
 //! form one value. Expired siblings count toward the size limit of the row, which rejects updates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use quorate_base::causality::Dot;
 use quorate_base::env::UnixMillis;
+use quorate_base::types::{SortedMap, SortedSet};
 
 use super::kv_row::KvRow;
 use super::state::LiveValue;
@@ -31,7 +32,7 @@ fn lifetime_of(value: &KvValue) -> u64 {
 impl KvRow {
     /// Returns all values with the expiry times that apply to them, ordered by dot.
     fn dated(&self) -> impl Iterator<Item = LiveValue<'_>> {
-        let mut latest = BTreeMap::new();
+        let mut latest = SortedMap::new();
         for (sibling, value) in self.values().filter(|(_, it)| it.kind() != KvType::Bytes) {
             let update = (sibling.stamp, sibling.dot, value.expires());
             for lifetime in renewed_by(value) {
@@ -79,7 +80,7 @@ impl KvRow {
     /// Returns the lifetimes that an update of type `kind` at `now` continues or starts.
     pub(super) fn lifetimes_for(&self, kind: KvType, now: UnixMillis) -> Vec<u64> {
         let is_part = |it: &LiveValue<'_>| kind != KvType::Bytes && it.value.kind() == kind;
-        let live: BTreeSet<u64> =
+        let live: SortedSet<u64> =
             self.live(now).filter(is_part).map(|it| lifetime_of(it.value)).collect();
         match live.last() {
             None if self.expired(now).any(|it| is_part(&it)) => vec![now.0],

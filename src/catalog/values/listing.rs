@@ -9,8 +9,6 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::versions::ListVersions;
 use quorate_base::types::Key;
@@ -18,6 +16,7 @@ use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Level, ReadDetail, ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
+use quorate_macros::boxed;
 use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, RegistryError, shards};
 use quorate_store::next_prefix;
@@ -318,7 +317,7 @@ impl<'a> KvStore<'a> {
         // The listing deletes the expired keys that it passes.
         let scan = KvScan { max: 1, ..KvScan::default() };
         let listing = KvListing { scan, ..KvListing::default() };
-        let page = Box::pin(self.list(bucket, Level::Strict, listing)).await;
+        let page = self.list(bucket, Level::Strict, listing).await;
         let has_keys = page.as_ref().is_ok_and(|page| !page.entries.is_empty());
         if page.is_ok() && !has_keys && bucket.settings.kv == KvMode::Siblings {
             // After a failure, the registry finds that the bucket is not empty.

@@ -1,12 +1,11 @@
 //! The state of an entry that another cluster receives, and the acknowledgement of its delivery.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use quorate_macros::boxed;
 
 use crate::changes::delivery_marks::Mark;
 use crate::changes::stamper::settled_term;
@@ -19,6 +18,7 @@ use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Level, ReadDetail, ServiceLevel};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, KvMode, Subscription, SubscriptionId};
 
@@ -332,7 +332,7 @@ impl KvStore<'_> {
             KeyRecord::Register(_) => {
                 let edit = move |outbox: &mut Outbox| outbox.acknowledge(id, through);
                 self.catalog
-                    .edit_outbox::<RegisterRow>(bucket, &register_row(bucket, key), edit)
+                    .edit_outbox::<RegisterRow>(bucket, &register_row(bucket, key), Arc::new(edit))
                     .await
             }
             KeyRecord::Siblings(mut row) => {

@@ -11,6 +11,7 @@ use crate::error::CatalogError;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
 use quorate_base::ring::ScanRange;
+use quorate_base::types::SortSmall;
 use quorate_cluster::tables::{LastKeys, Outcome, ReplicationError, ScanQuery, TableId};
 use quorate_registry::{BucketRecord, call_peer};
 use quorate_store::next_prefix;
@@ -50,7 +51,7 @@ impl Catalog {
             keys.extend(shard.keys);
             start = start.max(shard.stopped_at);
         }
-        keys.sort_unstable_by(|one, other| other.0.cmp(&one.0));
+        keys.sort_small_by(|one, other| other.0.cmp(&one.0));
         keys.dedup_by(|one, other| one.0 == other.0);
         let mut bytes = 0;
         let is_last = |(index, (_, size)): &(usize, (Bytes, usize))| {
@@ -85,7 +86,7 @@ impl Catalog {
         };
         let me = self.coordinator.context().node;
         let mut replicas = self.live_replicas(&layout, bucket, &scan_range);
-        replicas.sort_by_key(|node| *node != me);
+        replicas.sort_small_by_key(|node| *node != me);
         for node in replicas {
             let reply = match node == me {
                 true => self.local_last_keys(request.clone()).await.ok(),

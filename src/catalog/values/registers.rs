@@ -12,8 +12,6 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::register_row;
 use crate::service::Catalog;
@@ -141,7 +139,7 @@ fn slow_down_if_preempted(error: ReplicationError) -> CatalogError {
 impl<'a> KvStore<'a> {
     /// Reads a register, and deletes it first if its value has expired. Also returns the time at
     /// which that was checked.
-    #[boxed('a)]
+    #[cfg_attr(not(test), quorate_macros::boxed('a))]
     pub(super) async fn read_register(
         self,
         name: KeyInBucket<'_>,

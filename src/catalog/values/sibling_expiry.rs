@@ -11,8 +11,6 @@
 
 use std::time::Duration;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::model::row_keys::kv_row;
 use quorate_base::env::mutation::has_bug;
@@ -53,7 +51,7 @@ fn may_be_renewed_elsewhere(bucket: &BucketRecord, row: &KvRow, now: UnixMillis)
 impl<'a> KvStore<'a> {
     /// Reads a key, and deletes it first if all its values are known to have expired. Also returns
     /// the time at which that was checked.
-    #[boxed('a)]
+    #[cfg_attr(not(test), quorate_macros::boxed('a))]
     pub(super) async fn read_siblings(
         self,
         name: KeyInBucket<'_>,

@@ -12,13 +12,14 @@
 //!    lost its row is never used again, so this also holds after a purge, a handoff or a restart.
 //! 3. A replica never reads the bytes of a value, so they can be encrypted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::{Dot, Siblings};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
+use quorate_base::types::SortedMap;
 use quorate_cluster::tables::Version;
 
 use super::kv_row::{KvRow, KvSibling};
@@ -127,13 +128,13 @@ impl CounterSum {
 /// Groups increments by actor, and returns the dots and the total of each node's latest actor. The
 /// earlier actors of a node never write again.
 pub(super) fn totals_by_actor(increments: &[(Dot, i128)]) -> Vec<(Vec<Dot>, i128)> {
-    let mut by_actor: BTreeMap<_, (Vec<Dot>, i128)> = BTreeMap::new();
+    let mut by_actor: SortedMap<_, (Vec<Dot>, i128)> = SortedMap::new();
     for (dot, amount) in increments {
         let (dots, total) = by_actor.entry(dot.actor).or_default();
         dots.push(*dot);
         *total = total.saturating_add(*amount);
     }
-    let by_node: BTreeMap<_, _> =
+    let by_node: SortedMap<_, _> =
         by_actor.into_iter().map(|(actor, total)| (actor.node, total)).collect();
     by_node.into_values().collect()
 }

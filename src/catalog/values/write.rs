@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::site_access::check_client_write;
 use crate::usage::quota_ledger::QuotaReservation;
@@ -187,7 +185,7 @@ impl<'a> KvStore<'a> {
     /// # Errors
     /// Returns the errors of [`Self::put`] and [`CatalogError::QuotaExceeded`], or the reason why a
     /// counter or a set cannot be updated.
-    #[boxed('a)]
+    #[cfg_attr(not(test), quorate_macros::boxed('a))]
     pub async fn write(
         self,
         bucket: &BucketRecord,

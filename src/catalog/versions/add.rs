@@ -12,13 +12,13 @@ use crate::model::row_keys::{object_row, upload_row};
 use crate::object_record::{PutReceipt, RecordUpdate, UpdateRecordFn};
 use crate::rows::{
     ObjectRow, PendingVersion, StoredObject, UploadKind, UploadRow, UploadState, VersionContents,
-    VersionName, VersionRow, VersionState,
+    VersionLocation, VersionName, VersionRow, VersionState,
 };
 use crate::service::{Catalog, ReplicationParams, RowRead};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, probe};
-use quorate_base::types::{Key, UploadId};
+use quorate_base::types::{Key, UploadId, invariant};
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::BucketRecord;
 
@@ -159,6 +159,8 @@ impl Catalog {
         OutgoingVersion { record, version_state, inline }: OutgoingVersion<'_>,
         started_at: HybridTime,
     ) -> Result<Option<VersionName>, CatalogError> {
+        let is_in_record = version_state.location == VersionLocation::ObjectRecord;
+        invariant!(is_in_record, "a version moves to its own row twice");
         let source = record.version.first_order();
         let retained = Some(VersionContents::of(record, version_state, inline));
         let update = move |row: Option<&VersionRow>| match row {

@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::change_recorder::Effect;
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
@@ -21,6 +19,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
 

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::changes::delivery_state::DeliveryState;
 use crate::error::CatalogError;
 use crate::model::records::ObjectRecord;
@@ -20,6 +18,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, UploadId, boxed_future};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::cursor::VersionCursor;

@@ -3,8 +3,6 @@
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::condition::WriteCondition;
@@ -19,10 +17,11 @@ use crate::service::Catalog;
 use quorate_base::codec::decode_format;
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::ScanRange;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortSmall};
 use quorate_cluster::tables::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
 };
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::lifecycle::VersionPosition;
 
@@ -182,7 +181,7 @@ impl Catalog {
         let added: Vec<VersionEntry> = added.collect();
         page.entries.extend(added);
         // The sort is stable, so the versions of a key stay in order.
-        page.entries.sort_by(|one, other| one.position().cmp(other.position()));
+        page.entries.sort_small_by(|one, other| one.position().cmp(other.position()));
         if let Some(end) = origin.end {
             page.entries.retain(|entry| entry.position() <= &end[..]);
             if page.next.as_ref().is_none_or(|(key, _)| *key > end) {

@@ -6,14 +6,13 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum, checksum_combine};
 
-use quorate_macros::boxed;
-
 use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 use crate::body::{BodyError, BodySource, VerifiedBody};
 use crate::error::CatalogError;
 use crate::model::records::PartMetadata;
 use crate::rows::StoredObject;
 use quorate_base::codec::Md5;
+use quorate_macros::boxed;
 
 /// Returns the number of parts of an object, which is the suffix of its ETag. An empty object has no
 /// parts, because an append replaces its body.

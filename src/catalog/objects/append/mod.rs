@@ -33,8 +33,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use quorate_macros::boxed;
-
 use crate::body::BodySource;
 use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::error::CatalogError;
@@ -50,9 +48,10 @@ use quorate_base::cipher::Salt;
 use quorate_base::codec::encode_format;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
-use quorate_base::types::Key;
+use quorate_base::types::{Key, invariant};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome, ReadDetail};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageAmount};
 
@@ -301,6 +300,7 @@ impl Catalog {
         condition: &WriteCondition,
         started_at: HybridTime,
     ) -> Result<PutReceipt, AppendError> {
+        invariant!(part.size > 0, "a repeated empty append would be applied twice");
         // A streamed body may have taken so long that a moved body is no longer readable.
         if !matches!(data.body_location, BodyLocation::Inline { .. }) {
             base = self.reread_append_target(bucket, &base, condition).await?;
