@@ -145,9 +145,9 @@ mod tests {
 
     const NOW: Monotonic = Monotonic(Duration::from_secs(100));
 
-    fn sample(agreed: Option<i64>, is_vote: bool) -> Sample {
+    fn vote(agreed: Option<i64>) -> Sample {
         let reading = Reading { system: 9_000, agreed, uncertainty: 1 };
-        Sample { reading, ahead_ms: 8_000, taken_at: NOW, is_vote }
+        Sample { reading, ahead_ms: 8_000, taken_at: NOW, is_vote: true }
     }
 
     #[test]
@@ -155,9 +155,9 @@ mod tests {
         let clocks = PeerClocks::default();
         let peers = [1, 2, 3].map(|number| NodeId::from_bytes([number; 16]));
         let [current, earlier_release, slow] = peers;
-        clocks.record(current, sample(Some(1_005), true));
-        clocks.record(earlier_release, sample(None, true));
-        clocks.record(slow, sample(Some(1_005), false));
+        clocks.record(current, vote(Some(1_005)));
+        clocks.record(earlier_release, vote(None));
+        clocks.record(slow, Sample { is_vote: false, ..vote(Some(1_005)) });
 
         clocks.end_round(&clocks.votes(), 1_000);
 
@@ -168,11 +168,11 @@ mod tests {
     #[test]
     fn vote_counts_in_one_round_and_its_lead_lasts_until_the_next_round_ends() {
         let (clocks, peer) = (PeerClocks::default(), NodeId::from_bytes([1; 16]));
-        clocks.record(peer, sample(Some(1_005), true));
+        clocks.record(peer, vote(Some(1_005)));
         clocks.end_round(&clocks.votes(), 1_000);
         assert!(clocks.votes().is_empty());
 
-        clocks.record(peer, sample(Some(2_000), false));
+        clocks.record(peer, Sample { is_vote: false, ..vote(Some(2_000)) });
         assert_eq!(clocks.lead(peer), Some(5));
 
         clocks.end_round(&clocks.votes(), 1_000);
