@@ -5,7 +5,7 @@
     reason = "this file implements the task spawner that other code must use"
 )]
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -36,6 +36,13 @@ const WRITERS: [&str; 2] = ["segment writer", "row committer"];
 std::thread_local! {
     static RUNNING: Cell<Option<NodeId>> = const { Cell::new(None) };
     static RUNNING_TASK: Cell<&'static str> = const { Cell::new("test") };
+    /// The task panics on this thread that [`SimTasks::panics`] has not returned to any check.
+    static UNREPORTED_PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Removes and returns the task panics on this thread that no check has seen.
+pub(crate) fn take_unreported_panics() -> Vec<String> {
+    UNREPORTED_PANICS.take()
 }
 
 /// A guard that restores the previously running node when it is dropped.
@@ -200,7 +207,10 @@ impl SimTasks {
     /// Returns the task panics, formatted as `name: message`. A simulated node must never panic.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
-        self.table.lock().panics.clone()
+        let panics = self.table.lock().panics.clone();
+        UNREPORTED_PANICS
+            .with_borrow_mut(|unreported| unreported.retain(|it| !panics.contains(it)));
+        panics
     }
 
     fn start(&self, name: &'static str, task: BoxFuture<'static, ()>) -> Option<u64> {
@@ -224,7 +234,9 @@ impl SimTasks {
             let mut table = shared.lock();
             table.running.remove(&number);
             if let Err(panic) = ended {
-                table.panics.push(format!("{name}: {}", message(&*panic)));
+                let panic = format!("{name}: {}", message(&*panic));
+                UNREPORTED_PANICS.with_borrow_mut(|unreported| unreported.push(panic.clone()));
+                table.panics.push(panic);
             }
         })
         .abort_handle();

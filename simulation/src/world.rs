@@ -14,7 +14,7 @@ use crate::clock::{SimClock, WallClock, WorldTime};
 use crate::entropy::{Seed, SimEntropy};
 use crate::gossip::{GossipNetwork, Member, SimGossip};
 use crate::network::{LinkQuality, NetworkOptions, SimNetwork, SimTransport};
-use crate::tasks::SimTasks;
+use crate::tasks::{SimTasks, take_unreported_panics};
 use crate::trace::{Event, TextLog, Trace};
 
 /// The peer port of every machine.
@@ -297,9 +297,16 @@ impl World {
 /// Runs `run` to completion on a single-threaded runtime with paused time.
 ///
 /// # Errors
-/// Returns an error if the runtime cannot be created.
+/// Returns an error if the runtime cannot be created, or if a task panicked and `run` did not
+/// collect that panic with [`World::panics`]. A failed invariant therefore fails every run.
 pub fn simulate<T>(run: impl Future<Output = T>) -> std::io::Result<T> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
-    Ok(runtime.block_on(run))
+    // An earlier run on this thread may have ended without this check.
+    drop(take_unreported_panics());
+    let result = runtime.block_on(run);
+    match take_unreported_panics().first() {
+        Some(panic) => Err(std::io::Error::other(format!("I7: panic in {panic}"))),
+        None => Ok(result),
+    }
 }

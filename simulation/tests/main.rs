@@ -17,6 +17,7 @@ mod gossip;
 mod hangs;
 mod healing;
 mod health;
+mod invariants;
 mod lifecycle;
 mod long_rows;
 mod members;
