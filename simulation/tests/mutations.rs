@@ -11,11 +11,11 @@ fn run_without_time(always: &str) -> Output {
 
 #[test]
 fn only_required_bugs_are_checked_after_the_time_limit() {
-    let output = run_without_time("event-not-corrected");
+    let output = run_without_time("skip-row-sync");
 
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}");
-    assert!(text.starts_with("event-not-corrected ") && text.contains("\n1 of "), "{text}");
+    assert!(text.starts_with("skip-row-sync ") && text.contains("\n1 of "), "{text}");
 }
 
 #[test]

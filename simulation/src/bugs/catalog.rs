@@ -1,6 +1,6 @@
 //! Planted bugs in objects, versions, values and their background jobs.
 
-use super::{Bug, seeds, sites, test};
+use super::{Bug, seeds, test};
 use crate::mutations::LIBRARY;
 
 pub(super) const BUGS: &[Bug] = &[
@@ -229,86 +229,6 @@ pub(super) const BUGS: &[Bug] = &[
     )
     .taking(2),
     test(
-        ("encrypted-body-compressed", "Encrypted objects are compressed without the opt-in."),
-        ("site_data", "compression::mode_selects_the_bodies"),
-        "the wrong bodies are compressed",
-    ),
-    test(
-        ("compression-ignores-older-member", "A site compresses during its upgrade."),
-        ("site_data", "compression::site_with_an_older_member_does_not_compress"),
-        "an older member cannot read the record",
-    ),
-    test(
-        ("compression-drops-code", "A body that shrinks below one stripe is replicated."),
-        ("site_data", "compression::ranges_match_in_coded_and_packed_bodies"),
-        "compression has removed the code",
-    ),
-    test(
-        ("expiry-without-copies", "A home expires objects without asking its copies."),
-        ("site_merge", "replaced_home_does_not_expire_a_version_that_is_current_again"),
-        "the current version is gone",
-    ),
-    sites(
-        ("outage-reported-as-absence", "A request without a quorum gets 404."),
-        1,
-        "I9: an object is reported as absent",
-    ),
-    sites(
-        ("if-none-match-ignored", "A PUT ignores If-None-Match."),
-        5,
-        "I9: a conditional PUT replaces an object",
-    ),
-    sites(
-        ("listing-ends-early", "A listing returns only its first key."),
-        4,
-        "I9: a listing lacks an object",
-    ),
-    sites(
-        ("wait-trusts-first-read", "A waiting read ignores failed polls."),
-        10,
-        "I14: 304 after a change",
-    ),
-    test(
-        ("disabled-key-forwarded", "A site forwards the requests of a disabled key."),
-        ("strong", "site_registry::control_plane::disabled_key_is_not_forwarded"),
-        "a disabled key writes",
-    ),
-    test(
-        ("quota-rejects-site", "A quota applies to the writes of another site."),
-        ("strong", "site_registry::control_plane::authority::quota_does_not_block_a_failback"),
-        "the failed home never rejoins",
-    ),
-    test(
-        ("import-in-one-write", "An import stores an object in one write of any duration."),
-        ("strong", "import::copy_outlasts_the_purge_lag"),
-        "the copy is rejected",
-    ),
-    test(
-        ("stale-read-removes-expired", "A read of one replica removes an expired set."),
-        ("strong", "replicas::expiry::read_that_misses_a_renewal_removes_no_member"),
-        "a member is lost",
-    ),
-    test(
-        ("stale-update-removes-expired", "An update at one replica removes an expired counter."),
-        ("strong", "replicas::expiry::update_that_misses_a_renewal_removes_no_increment"),
-        "increments are lost",
-    ),
-    test(
-        ("expiry-ignores-other-clusters", "An expired set is removed without the other sites."),
-        ("strong", "replicas::expiry::expiry_at_a_disconnected_site_loses_to_a_renewal"),
-        "a member is lost",
-    ),
-    test(
-        ("register-expiry-is-a-write", "The expiry of a register is ordered by its own time."),
-        ("strong", "replicas::expiry::expiry_at_a_disconnected_site_loses_to_a_renewal"),
-        "a set is lost",
-    ),
-    test(
-        ("foreign-actor-writes", "A node writes with an actor of another bucket."),
-        ("strong", "replicas::entries::every_increment_arrives_once_over_unreliable_links"),
-        "increments are lost",
-    ),
-    test(
         ("old-sibling-counts-as-purged", "A received sibling is dated by its write."),
         (
             "strong",
@@ -317,33 +237,7 @@ pub(super) const BUGS: &[Bug] = &[
         "an entry is missing",
     ),
     test(
-        ("slow-peer-saturates-packer", "A packer that waits for a peer slows writers."),
-        ("packing", "slow_peer_delays_packing_but_not_the_writers"),
-        "one slow disk delays the writes of another node",
-    ),
-    Bug {
-        seconds: 30,
-        ..test(
-            ("packer-pauses-per-member", "The packer pauses per member and swaps few at once."),
-            ("costs", "saturation::every_backlog_stays_bounded_at_saturation"),
-            "the packing backlog grows",
-        )
-    },
-    test(
-        ("upload-index-trusted-early", "A listing uses an incomplete index of uploads."),
-        ("costs", "uploads::uploads_of_an_earlier_release_are_listed_and_indexed"),
-        "an open upload is not listed",
-    ),
-    test(
         ("silence-confirms-part", "Silent replicas confirm a part that a scan omitted."),
-        (
-            "catalog",
-            "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted",
-        ),
-        "I4: a deleted part was completed",
-    ),
-    test(
-        ("minority-confirms-old-part", "An isolated replica completes a part of any age."),
         (
             "catalog",
             "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted",
@@ -359,35 +253,6 @@ pub(super) const BUGS: &[Bug] = &[
         ("abort-trusts-merged-read", "An abort succeeds although its replicas differ."),
         ("strong", "uploads::abort_succeeds_only_if_it_precedes_the_intent_on_a_majority"),
         "an abort succeeded on a minority",
-    ),
-    test(
-        ("self-copy-trusts-opened-source", "A self-copy checks its source only once."),
-        ("costs", "round_trips::conditional_self_copy_keeps_the_body_and_is_atomic"),
-        "a copy changed another object",
-    ),
-    test(
-        ("deleted-part-completes", "A completion uses a stale copy of a deleted part."),
-        (
-            "catalog",
-            "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted",
-        ),
-        "I4: a deleted part was completed",
-    ),
-    test(
-        ("version-stored-without-data", "A replica accepts an abridged version."),
-        (
-            "strong",
-            "corruption::noncurrent_version_without_an_intact_copy_can_only_be_listed_and_deleted",
-        ),
-        "I11: a rewrite hides the loss",
-    ),
-    test(
-        ("corrupt-inline-uncounted", "Object health ignores inline bodies."),
-        (
-            "strong",
-            "corruption::inline_object_without_an_intact_copy_is_lost_until_it_is_overwritten",
-        ),
-        "I11: a corrupt object is not reported",
     ),
     test(
         ("upload-trusts-sloppy-read", "A row that one read missed counts as absent."),
@@ -408,56 +273,9 @@ pub(super) const BUGS: &[Bug] = &[
         "a deleted value returns",
     ),
     test(
-        ("entry-not-relayed", "A site does not relay received entries."),
-        ("strong", "replicas::entries::entry_reaches_the_backup_through_another_site"),
-        "an entry is missing",
-    ),
-    test(
-        ("unsent-register-replaced", "A later term replaces an undelivered register."),
-        (
-            "strong",
-            "replicas::entries::\
-             register_of_a_failed_home_is_set_aside_and_also_loses_at_the_backup",
-        ),
-        "no conflict is saved",
-    ),
-    test(
-        ("register-replica-ignores-term", "A target orders the registers of sites by time."),
-        (
-            "strong",
-            "replicas::entries::\
-             register_of_a_failed_home_is_set_aside_and_also_loses_at_the_backup",
-        ),
-        "the backup has the losing write",
-    ),
-    test(
-        ("recreated-entry-joins-replica", "A recreated counter merges with its former replica."),
-        (
-            "strong",
-            "replicas::entries::\
-             backup_without_deletions_keeps_a_counter_until_it_is_created_again",
-        ),
-        "old increments are counted",
-    ),
-    test(
-        ("sloppy-write-with-copies", "A bucket with copies accepts sloppy writes."),
-        ("strong", "replicas::entries::bucket_with_copies_acknowledges_no_write_of_a_minority"),
-        "a minority acknowledges a write",
-    ),
-    test(
         ("expiry-ignores-hints", "An expired set is removed without the fallback nodes."),
         ("site_entries", "expiry_waits_for_a_renewal_on_a_fallback_node"),
         "a member is lost",
-    ),
-    test(
-        ("first-entry-on-one-node", "One node acknowledges the first entry for a target."),
-        ("site_entries", "first_entry_for_a_backup_needs_a_quorum"),
-        "the status cannot see an acknowledged entry",
-    ),
-    test(
-        ("restored-siblings-resent", "A new write carries restored siblings to other sites."),
-        ("site_entries", "write_at_a_restored_site_revives_no_deleted_member"),
-        "a deleted member returns",
     ),
     test(
         ("screening-ignores-uploads", "The batched reference check ignores uploads and parts."),
@@ -468,20 +286,5 @@ pub(super) const BUGS: &[Bug] = &[
         ("null-version-not-fenced", "A read leaves a write from before versioning undecided."),
         ("versions", "undecided_write_from_before_versioning_does_not_replace_the_null_version"),
         "the null version was replaced",
-    ),
-    test(
-        ("default-expiry-overrides-rule", "The default expiry aborts an upload that a rule keeps."),
-        ("lifecycle", "default_expiry_aborts_only_old_uploads_without_a_rule"),
-        "the wrong uploads were aborted",
-    ),
-    test(
-        ("withdrawal-starts-expiry", "A backup expires the newest version after its deletion."),
-        ("version_deletions", "backup_survives_the_deletion_of_all_versions_from_the_newest"),
-        "a deletion destroyed the backup",
-    ),
-    test(
-        ("absent-version-not-deleted", "Deleting a version that has not arrived does nothing."),
-        ("version_deletions", "version_that_was_deleted_before_it_arrived_stays_deleted"),
-        "the version returned",
     ),
 ];

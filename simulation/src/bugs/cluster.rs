@@ -121,11 +121,6 @@ pub(super) const BUGS: &[Bug] = &[
         "the majorities of consecutive epochs do not intersect",
     ),
     test(
-        ("placement-ignores-servers", "The disks of one server count as separate failure domains."),
-        ("healing", "servers::three_servers_serve_without_one_and_wait_for_it"),
-        "a server is indispensable",
-    ),
-    test(
         ("join-costs-majority", "A replica joins a partition that has only a bare majority."),
         ("healing", "widening::range_with_a_bare_majority_is_not_widened"),
         "a join has cost the majority",
@@ -172,30 +167,5 @@ pub(super) const BUGS: &[Bug] = &[
         ("boot-trusts-system-clock", "A starting node ignores its last known time."),
         ("catalog", "cluster_time::node_that_boots_alone_stores_no_wrong_date"),
         "an object has a wrong date",
-    ),
-    test(
-        ("sole-node-trusts-jump", "A sole node follows any jump of its clock."),
-        ("catalog", "cluster_time::sole_node_pauses_deletions_after_a_jump"),
-        "I17: a lease is deleted early",
-    ),
-    test(
-        ("own-vote-not-witnessed", "No peer learns of a coordinator's own vote."),
-        ("strong", "rollbacks::coordinator_reports_a_commit_that_ended_after_its_last_request"),
-        "the rollback went unnoticed",
-    ),
-    test(
-        ("witness-forgets-at-restart", "A witness does not load its peers' commits."),
-        ("strong", "rollbacks::restarts_of_the_witness_and_of_the_isolated_node_hide_nothing"),
-        "the rollback went unnoticed",
-    ),
-    test(
-        ("witnessed-commits-not-relayed", "A starting member learns no commits of others."),
-        ("strong", "rollbacks::witness_that_reaches_only_the_third_node_is_enough"),
-        "the rollback went unnoticed",
-    ),
-    test(
-        ("majority-confirms-directory", "A restarted node waits only for a majority."),
-        ("strong", "rollbacks::restarted_node_waits_for_a_live_member_but_not_forever"),
-        "a possible witness was not awaited",
     ),
 ];

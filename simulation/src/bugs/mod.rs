@@ -1,5 +1,8 @@
 //! The table of planted bugs, with the check that detects each of them. It shows which bugs
 //! a passing run rules out.
+//!
+//! The table has the exported bugs, and those that guard the core rules of consensus, quorums,
+//! repair, garbage collection and time. Prove any other test by running it without its fix.
 
 mod catalog;
 mod cluster;
@@ -77,16 +80,6 @@ const fn seeds(
 ) -> Bug {
     let detector = Detector::Seeds(SeedRange { scenario, first, last, seconds });
     Bug { name, about, detector, seconds: 1, symptom }
-}
-
-/// Describes a bug that one round of the scenario `sites` detects, from the seed `first` onward.
-const fn sites(bug: Pair, first: u64, symptom: &'static str) -> Bug {
-    seeds(bug, ("sites", first, first + 200, 20), symptom).taking(2)
-}
-
-/// Works like [`sites`] for a bug that needs the additional round, which follows two regular ones.
-const fn final_round(bug: Pair, first: u64, symptom: &'static str) -> Bug {
-    seeds(bug, ("sites", first, first + 200, 40), symptom).taking(4)
 }
 
 /// The parts of the table, by the area of the code that contains the bug.

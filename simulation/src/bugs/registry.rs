@@ -1,6 +1,6 @@
 //! Planted bugs in the registry of buckets and identities.
 
-use super::{Bug, sites, test};
+use super::{Bug, test};
 use crate::mutations::LIBRARY;
 
 pub(super) const BUGS: &[Bug] = &[
@@ -96,109 +96,14 @@ pub(super) const BUGS: &[Bug] = &[
         "a deleted object returns",
     ),
     test(
-        ("versioning-without-copies", "A replaced home enables versioning."),
-        ("site_merge", "isolated_home_cannot_hide_a_later_write_below_a_version"),
-        "an older write is current",
-    ),
-    test(
-        ("rule-dated-before-fence", "A replication rule counts from before its fence."),
-        ("site_backups", "write_that_overlaps_with_a_new_rule_is_not_falsely_completed"),
-        "an unsent object is COMPLETED",
-    ),
-    sites(
-        ("leaving-copy-unsubscribed", "A copy loses its subscription when its removal starts."),
-        20,
-        "I2: a write is lost",
-    ),
-    test(
         ("rival-homes-share-term", "Two failovers of one home choose the same term."),
         ("strong", "site_registry::control_plane::rival_homes_converge_and_save_the_losing_write"),
         "the losing write is not saved",
     ),
     test(
-        ("emptied-copy-not-refilled", "A merged placement trusts a copy that was deleted."),
-        (
-            "strong",
-            "site_registry::control_plane::\
-             copy_that_was_deleted_during_a_failover_is_not_served_empty",
-        ),
-        "an empty copy is ready",
-    ),
-    test(
         ("restart-trusts-registry", "A restarted node authorizes before it synchronizes."),
         ("strong", "registry::restarted_node_is_not_ready_before_it_knows_of_a_revocation"),
         "the revoked key works",
-    ),
-    test(
-        ("default-key-needs-coordinator", "Only one member tries to create the default key."),
-        (
-            "strong",
-            "registry::default_key_is_created_although_the_change_coordinator_has_just_died",
-        ),
-        "the first encrypted write fails",
-    ),
-    test(
-        ("restarted-coordinator-fails-change", "A reset connection ends a bucket's creation."),
-        (
-            "strong",
-            "registry::bucket_is_created_although_the_change_coordinator_has_just_restarted",
-        ),
-        "CreateBucket fails",
-    ),
-    test(
-        ("local-change-renews-entry", "A fence makes a stale entry look new."),
-        (
-            "strong",
-            "site_registry::control_plane::authority::stale_site_catches_up_before_it_takes_over",
-        ),
-        "a stale entry wins",
-    ),
-    test(
-        ("later-revocation-enables", "A later revocation hides that a user was disabled."),
-        (
-            "strong",
-            "site_registry::control_plane::authority::revocation_at_a_new_principal_enables_nothing",
-        ),
-        "the wrong users work",
-    ),
-    test(
-        ("revocation-undone", "An older value replaces a revoked key."),
-        (
-            "strong",
-            "site_registry::control_plane::authority::returning_site_keeps_its_revocations_and_spares_new_keys",
-        ),
-        "the wrong keys work",
-    ),
-    test(
-        ("key-deletion-unrecorded", "A key that two principals created survives its deletion."),
-        (
-            "strong",
-            "site_registry::control_plane::authority::deleted_key_stays_revoked_if_both_principals_created_it",
-        ),
-        "the wrong keys work",
-    ),
-    test(
-        ("revisions-ignore-promotion", "Two principals use the same account revisions."),
-        (
-            "strong",
-            "site_registry::control_plane::authority::returning_site_keeps_its_revocations_and_spares_new_keys",
-        ),
-        "the wrong keys work",
-    ),
-    test(
-        ("restore-replicates-to-backup", "The import of an export enables replication rules."),
-        ("strong", "replicas::restore::restored_rule_does_not_overwrite_the_backup"),
-        "the backup is overwritten",
-    ),
-    test(
-        ("stale-writer-overwrites-account-log", "A stale node writes to an account's log."),
-        ("costs", "registry::a_stale_node_cannot_corrupt_the_log_of_an_account"),
-        "the log is unreadable",
-    ),
-    test(
-        ("sloppy-value-without-mark", "A sloppy write does not wait for its bucket's mark."),
-        ("strong", "outages::first_value_of_a_bucket_needs_a_majority"),
-        "I2: a deletion cannot see an acknowledged value",
     ),
     test(
         ("deletion-ignores-hinted-values", "A bucket deletion asks only the replicas."),

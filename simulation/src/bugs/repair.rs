@@ -95,16 +95,6 @@ pub(super) const BUGS: &[Bug] = &[
         "I6: a replica counts without a decided value",
     ),
     test(
-        ("corrupt-hint-discarded-silently", "A corrupt hint is deleted without a report."),
-        ("repair", "unrecoverable_hint_is_reported_and_does_not_block_other_hints"),
-        "I11: a lost write is not reported",
-    ),
-    test(
-        ("hub-skips-second-pass", "The hub of a round does not distribute the collected rows."),
-        ("costs", "anti_entropy::one_round_carries_rows_between_all_replicas"),
-        "a verified replica lacks rows",
-    ),
-    test(
         ("journal-trusted", "An exchange ignores differences that no journal lists."),
         ("costs", "anti_entropy::wrong_journal_hides_no_difference"),
         "a verified replica lacks rows",

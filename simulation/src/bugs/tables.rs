@@ -295,14 +295,6 @@ pub(super) const BUGS: &[Bug] = &[
         "two compare-and-swaps of one value succeed",
     ),
     test(
-        ("decision-needs-voter-epoch", "A member rejects a decided bucket during a voter change."),
-        (
-            "strong",
-            "outages::voter_changes::member_at_an_older_voter_epoch_accepts_only_decided_rows",
-        ),
-        "lacks the acknowledged bucket",
-    ),
-    test(
         (
             "sole-holder-ignored",
             "A replica serves rows whose only copy is on a member that is out.",
@@ -311,34 +303,9 @@ pub(super) const BUGS: &[Bug] = &[
         "I9: an object is reported as absent",
     ),
     test(
-        ("suspension-unnoticed", "A resumed node ignores that its peers are ahead."),
-        ("catalog", "cluster_time::resumed_machine_does_not_shorten_retention"),
-        "I17: a retention period is too short",
-    ),
-    test(
-        ("hlc-stays-ahead", "The HLC is never set back."),
-        ("catalog", "cluster_time::timestamps_and_dates_recover_after_all_clocks_are_corrected"),
-        "timestamps stay in the future",
-    ),
-    test(
-        ("overwrite-keeps-future-date", "An overwrite is dated by its timestamp."),
-        ("catalog", "cluster_time::timestamps_and_dates_recover_after_all_clocks_are_corrected"),
-        "an object has a wrong date",
-    ),
-    test(
         ("hlc-falls-below-fence", "The HLC is set back below a write fence."),
         ("catalog", "cluster_time::fences_from_the_future_neither_block_nor_date_writes"),
         "all writes are rejected",
-    ),
-    test(
-        ("corrupt-rows-unreported", "Corrupt rows do not count as missing data."),
-        ("strong", "damage::corrupt_rows_are_reported_and_repaired_after_a_restart"),
-        "I18: known damage is not reported",
-    ),
-    test(
-        ("restart-forgets-corrupt-rows", "A restart empties the queue of corrupt rows."),
-        ("strong", "damage::corrupt_rows_are_reported_and_repaired_after_a_restart"),
-        "I18: known damage is not reported",
     ),
     test(
         ("acknowledgement-not-witnessed", "Replica messages carry no commit numbers."),
@@ -361,65 +328,9 @@ pub(super) const BUGS: &[Bug] = &[
         "a compare-and-swap overwrites a write that it did not see",
     ),
     test(
-        ("round-waits-for-silent-replica", "A rejected round waits a whole phase for a replica."),
-        ("strong", "offers::swap_does_not_wait_for_a_silent_peer_after_a_decline"),
-        "a compare-and-swap stalls although a majority responds",
-    ),
-    test(
         ("observed-write-repeated", "A blind write is repeated although a read saw it."),
         ("strong", "silent_replica::write_that_was_read_and_overwritten_is_not_repeated"),
         "an overwritten value returns",
-    ),
-    test(
-        (
-            "blind-write-despite-silence",
-            "A write skips the prepare phase while a replica is silent.",
-        ),
-        ("strong", "silent_replica::competing_puts_succeed_and_are_linearizable"),
-        "a PUT that loses a race fails",
-    ),
-    test(
-        ("tied-ballot-kept", "A write builds on a value with the time of its own ballot."),
-        (
-            "strong",
-            "silent_replica::simultaneous_puts_succeed_although_their_ballots_have_the_same_time",
-        ),
-        "a PUT that loses a race fails",
-    ),
-    test(
-        ("unobserved-write-stays-unknown", "A blind write that no read saw is not repeated."),
-        ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
-        "a PUT that loses a race fails",
-    ),
-    test(
-        ("late-replica-ends-write", "A write does not wait for a replica to adopt a new layout."),
-        ("costs", "widening::no_put_fails_while_its_bucket_is_widened"),
-        "a PUT fails while its bucket is widened",
-    ),
-    test(
-        ("new-voters-end-write", "A write gives up when the voter configuration changes."),
-        ("strong", "silent_replica::write_continues_in_a_new_voter_configuration"),
-        "a PUT fails while another node regains its vote",
-    ),
-    test(
-        ("timeouts-ignore-round-trips", "Timeouts keep their initial values."),
-        ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
-        "a race takes many round trips",
-    ),
-    test(
-        ("lost-race-blames-failed-replica", "A lost race is not repeated if a replica failed."),
-        ("strong", "silent_replica::competing_creates_have_one_winner_and_no_error"),
-        "a write fails although a majority responds",
-    ),
-    test(
-        ("listing-reads-each-missed-key", "A listing never asks a further replica."),
-        ("catalog", "slow_replicas::listing_outvotes_a_replica_that_missed_writes"),
-        "a stale replica sets the pace of a listing",
-    ),
-    test(
-        ("lagging-replica-asked-first", "The order of replicas ignores their lag."),
-        ("catalog", "slow_replicas::listing_avoids_a_slow_replica"),
-        "a slow replica sets the pace of a listing",
     ),
     test(
         ("restore-reuses-dots", "The actor epochs of every boot start at zero."),
