@@ -88,7 +88,7 @@ impl Harness {
     /// Waits, requires exactly these findings about disks, links and nodes, and returns their text.
     async fn expect_after(&self, seconds: u64, codes: &[&str]) -> String {
         self.sleep(seconds).await;
-        let mut findings = Box::pin(self.node(1).status(Level::Strong)).await.health.findings;
+        let mut findings = self.node(1).status(Level::Strong).await.health.findings;
         findings.retain(|it| ["DISK", "LINK", "NODE"].iter().any(|kind| it.code.starts_with(kind)));
         let found: Vec<&str> = findings.iter().map(|it| it.code.as_str()).collect();
         assert_eq!(found, codes, "{findings:#?}");

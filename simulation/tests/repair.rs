@@ -1415,7 +1415,7 @@ fn unrecoverable_hint_is_reported_and_does_not_block_other_hints() {
         harness.wait_until(20, "the intact hints are delivered", || stored() == corrupt).await;
 
         harness.wait_until(900, "the corrupt hints are discarded", || stored() == 0).await;
-        let findings = Box::pin(harness.node(1).status(Level::Strong)).await.health.findings;
+        let findings = harness.node(1).status(Level::Strong).await.health.findings;
         assert!(findings.iter().any(|it| it.code == "WRITES_POSSIBLY_LOST"), "I11: {findings:?}");
         harness.shut_down();
     })

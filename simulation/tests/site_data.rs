@@ -594,14 +594,14 @@ fn site_is_not_removed_while_the_home_needs_its_data() {
         pair.lose_segments(east).await;
         let node = east.node()?;
 
-        let refusal = Box::pin(node.sites().remove("west", Removal::DropCopies)).await;
+        let refusal = node.sites().remove("west", Removal::DropCopies).await;
         assert!(
             format!("{refusal:?}").contains("has lost data"),
             "the copy is dropped: {refusal:?}"
         );
 
         verify(east, REPAIR).await?;
-        Box::pin(node.sites().remove("west", Removal::DropCopies)).await?;
+        node.sites().remove("west", Removal::DropCopies).await?;
         pair.check(east).await
     });
 }

@@ -86,14 +86,9 @@ impl Harness {
         let (node, mut body) = (self.node(via), ReadyBody::new(vec![7; size]));
         let bucket = node.registry().bucket(BUCKET).unwrap();
         let key = Key::new(self.objects.len().to_string()).unwrap();
-        Box::pin(node.catalog.put_object(
-            &bucket,
-            key,
-            NewObject::default(),
-            WriteCondition::Always,
-            &mut body,
-        ))
-        .await?;
+        node.catalog
+            .put_object(&bucket, key, NewObject::default(), WriteCondition::Always, &mut body)
+            .await?;
         self.objects.push(size);
         Ok(())
     }

@@ -638,7 +638,7 @@ fn undecided_write_from_before_versioning_does_not_replace_the_null_version() {
         let put = async |name: &str, size: usize| {
             let (node, mut body) = (harness.node(2), ReadyBody::new(vec![7; size]));
             let (object, always) = (NewObject::default(), WriteCondition::Always);
-            Box::pin(node.catalog.put_object(&before, key(name), object, always, &mut body)).await
+            node.catalog.put_object(&before, key(name), object, always, &mut body).await
         };
         harness.sleep(Duration::from_secs(3)).await;
         for name in names {
@@ -684,9 +684,7 @@ fn objects_from_before_versioning_are_read_and_listed_when_all_disks_are_full() 
         for (name, size) in [("read", 100), ("listed", 100), ("ballast", 60_000)] {
             let mut body = ReadyBody::new(vec![7; size]);
             let (object, always) = (NewObject::default(), WriteCondition::Always);
-            Box::pin(catalog.put_object(&before, key(name), object, always, &mut body))
-                .await
-                .unwrap();
+            catalog.put_object(&before, key(name), object, always, &mut body).await.unwrap();
         }
         let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
         let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };

@@ -219,7 +219,7 @@ async fn wait_for_reclamation(
         shown: ScanVisibility::Ordinary,
     };
     for _ in 0..24 {
-        if Box::pin(node.coordinator.scan(&query)).await.is_ok_and(|page| page.entries.is_empty()) {
+        if node.coordinator.scan(&query).await.is_ok_and(|page| page.entries.is_empty()) {
             return Ok(());
         }
         state.world.time().sleep(Duration::from_secs(5)).await;

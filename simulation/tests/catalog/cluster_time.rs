@@ -383,7 +383,7 @@ fn two_nodes_write_after_a_power_failure_or_report_that_they_cannot() {
             for node in [harness.node(1), harness.node(2)] {
                 let written = put(&node, &bucket, "k", 10).await;
                 assert_eq!(written.is_ok(), can_write, "{written:?}");
-                let health = Box::pin(node.status(Level::Strong)).await.health;
+                let health = node.status(Level::Strong).await.health;
                 assert_eq!(health.level != HealthLevel::Critical, can_write, "{health:?}");
             }
         });

@@ -274,7 +274,7 @@ fn round_of_seven_replicas_needs_six_exchanges() {
         let request =
             CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
         let request = CreateBucket { n: Some(7), ..request };
-        Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
+        harness.node(0).registry().create_bucket(request).await.unwrap();
         harness.sleep(5).await;
         verify(harness).await;
         verify(harness).await;

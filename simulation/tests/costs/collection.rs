@@ -122,7 +122,7 @@ fn a_queued_extent_of_an_open_upload_is_retained() {
 fn garbage_that_waits_for_a_replica_is_reported_but_does_not_slow_writers() {
     run(options(3), async |harness| {
         let findings = async || -> BTreeSet<String> {
-            let status = Box::pin(harness.node(1).status(Level::Strong)).await;
+            let status = harness.node(1).status(Level::Strong).await;
             status.health.findings.into_iter().map(|it| it.code).collect()
         };
         let bucket = harness.bucket("data", Level::Strong).await;

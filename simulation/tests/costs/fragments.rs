@@ -62,9 +62,7 @@ fn with_objects(count: u32, test: impl AsyncFnOnce(&TestCluster, &[Object])) {
             let upload = async |number| {
                 let (new, mut body) = (NewObject::default(), ReadyBody::new(content.clone()));
                 let (catalog, always) = (&node.catalog, WriteCondition::Always);
-                Box::pin(catalog.put_object(&bucket, key(number), new, always, &mut body))
-                    .await
-                    .unwrap();
+                catalog.put_object(&bucket, key(number), new, always, &mut body).await.unwrap();
                 let reader = catalog.get_object(&bucket, &key(number), None).await.unwrap();
                 Object { reader, content: content.clone() }
             };

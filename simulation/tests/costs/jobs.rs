@@ -77,7 +77,7 @@ async fn expire(harness: &TestCluster, bucket: &BucketRecord, rules: &[(&str, u3
         ..<_>::default()
     };
     let change = SettingsChange::Lifecycle(rules.iter().map(rule).collect(), <_>::default());
-    Box::pin(harness.node(0).registry().change_settings(bucket, change)).await.unwrap();
+    harness.node(0).registry().change_settings(bucket, change).await.unwrap();
 }
 
 async fn usage(harness: &TestCluster, bucket: &Arc<BucketRecord>) -> StorageAmount {

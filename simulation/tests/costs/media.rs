@@ -103,7 +103,7 @@ fn a_rebuild_keeps_the_medium_and_a_transition_empties_the_fast_disks() {
             ..LifecycleRule::default()
         };
         let change = SettingsChange::Lifecycle(vec![rule], SmallObjectRule::default());
-        Box::pin(it.node(1).registry().change_settings(bucket, change)).await.unwrap();
+        it.node(1).registry().change_settings(bucket, change).await.unwrap();
         it.await_only_on(bucket, Regular).await;
     });
 }

@@ -103,7 +103,7 @@ impl TestCluster {
 
     async fn bucket(&self, name: &str, level: Level) -> Arc<BucketRecord> {
         let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".into()), level);
-        Box::pin(self.node(0).registry().create_bucket(request)).await.unwrap()
+        self.node(0).registry().create_bucket(request).await.unwrap()
     }
 
     /// Writes an object of `bytes` bytes to the [`key`] of each number, through node 0.

@@ -30,7 +30,7 @@ async fn bucket_on_all_nodes(harness: &TestCluster) -> Arc<BucketRecord> {
     let request = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
     let request =
         CreateBucket { n: u8::try_from(harness.cluster.founders().len()).ok(), ..request };
-    Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap()
+    harness.node(0).registry().create_bucket(request).await.unwrap()
 }
 
 fn work(costs: &Costs) -> u64 {

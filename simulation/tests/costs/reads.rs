@@ -179,8 +179,7 @@ fn disk_is_reported_only_while_it_is_persistently_slow() {
                 objects[0].read(harness).await;
                 harness.sleep(1).await;
             }
-            let mut findings =
-                Box::pin(harness.node(1).status(Level::Strong)).await.health.findings;
+            let mut findings = harness.node(1).status(Level::Strong).await.health.findings;
             findings.retain(|finding| finding.code == "DISK_SLOW");
             findings
         };
@@ -206,7 +205,7 @@ fn only_the_slow_one_of_several_disks_is_reported() {
             harness.sleep(5).await;
         }
 
-        let findings = Box::pin(harness.node(0).status(Level::Strong)).await.health.findings;
+        let findings = harness.node(0).status(Level::Strong).await.health.findings;
 
         let slow = findings.iter().find(|finding| finding.code == "DISK_SLOW");
         assert!(

@@ -156,9 +156,7 @@ fn idling_and_one_more_bucket_do_not_depend_on_the_number_of_buckets() {
             let registry = harness.node(0).registry().clone();
             for number in 0..buckets {
                 let bucket = harness.bucket(&format!("bucket-{number}"), Level::Strong).await;
-                Box::pin(registry.change_settings(&bucket, SettingsChange::Code(code)))
-                    .await
-                    .unwrap();
+                registry.change_settings(&bucket, SettingsChange::Code(code)).await.unwrap();
                 harness.put(&bucket, 0..1, 2_000).await;
             }
             // The packer looks at each written shard once, within ten minutes.

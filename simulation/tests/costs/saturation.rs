@@ -131,7 +131,7 @@ impl Run {
         let rule = LifecycleRule { enabled: true, expiration, ..<_>::default() };
         let change = SettingsChange::Lifecycle(vec![rule], <_>::default());
         let bucket = node.registry().bucket("expiring").unwrap();
-        Box::pin(node.registry().change_settings(&bucket, change)).await.unwrap();
+        node.registry().change_settings(&bucket, change).await.unwrap();
         let target = Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap());
         let rules = format!(
             "<NotificationConfiguration><QueueConfiguration><Queue>{}</Queue>\

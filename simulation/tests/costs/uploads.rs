@@ -20,7 +20,7 @@ const STATE: &[u8] = b"jobs/state";
 
 async fn create(harness: &TestCluster, bucket: &BucketRecord, number: u32) -> UploadId {
     let catalog = &harness.node(0).catalog;
-    Box::pin(catalog.uploads().create(bucket, key(number), <_>::default())).await.unwrap().0
+    catalog.uploads().create(bucket, key(number), <_>::default()).await.unwrap().0
 }
 
 async fn complete(harness: &TestCluster, bucket: &BucketRecord, numbers: Range<u32>) {

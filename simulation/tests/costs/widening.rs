@@ -18,13 +18,13 @@ async fn idle_after(harness: &TestCluster, numbers: std::ops::Range<u32>) -> Cos
     for number in numbers {
         let bucket = harness.bucket(&format!("coded-{number}"), Level::Strong).await;
         let change = SettingsChange::Code("3+2".parse().unwrap());
-        Box::pin(node.registry().change_settings(&bucket, change)).await.unwrap();
+        node.registry().change_settings(&bucket, change).await.unwrap();
     }
     harness.cluster.settle(Duration::from_secs(600)).await.unwrap();
     harness.sleep(120).await;
     cost_of(async {
         harness.sleep(120).await;
-        let findings = Box::pin(node.status(Level::Strong)).await.health.findings;
+        let findings = node.status(Level::Strong).await.health.findings;
         assert!(findings.iter().all(|it| it.code != "METADATA_NARROW"), "{findings:?}");
     })
     .await

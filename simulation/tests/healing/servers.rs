@@ -96,7 +96,7 @@ impl Servers {
         let (node, mut body) = (self.node(), ReadyBody::new(content(&key, size)));
         let bucket = node.registry().bucket(BUCKET).unwrap();
         let (object, always) = (NewObject::default(), WriteCondition::Always);
-        Box::pin(node.catalog.put_object(&bucket, key.clone(), object, always, &mut body)).await?;
+        node.catalog.put_object(&bucket, key.clone(), object, always, &mut body).await?;
         self.written.borrow_mut().push((key, size));
         Ok(())
     }
@@ -140,7 +140,7 @@ impl Servers {
     async fn until_healthy(&self, after: &str) {
         for attempt in 0.. {
             self.harness.sleep(5).await;
-            let findings = Box::pin(self.node().status(Level::Strong)).await.health.findings;
+            let findings = self.node().status(Level::Strong).await.health.findings;
             if findings.is_empty() && !self.harness.is_moving() {
                 break;
             }

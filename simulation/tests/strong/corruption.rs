@@ -145,7 +145,7 @@ fn corrupt_version_with_one_replica_is_still_listed() {
 /// Waits for the scrubber, and returns the number of lost objects in the status.
 async fn lost_objects(harness: &TestCluster) -> u64 {
     harness.sleep(SCRUB_WAIT_SECONDS).await;
-    let status = Box::pin(harness.node(1).status(Level::Strong)).await;
+    let status = harness.node(1).status(Level::Strong).await;
     println!("{:#?}", status.health);
     status.objects.unwrap().lost
 }

@@ -53,7 +53,7 @@ async fn await_approval(harness: &TestCluster, number: u8) {
 }
 
 async fn findings(harness: &TestCluster) -> Vec<String> {
-    let status = Box::pin(harness.node(1).status(Level::Strong)).await;
+    let status = harness.node(1).status(Level::Strong).await;
     status.health.findings.into_iter().map(|it| it.code).collect()
 }
 

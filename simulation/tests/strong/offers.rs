@@ -45,7 +45,7 @@ async fn register_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
     let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
     let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
     let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
-    let bucket = Box::pin(harness.node(1).registry().create_bucket(request)).await.unwrap();
+    let bucket = harness.node(1).registry().create_bucket(request).await.unwrap();
     harness.sleep(15).await;
     bucket
 }

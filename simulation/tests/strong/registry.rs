@@ -131,7 +131,7 @@ fn bucket_is_created_although_the_change_coordinator_has_just_restarted() {
             let bucket = CreateBucket::new("new".parse().unwrap(), owner.clone(), Level::Strong);
             harness.cluster.start(id(1));
 
-            let created = Box::pin(registry.create_bucket(bucket)).await;
+            let created = registry.create_bucket(bucket).await;
 
             assert_eq!(created.err(), None, "seed {seed}");
         });

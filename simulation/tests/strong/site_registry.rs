@@ -256,7 +256,7 @@ fn bucket_with_data_at_its_home_cannot_be_deleted_elsewhere() {
         Box::pin(put).await.unwrap();
 
         for registry in ["a", "c"].map(|site| network.registry(site)) {
-            let deleted = Box::pin(registry.delete_bucket(&registry.bucket("data").unwrap())).await;
+            let deleted = registry.delete_bucket(&registry.bucket("data").unwrap()).await;
             assert_eq!(deleted, Err(RegistryError::BucketNotEmpty));
         }
     });
@@ -380,7 +380,7 @@ fn sites_reconnect_after_both_have_replaced_the_site_key() {
         network.isolated.lock().extend(["b", "c"]);
         Box::pin(network.site("b").force_promote("b")).await.unwrap();
         for site in ["a", "b"] {
-            Box::pin(network.site(site).remove("c", Removal::Safe)).await.unwrap();
+            network.site(site).remove("c", Removal::Safe).await.unwrap();
         }
 
         network.isolated.lock().remove("b");

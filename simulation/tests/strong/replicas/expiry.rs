@@ -112,8 +112,8 @@ fn hidden_set_is_deleted_with_its_bucket_but_survives_a_rejected_deletion() {
         sites.sleep(20).await;
 
         let catalog = sites.catalog();
-        Box::pin(catalog.kv().delete_bucket(&sites.bucket(1))).await.unwrap_err();
-        Box::pin(catalog.kv().delete_bucket(&sites.bucket(2))).await.unwrap();
+        catalog.kv().delete_bucket(&sites.bucket(1)).await.unwrap_err();
+        catalog.kv().delete_bucket(&sites.bucket(2)).await.unwrap();
         sites.heal().await;
         assert_eq!(entry(&sites, 1).text().await, BOTH);
     });

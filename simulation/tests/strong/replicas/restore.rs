@@ -72,7 +72,7 @@ fn kms_key_survives_a_backup_under_another_key() {
     with_buckets(41, 3, |sites| async move {
         let (catalog, name, object_key) =
             (sites.catalog(), "hr".parse::<KeyName>().unwrap(), key("k"));
-        Box::pin(catalog.registry().create_key(&name)).await.unwrap();
+        catalog.registry().create_key(&name).await.unwrap();
         let default =
             DefaultEncryption { under: DefaultKey::Cluster, bucket_key: false, blocked: None };
         for site in [1, 2] {

@@ -21,7 +21,7 @@ impl GrayRound<'_> {
     /// Returns the findings of a healthy member about the machines and the data of its site.
     pub(super) async fn findings(&self) -> anyhow::Result<Vec<Finding>> {
         let node = self.cluster.node(self.healthy[0]).context("a healthy node is down")?;
-        let mut findings = Box::pin(node.status(Level::Strong)).await.health.findings;
+        let mut findings = node.status(Level::Strong).await.health.findings;
         findings.retain(|it| !UNRELATED_CODES.iter().any(|prefix| it.code.starts_with(prefix)));
         Ok(findings)
     }

@@ -551,7 +551,7 @@ fn quota_does_not_block_a_failback() {
     with_copies(async |all, [east, west]| {
         let registry = east.node()?.registry().clone();
         let quota = SettingsChange::Quota(Quota { bytes: None, objects: Some(3) });
-        Box::pin(registry.change_settings(&registry.bucket(BUCKET).unwrap(), quota)).await?;
+        registry.change_settings(&registry.bucket(BUCKET).unwrap(), quota).await?;
         isolate(all, east);
         fail_over(east, west).await?;
         for site in [east, west] {
