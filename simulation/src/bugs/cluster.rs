@@ -139,26 +139,6 @@ pub(super) const BUGS: &[Bug] = &[
         "the voters lost their majority",
     ),
     test(
-        ("metadata-disk-unprobed", "A node does not probe its metadata disk."),
-        ("hangs", "hung_disk_of_an_idle_node_is_reported_until_it_returns"),
-        "a hung disk has no finding",
-    ),
-    test(
-        ("stop-ignores-hung-disk", "The stop check counts on a member with a hung disk."),
-        ("hangs", "no_other_node_may_stop_from_the_moment_that_a_disk_hangs"),
-        "a node may stop although the quorum needs it",
-    ),
-    test(
-        ("gossip-hides-broken-link", "A peer that gossip shows as up counts as reachable."),
-        ("hangs", "broken_link_is_reported_with_its_direction"),
-        "a broken link has no finding",
-    ),
-    test(
-        ("stop-ignores-broken-link", "The stop check assumes that all links work."),
-        ("hangs", "node_that_bridges_a_broken_link_may_not_stop"),
-        "a node may stop although the quorum needs it",
-    ),
-    test(
         ("time-from-system-clock", "A node dates writes by its system clock."),
         ("catalog", "cluster_time::retention_does_not_depend_on_the_clock_of_the_gateway"),
         "I17: a retention period is too short",

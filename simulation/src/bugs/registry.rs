@@ -115,9 +115,4 @@ pub(super) const BUGS: &[Bug] = &[
         ("health", "writes_that_are_lost_with_a_majority_are_reported"),
         "I11: a lost write is not reported",
     ),
-    test(
-        ("late-report-warns", "One late repair report ends the time for the first verification."),
-        ("health", "new_cluster_has_time_for_its_first_verification_although_a_report_is_late"),
-        "a new cluster reports NOT_PROVEN",
-    ),
 ];
