@@ -274,7 +274,7 @@ fn majority_factors(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTree
 
 impl dyn LocalNode {
     /// Returns the partitions that lack a quorum. Joining and rebuilding replicas are known from
-    /// the last call of [`Self::survey_replicas`].
+    /// the last call of `survey_replicas`.
     pub fn quorum_availability(&self, layout: &Layout, peers: &[PeerState]) -> QuorumAvailability {
         let stopped = self.stopped_disk().map(|_| self.coordinator.context().node);
         let ability_of =
