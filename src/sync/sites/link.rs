@@ -271,7 +271,7 @@ impl Sites {
     /// Checks that this site has neither objects nor undelivered changes in a bucket.
     async fn require_empty(&self, bucket: &BucketRecord) -> Result<(), SiteError> {
         let delivered = self.catalog().await_deliveries(bucket).await;
-        match Box::pin(self.registry().is_bucket_empty(bucket)).await {
+        match self.registry().is_bucket_empty(bucket).await {
             Ok(false) if delivered.is_ok() => Err(RegistryError::BucketNotEmpty.into()),
             // An interrupted deletion has its own emptiness check.
             Ok(_) | Err(RegistryError::BucketChanging) => {

@@ -145,7 +145,7 @@ impl Sites {
                 // A backup that was started for a drill must not displace the running site.
                 self.call::<_, ()>(witness, CONFIRM_ROUTE, &(), READ_TIMEOUT).await?;
                 if own.list.principal == own.local || own.list.handover_from.is_some() {
-                    Box::pin(self.force_promote(witness)).await?;
+                    self.force_promote(witness).await?;
                 }
             }
             // That site's recovery needs a principal, so this check follows the promotion.

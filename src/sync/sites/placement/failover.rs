@@ -178,7 +178,7 @@ impl Placements {
     ) -> Result<FailoverReport, PlacementError> {
         if plan.new_principal.is_some() {
             let planned_with = self.catalog.registry().manifest().digest;
-            Box::pin(self.sites.force_promote(&self.local()?)).await?;
+            self.sites.force_promote(&self.local()?).await?;
             // The promotion has copied the buckets and placements that this site had missed.
             if self.catalog.registry().manifest().digest != planned_with {
                 let current = Box::pin(self.plan_failover(request)).await?;
