@@ -137,7 +137,8 @@ impl Archive {
         let queried = NodeId::deserialize(&status["answered_by"]).ok();
         self.add_queried_node(admin, nodes.iter().find(|node| Some(node.node_id) == queried))
             .await?;
-        self.add_peers(admin, nodes.iter().filter(|node| Some(node.node_id) != queried)).await?;
+        let peers = nodes.iter().filter(|node| Some(node.node_id) != queried).collect();
+        self.add_peers(admin, peers).await?;
         let (file, missing) = (path.display().to_string(), std::mem::take(&mut self.missing));
         let summary =
             Summary { file, created, cli_version: env!("CARGO_PKG_VERSION"), nodes, missing };
@@ -171,12 +172,14 @@ impl Archive {
     async fn add_peers(
         &mut self,
         admin: &AdminClient,
-        nodes: impl Iterator<Item = &NodeVersion>,
+        nodes: Vec<&NodeVersion>,
     ) -> anyhow::Result<()> {
-        let requests = nodes.map(|node| async move {
+        let requests = nodes.into_iter().map(|node| async move {
             let id = node.node_id.to_string();
             (node, admin.json(endpoints::NODE_DIAGNOSTICS.operation, &[&id]).await)
         });
+        // The compiler cannot prove that a stream which holds this closure is `Send`.
+        let requests: Vec<_> = requests.collect();
         let mut responses = stream::iter(requests).buffered(CONCURRENT_NODES);
         while let Some((node, response)) = responses.next().await {
             let Some(diagnostics) =

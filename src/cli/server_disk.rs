@@ -122,7 +122,7 @@ impl<'a> Server<'a> {
     }
 
     /// Runs `quorate disk replace`.
-    #[boxed]
+    #[boxed('a)]
     pub(super) async fn replace(
         mut self,
         name: &str,
@@ -215,7 +215,7 @@ impl<'a> Server<'a> {
     }
 
     /// Runs `quorate disk add`.
-    #[boxed]
+    #[boxed('a)]
     pub(super) async fn add(
         mut self,
         path: &str,
@@ -241,7 +241,7 @@ impl<'a> Server<'a> {
     }
 
     /// Runs `quorate disk retire`. The server releases the disk only once it is no longer a member.
-    #[boxed]
+    #[boxed('a)]
     pub(super) async fn retire(
         mut self,
         name: &str,

@@ -1,7 +1,7 @@
 //! Concurrency checks, which test whether a condition still holds at the moment its write takes
 //! effect.
 
-use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::join_all;
 
@@ -138,13 +138,13 @@ pub(super) async fn check_concurrent_increments(
 /// Combined results of all clients in the counter check.
 #[derive(Default)]
 struct Tally {
-    acknowledged: Cell<u64>,
-    in_doubt: Cell<u64>,
-    rejected: Cell<u64>,
+    acknowledged: AtomicU64,
+    in_doubt: AtomicU64,
+    rejected: AtomicU64,
 }
 
-fn increment(cell: &Cell<u64>) {
-    cell.set(cell.get() + 1);
+fn increment(counter: &AtomicU64) {
+    counter.fetch_add(1, Ordering::Relaxed);
 }
 
 async fn run_counter(client: &CheckClient, times: u64, clients: u64) -> CheckResult {
@@ -166,11 +166,12 @@ async fn run_counter(client: &CheckClient, times: u64, clients: u64) -> CheckRes
     let read = read.map_err(|error| CheckFailure(Verdict::Unclear, with_causes(error.as_ref())))?;
     let found = describe_read(read.as_ref());
     let total = read.and_then(|object| value_of(&object.text)).unwrap_or(0);
-    let (acknowledged, in_doubt) = (tally.acknowledged.get(), tally.in_doubt.get());
+    let (acknowledged, in_doubt) =
+        (tally.acknowledged.load(Ordering::Relaxed), tally.in_doubt.load(Ordering::Relaxed));
     let observation = format!(
         "increments: {acknowledged} acknowledged, {in_doubt} with unknown outcome, {} rejected; \
          final counter: {found}",
-        tally.rejected.get()
+        tally.rejected.load(Ordering::Relaxed)
     );
     match (acknowledged..=acknowledged + in_doubt).contains(&total) {
         false => Err(CheckFailure(Verdict::Broken, observation)),
@@ -193,7 +194,7 @@ async fn run_counter_client(
     tally: &Tally,
 ) -> Result<(), CheckFailure> {
     for attempt in 0..times * ATTEMPTS_PER_INCREMENT {
-        if tally.acknowledged.get() >= times {
+        if tally.acknowledged.load(Ordering::Relaxed) >= times {
             break;
         }
         let Ok(Some(object)) = client.read(key).await else { continue };
