@@ -1,6 +1,6 @@
 //! The `quorate encryption` command, which configures encryption at rest and manages its keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -10,7 +10,7 @@ use quorate_admin::admin_api::{
     AdminError, EncryptionChange, EncryptionReport, ErrorKind, KeyUsage, KeyUsageQuery,
     KeyUsageReport, RetireRequest, RewrapRequest, endpoints,
 };
-use quorate_base::types::counted;
+use quorate_base::types::{SortedMap, counted};
 use quorate_catalog::{Dependents, KeyGeneration, KeySource};
 use quorate_macros::boxed;
 use quorate_registry::KeyName;
@@ -297,8 +297,8 @@ struct GenerationRow {
 /// records depend on.
 fn generation_rows(
     KeyListing { encryption, usage }: &KeyListing,
-) -> BTreeMap<KeyGeneration, GenerationRow> {
-    let mut rows = BTreeMap::new();
+) -> SortedMap<KeyGeneration, GenerationRow> {
+    let mut rows = SortedMap::new();
     for key in &encryption.keys {
         let state = if key.is_newest { "current" } else { "old" };
         let row = GenerationRow {

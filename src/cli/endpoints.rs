@@ -1,7 +1,6 @@
 //! Round-robin pool of the endpoints of one store. The pool temporarily skips endpoints that do not
 //! respond.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, bail};
@@ -9,6 +8,7 @@ use http::Uri;
 use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
+use quorate_base::types::SortedMap;
 use quorate_network::client::{Endpoint, Trust};
 
 use super::signing::SigningArgs;
@@ -29,7 +29,7 @@ pub(super) fn parse_endpoint(url: &str) -> anyhow::Result<Endpoint> {
 pub(super) struct EndpointPool {
     all: Vec<Endpoint>,
     cursor: AtomicUsize,
-    failures: Mutex<BTreeMap<usize, EndpointFailure>>,
+    failures: Mutex<SortedMap<usize, EndpointFailure>>,
 }
 
 /// State of an endpoint that failed to respond.
@@ -89,7 +89,7 @@ impl EndpointPool {
     }
 
     /// Returns the URL and the first error of each endpoint that has ever failed to respond.
-    pub(super) fn failures(&self) -> BTreeMap<String, String> {
+    pub(super) fn failures(&self) -> SortedMap<String, String> {
         let failures = self.failures.lock();
         let entries = failures
             .iter()

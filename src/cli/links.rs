@@ -1,11 +1,10 @@
 //! The `quorate node links` command, which shows the peer matrix.
 
-use std::collections::BTreeMap;
-
 use anyhow::bail;
 use clap::Args;
 
 use quorate_admin::admin_api::{LinkFault, LinksReport, endpoints};
+use quorate_base::types::{SortSmall as _, SortedMap};
 use quorate_macros::boxed;
 
 use super::OutputFormat;
@@ -42,12 +41,11 @@ fn select_columns(report: &LinksReport, names: &[String]) -> anyhow::Result<Vec<
     }
     let mut columns: Vec<usize> = (0..report.nodes.len()).collect();
     if names.is_empty() {
-        columns.sort_by_cached_key(|column| {
-            let name = &report.nodes[*column].name;
-            std::cmp::Reverse(report.faults.iter().filter(|it| it.to == *name).count())
-        });
+        let count = |name: &String| report.faults.iter().filter(|it| it.to == *name).count();
+        let faults: Vec<usize> = report.nodes.iter().map(|node| count(&node.name)).collect();
+        columns.sort_small_by_key(|column| std::cmp::Reverse(faults[*column]));
         columns.truncate(COLUMNS_MAX);
-        columns.sort_unstable();
+        columns.sort_small();
     } else {
         columns.retain(|column| names.contains(&report.nodes[*column].name));
     }
@@ -61,7 +59,7 @@ fn describe(fault: &LinkFault) -> String {
 
 fn render(report: &LinksReport, columns: &[usize]) -> String {
     let LinksReport { nodes, faults, missing } = report;
-    let by_link: BTreeMap<_, _> = faults.iter().map(|it| ((&it.from, &it.to), it)).collect();
+    let by_link: SortedMap<_, _> = faults.iter().map(|it| ((&it.from, &it.to), it)).collect();
     let names: Vec<String> = columns.iter().map(|it| format!(">{}", nodes[*it].name)).collect();
     let mut header = vec!["From \\ To"];
     header.extend(names.iter().map(String::as_str).chain([">Faults"]));

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use http::Uri;
 
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, SortSmall as _, counted};
 use quorate_sync::bucket_replication::exact::{DataReport, DataSide};
 use quorate_sync::sites::{
     BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyState, CopyStatus,
@@ -137,7 +137,7 @@ pub(super) fn dns_records(placements: &[BucketPlacement], domain: &str) -> Strin
                 Err(_) => ("CNAME", format!("{}.", host.trim_end_matches('.'))),
             })
             .collect();
-        targets.sort();
+        targets.sort_small();
         targets.dedup();
         // A name with a CNAME record can have no other record (RFC 1034 §3.6.2).
         let addresses = targets.iter().filter(|(kind, _)| *kind != "CNAME").count();

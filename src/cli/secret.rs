@@ -1,6 +1,5 @@
 //! The `quorate secret` command, which rotates the cluster secret.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
 use clap::Subcommand;
@@ -8,6 +7,7 @@ use clap::Subcommand;
 use quorate_admin::admin_api::{
     CREDENTIALS_SEALED, RotationStage, SecretChange, SecretReport, endpoints,
 };
+use quorate_base::types::SortedSet;
 use quorate_macros::boxed;
 use quorate_registry::{EncryptedRowSet, SecretState};
 
@@ -137,7 +137,7 @@ fn cells(state: &SecretState) -> [String; 5] {
 /// none.
 fn list(title: &str, report: &SecretReport, rows: fn(&SecretState) -> &EncryptedRowSet) -> String {
     let sets = || report.nodes.iter().filter_map(|node| node.state.as_ref()).map(rows);
-    let ids: BTreeSet<&str> = sets().flat_map(|rows| &rows.ids).map(String::as_str).collect();
+    let ids: SortedSet<&str> = sets().flat_map(|rows| &rows.ids).map(String::as_str).collect();
     let more = if sets().any(|rows| rows.count > rows.ids.len() as u64) { " and more" } else { "" };
     match ids.is_empty() {
         true => String::new(),

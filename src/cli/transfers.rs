@@ -1,6 +1,5 @@
 //! The `quorate transfers` command, which shows each member's progress in the current rebalance.
 
-use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use clap::Args;
 
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock, Monotonic, OsClock};
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, SortedMap};
 use quorate_macros::boxed;
 use quorate_topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers, is_placement};
 
@@ -47,7 +46,7 @@ pub(super) struct WaitArgs {
 struct Sample {
     transfers: Transfers,
     at: Monotonic,
-    rates: BTreeMap<String, ByteCount>,
+    rates: SortedMap<String, ByteCount>,
 }
 
 impl Sample {
@@ -58,7 +57,7 @@ impl Sample {
     ) -> anyhow::Result<Self> {
         let transfers = admin.get(endpoints::TRANSFERS).await?;
         let at = clock.monotonic();
-        let mut rates = BTreeMap::new();
+        let mut rates = SortedMap::new();
         if let Some(previous) = previous {
             let millis = at.since(previous.at).as_millis().max(1);
             for node in &transfers.nodes {
@@ -185,7 +184,7 @@ pub(super) fn progress_line(progress: &PlanProgress) -> String {
     line
 }
 
-fn render(transfers: &Transfers, rates: &BTreeMap<String, ByteCount>) -> String {
+fn render(transfers: &Transfers, rates: &SortedMap<String, ByteCount>) -> String {
     let mut text = match &transfers.progress {
         None => format!(
             "No rebalance is in progress. Layout version {} is active.\n",
@@ -231,7 +230,7 @@ pub(super) fn removed_line(name: &str, risk: Option<&str>) -> String {
     }
 }
 
-fn nodes(members: &[&NodeTransfer], rates: &BTreeMap<String, ByteCount>) -> String {
+fn nodes(members: &[&NodeTransfer], rates: &SortedMap<String, ByteCount>) -> String {
     let mut table = Table::new(&[
         "Node",
         ">Copied",
@@ -271,7 +270,7 @@ fn render_wait_reasons(name: &str, transfer: &TransferProgress) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use quorate_base::types::SortedMap;
 
     use super::render;
     use quorate_base::types::ByteCount;
@@ -310,7 +309,7 @@ mod tests {
 
     #[test]
     fn transfers_show_progress_and_wait_reasons_per_node() {
-        let rates = BTreeMap::from([("n4".to_owned(), ByteCount::mib(2))]);
+        let rates = SortedMap::from([("n4".to_owned(), ByteCount::mib(2))]);
 
         let output = render(&moving(), &rates);
 
@@ -329,7 +328,7 @@ mod tests {
         let mut still = Transfers { is_moving: false, progress: None, ..moving() };
         still.nodes.truncate(1);
 
-        let output = render(&still, &BTreeMap::new());
+        let output = render(&still, &SortedMap::new());
 
         assert!(output.starts_with("No rebalance is in progress. Layout version 9"), "{output}");
         assert!(!output.contains("power off"), "{output}");

@@ -1,7 +1,6 @@
 //! The search for metadata stores and segments in the given directories. It goes by the names of
 //! files, so it works even if labels and identity files are lost.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,7 @@ use rustix::io::Errno;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, SortedSet};
 use quorate_cluster::membership::{IDENTITY_FILE, Identity};
 use quorate_store::OfflineSegments;
 
@@ -49,7 +48,7 @@ pub struct Inputs {
     pub(super) stores: Vec<StoreDirectory>,
     pub(super) segments: Vec<SegmentDirectory>,
     /// The canonical paths of all searched directories.
-    pub(super) directories: BTreeSet<PathBuf>,
+    pub(super) directories: SortedSet<PathBuf>,
     locks: Vec<File>,
 }
 
@@ -57,11 +56,11 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&fs::read(path).ok()?).ok()
 }
 
-fn names_in(path: &Path) -> std::io::Result<BTreeSet<String>> {
+fn names_in(path: &Path) -> std::io::Result<SortedSet<String>> {
     fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-fn is_store(names: &BTreeSet<String>) -> bool {
+fn is_store(names: &SortedSet<String>) -> bool {
     names.iter().any(|it| it == "CURRENT" || it.starts_with("MANIFEST-") || it.ends_with(".sst"))
 }
 
@@ -104,7 +103,7 @@ impl Inputs {
         children.filter(|it| it.is_dir()).try_for_each(|it| self.search(&it, depth + 1, ledger))
     }
 
-    fn add(&mut self, path: &Path, names: &BTreeSet<String>) -> anyhow::Result<()> {
+    fn add(&mut self, path: &Path, names: &SortedSet<String>) -> anyhow::Result<()> {
         let parent = path.parent().unwrap_or(path);
         if is_store(names) {
             let is_backup = names.contains(IDENTITY_FILE) || !path.ends_with("meta");

@@ -1,7 +1,7 @@
 //! The master keys of encrypted data: the cluster's stored keys, Vault's keys and customers' keys.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::OsClock;
-use quorate_base::types::{BucketId, Key};
+use quorate_base::types::{BucketId, Key, SortSmall as _, SortedSet};
 use quorate_catalog::{Encryption, MasterKeyRef};
 use quorate_cluster::tables::{Record as _, TableId};
 use quorate_node::config::{Config, GeneratedSettings};
@@ -74,7 +74,7 @@ impl Keys {
         ledger: &mut Ledger,
     ) -> anyhow::Result<Self> {
         let configured = config.cluster.secret.iter().chain(&config.cluster.previous_secret);
-        let mut texts: BTreeSet<String> = configured.map(|it| it.reveal().to_owned()).collect();
+        let mut texts: SortedSet<String> = configured.map(|it| it.reveal().to_owned()).collect();
         for directory in &inputs.directories {
             match GeneratedSettings::stored_secrets(directory) {
                 Ok(stored) => texts.extend(stored),
@@ -112,7 +112,7 @@ impl Keys {
     pub(super) fn unlock(&mut self, sources: &Sources) {
         for row in sources.scan(TableId::Credentials) {
             let mut copies: Vec<CredentialRow> = row.records().collect();
-            copies.sort_by_key(|copy| std::cmp::Reverse(copy.version().order()));
+            copies.sort_small_by_key(|copy| std::cmp::Reverse(copy.version().order()));
             let open = |copy: &CredentialRow| self.secrets.iter().find_map(|it| copy.named_key(it));
             self.cluster.extend(copies.iter().find_map(open));
         }

@@ -1,12 +1,10 @@
 //! The passes over object records and noncurrent versions.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde_json::{Value, json};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortedMap};
 use quorate_blob::ObjectName;
 use quorate_catalog::stored::{
     BodyLocation, ObjectRow, VersionContents, VersionLocation, VersionRow, VersionState,
@@ -55,8 +53,8 @@ fn describe(head: &ObjectRecord) -> Value {
         };
         json!({ "mode": mode, "until": retention.until.0 })
     });
-    let headers: BTreeMap<_, _> = head.headers.iter().cloned().collect();
-    let tags: BTreeMap<_, _> = head.settings.tags.iter().collect();
+    let headers: SortedMap<_, _> = head.headers.iter().cloned().collect();
+    let tags: SortedMap<_, _> = head.settings.tags.iter().collect();
     let part_sizes: Vec<u64> = head.parts.iter().map(|part| part.size).collect();
     let grants: Vec<Value> =
         head.settings.acl.iter().flat_map(|it| &it.0).map(describe_grant).collect();

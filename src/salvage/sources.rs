@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::bail;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::{NodeId, counted};
+use quorate_base::types::{NodeId, SortSmall as _, SortedMap, SortedSet, counted};
 use quorate_cluster::membership::LAYOUT_KEY;
 use quorate_cluster::tables::{
     Level, ReplicaSet, RowKey, TableId, had_caught_up, stored_watermark,
@@ -138,7 +138,7 @@ pub(super) struct Sources(pub(super) Vec<Source>);
 fn require_one_cluster(stores: &[StoreDirectory]) -> anyhow::Result<()> {
     let cluster_of =
         |it: &StoreDirectory| Some((it.identity.as_ref()?.cluster?, it.path.display().to_string()));
-    let clusters: BTreeMap<_, _> = stores.iter().filter_map(cluster_of).collect();
+    let clusters: SortedMap<_, _> = stores.iter().filter_map(cluster_of).collect();
     if clusters.len() > 1 {
         let paths = clusters.into_values().collect::<Vec<_>>().join(" and ");
         bail!("{paths} belong to different clusters; salvage each cluster or site separately");
@@ -171,9 +171,10 @@ impl Sources {
     ) -> anyhow::Result<Self> {
         require_one_cluster(&inputs.stores)?;
         let mut stores: Vec<_> = inputs.stores.iter().collect();
-        stores
-            .sort_by_key(|it| (it.is_backup, Reverse(it.path.file_name().map(ToOwned::to_owned))));
-        let (mut sources, mut intact) = (Vec::new(), BTreeSet::<Vec<u8>>::new());
+        stores.sort_small_by_key(|it| {
+            (it.is_backup, Reverse(it.path.file_name().map(ToOwned::to_owned)))
+        });
+        let (mut sources, mut intact) = (Vec::new(), SortedSet::<Vec<u8>>::new());
         ledger.begin("Checking metadata rows", None);
         for (number, store) in stores.into_iter().enumerate() {
             let (id, path) = (store.id.as_ref(), store.path.display());

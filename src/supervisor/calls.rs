@@ -1,6 +1,5 @@
 //! The supervisor's handling of messages from its nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use tokio::sync::mpsc;
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerDiskChange, ServerDiskState};
 use quorate_base::env::log;
-use quorate_base::types::with_causes;
+use quorate_base::types::{SortedMap, SortedSet, with_causes};
 use quorate_node::server_metrics::{self, DiskPage};
 use quorate_node::supervision::{Fitness, MetricsPage, SupervisorCall};
 
@@ -38,16 +37,16 @@ struct Scrape {
     page: MetricsPage,
     age: Duration,
     expected: usize,
-    texts: BTreeMap<PathBuf, String>,
+    texts: SortedMap<PathBuf, String>,
 }
 
 /// The calls that are in progress.
 #[derive(Default)]
 pub(super) struct PendingCalls {
-    scrapes: BTreeMap<u64, Scrape>,
+    scrapes: SortedMap<u64, Scrape>,
     last_scrape: u64,
     /// The directories that are being labelled, with their disk numbers.
-    claims: BTreeMap<PathBuf, u16>,
+    claims: SortedMap<PathBuf, u16>,
     /// The callers whose change has not reached all disks yet.
     storing: Vec<Caller>,
     /// The stopping nodes that wait for the others.
@@ -126,7 +125,7 @@ impl EventLoop {
             expected += usize::from(node.outbox.try_send(ToNode::Scrape { scrape, page }).is_ok());
         }
         let started =
-            Scrape { caller, page, age: Duration::ZERO, expected, texts: BTreeMap::new() };
+            Scrape { caller, page, age: Duration::ZERO, expected, texts: SortedMap::new() };
         self.calls.scrapes.insert(scrape, started);
     }
 
@@ -136,7 +135,7 @@ impl EventLoop {
                 self.calls.scrapes.insert(id, scrape);
                 continue;
             }
-            let paths: BTreeSet<_> =
+            let paths: SortedSet<_> =
                 self.inventory.record.active().map(|(_, it)| &it.path).collect();
             let page = |path: &PathBuf| DiskPage {
                 disk: path.display().to_string(),

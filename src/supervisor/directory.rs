@@ -4,7 +4,6 @@
 //! Writes use the descriptor through which the label was read, so they cannot reach the file
 //! system below a disk that was unmounted in between.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -16,6 +15,7 @@ use anyhow::{Context, bail, ensure};
 use rustix::fs::{Mode, OFlags, mkdirat, open, openat, renameat};
 
 use quorate_base::env::{Clock, OsClock};
+use quorate_base::types::SortedMap;
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_node::minio_drive_fault;
 
@@ -241,7 +241,7 @@ pub(super) fn in_parallel<T: Send + 'static>(
     paths: &[PathBuf],
     timeout: Duration,
     work: impl Fn(&Path) -> T + Send + Sync + 'static,
-) -> io::Result<BTreeMap<PathBuf, T>> {
+) -> io::Result<SortedMap<PathBuf, T>> {
     let ((sender, results), work) = (mpsc::sync_channel(paths.len()), Arc::new(work));
     for path in paths {
         let (path, sender, work) = (path.clone(), sender.clone(), Arc::clone(&work));

@@ -2,7 +2,6 @@
 //!
 //! Waiting times are counted in ticks, so that a pause of the whole server is not taken for a fault.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use quorate_admin::admin_api::{ServerDisk, ServerDiskState, ServerReport};
 use quorate_base::env::{Clock, OsClock, Tasks, blocking, log};
-use quorate_base::types::ExponentialBackoff;
+use quorate_base::types::{ExponentialBackoff, SortedMap};
 use quorate_macros::boxed;
 use quorate_node::StopSignals;
 use quorate_node::supervision::Fitness;
@@ -79,7 +78,7 @@ pub(super) struct Slot {
 /// A running server.
 pub struct EventLoop {
     pub(super) inventory: Inventory,
-    pub(super) visits: BTreeMap<PathBuf, Visits>,
+    pub(super) visits: SortedMap<PathBuf, Visits>,
     pub(super) calls: PendingCalls,
     pub(super) tasks: Arc<dyn Tasks>,
     pub(super) events: mpsc::Sender<Event>,
@@ -87,7 +86,7 @@ pub struct EventLoop {
     /// The time since the first stop signal.
     pub(super) stopping: Option<Duration>,
     inbox: mpsc::Receiver<Event>,
-    slots: BTreeMap<u16, Slot>,
+    slots: SortedMap<u16, Slot>,
     options: NodeOptions,
     write_log: LogWriter,
     peering: Peering,
@@ -124,14 +123,14 @@ impl EventLoop {
         Ok(Self {
             stop_time: node.drain_time.saturating_add(node.stop_timeout).saturating_add(EXIT_TIME),
             inventory: Inventory::new(plan.record, plan.volumes.local, plan.found),
-            visits: BTreeMap::new(),
+            visits: SortedMap::new(),
             calls: PendingCalls::default(),
             tasks,
             events,
             ports,
             stopping: None,
             inbox,
-            slots: BTreeMap::new(),
+            slots: SortedMap::new(),
             options,
             write_log,
             peering,

@@ -1,9 +1,9 @@
 //! The supervisor's knowledge of which disk is in which directory. This module performs no I/O.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use quorate_admin::admin_api::ServerDiskState;
+use quorate_base::types::SortedMap;
 
 use super::directory::{Contents, Inspection};
 use super::label::{DiskEntry, ServerRecord};
@@ -12,14 +12,14 @@ use super::label::{DiskEntry, ServerRecord};
 pub(super) struct Inventory {
     pub(super) record: ServerRecord,
     configured: Vec<PathBuf>,
-    found: BTreeMap<PathBuf, Inspection>,
+    found: SortedMap<PathBuf, Inspection>,
 }
 
 impl Inventory {
     pub(super) fn new(
         record: ServerRecord,
         configured: Vec<PathBuf>,
-        found: BTreeMap<PathBuf, Inspection>,
+        found: SortedMap<PathBuf, Inspection>,
     ) -> Self {
         let mut inventory = Self { record, configured, found };
         inventory.follow_moves();

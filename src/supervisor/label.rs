@@ -1,11 +1,11 @@
 //! The label that each disk of a server stores. This module performs no I/O.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Entropy, OsEntropy};
+use quorate_base::types::SortedMap;
 use quorate_node::config::GeneratedSettings;
 
 /// The format of the labels that this release reads and writes.
@@ -29,7 +29,7 @@ pub(super) struct ServerRecord {
     pub(super) generation: u64,
     pub(super) settings: GeneratedSettings,
     /// The disks by number. A number is never reused.
-    pub(super) disks: BTreeMap<u16, DiskEntry>,
+    pub(super) disks: SortedMap<u16, DiskEntry>,
 }
 
 /// One disk of a server.

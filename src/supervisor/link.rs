@@ -1,6 +1,5 @@
 //! A node's connection to its supervisor. This is the part of the supervisor that runs in the node.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, FromRawFd, RawFd};
 use std::path::Path;
@@ -17,6 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerReport};
 use quorate_base::env::{Clock, OsClock, Tasks, log, metrics};
+use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_network::http::SharedPort;
 use quorate_node::supervision::{MetricsPage, NodeCondition, Supervisor, SupervisorCall};
@@ -71,7 +71,7 @@ pub struct Link {
     view: Mutex<View>,
     condition: OnceLock<ConditionSource>,
     next_call: AtomicU64,
-    pending: Mutex<BTreeMap<u64, oneshot::Sender<Reply>>>,
+    pending: Mutex<SortedMap<u64, oneshot::Sender<Reply>>>,
 }
 
 impl Link {

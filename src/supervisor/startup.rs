@@ -3,12 +3,12 @@
 //! The first start labels all disks with generation 0, and only then with generation 1. After a
 //! crash, either no label counts and the start is repeated, or every disk has a label.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
+use quorate_base::types::SortedMap;
 use quorate_cluster::membership::MEMBERS_MAX;
 use quorate_network::http::Tls;
 use quorate_node::config::{Config, GeneratedSettings};
@@ -43,7 +43,7 @@ pub struct ServerPlan {
     pub resolved: ResolvedConfig,
     pub(super) volumes: Volumes,
     pub(super) record: ServerRecord,
-    pub(super) found: BTreeMap<PathBuf, Inspection>,
+    pub(super) found: SortedMap<PathBuf, Inspection>,
     /// The data directory of a node that the same command would run without the list of disks.
     displaced: Option<PathBuf>,
 }
@@ -207,7 +207,7 @@ impl ServerPlan {
     }
 }
 
-fn survey(paths: &[PathBuf]) -> std::io::Result<BTreeMap<PathBuf, Inspection>> {
+fn survey(paths: &[PathBuf]) -> std::io::Result<SortedMap<PathBuf, Inspection>> {
     let found = in_parallel(paths, SHORT_WAIT, inspect)?;
     let labels = found.values().filter(|it| it.label.is_some()).count();
     match labels >= paths.len() - found.len() {
@@ -217,7 +217,7 @@ fn survey(paths: &[PathBuf]) -> std::io::Result<BTreeMap<PathBuf, Inspection>> {
 }
 
 /// Returns the record of the server that has the most disks, or `None` before the first start.
-fn stored_record(found: &BTreeMap<PathBuf, Inspection>) -> anyhow::Result<Option<ServerRecord>> {
+fn stored_record(found: &SortedMap<PathBuf, Inspection>) -> anyhow::Result<Option<ServerRecord>> {
     let records = found.values().filter_map(|it| it.label.as_ref()).map(|label| &label.server);
     let records: Vec<&ServerRecord> = records.filter(|it| it.generation > 0).collect();
     let disks = |server: &ServerRecord| records.iter().filter(|it| it.id == server.id).count();
@@ -235,7 +235,7 @@ fn stored_record(found: &BTreeMap<PathBuf, Inspection>) -> anyhow::Result<Option
 }
 
 /// Numbers the disks of a new server. An adopted node is the first, so that it keeps its port.
-fn first_disks(paths: &[PathBuf], adopted: Option<&PathBuf>) -> BTreeMap<u16, DiskEntry> {
+fn first_disks(paths: &[PathBuf], adopted: Option<&PathBuf>) -> SortedMap<u16, DiskEntry> {
     let first = adopted.map(|it| DiskEntry { stage: Stage::Joined, ..DiskEntry::new(it.clone()) });
     let others = paths.iter().filter(|path| Some(*path) != adopted).cloned().map(DiskEntry::new);
     (1..).zip(first.into_iter().chain(others)).collect()

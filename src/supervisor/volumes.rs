@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
 
+use quorate_base::types::SortSmall as _;
 use quorate_node::config::HostPort;
 
 use super::peering::is_own_endpoint;
@@ -77,7 +78,7 @@ impl Volumes {
         let urls = items.iter().map(|item| parse_url(item, s3.port()));
         let urls = urls.collect::<anyhow::Result<Vec<_>>>()?;
         let mut servers: Vec<HostPort> = urls.iter().map(|(server, _)| server.clone()).collect();
-        servers.sort();
+        servers.sort_small();
         servers.dedup();
         let (own, others): (Vec<_>, Vec<_>) =
             servers.into_iter().partition(|server| is_own_endpoint(server, s3));

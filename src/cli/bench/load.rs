@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use quorate_base::env::{Clock, Monotonic, OsClock, TaskHandle, Tasks, TokioTasks};
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, SortedMap, counted};
 use quorate_network::client::Condition;
 
 use super::client::{BenchClient, Failure, Transferred};
@@ -34,9 +34,9 @@ pub(super) struct RunResults {
     /// Duration of the measurement.
     pub(super) elapsed: Duration,
     /// Latency histogram and bytes transferred for each operation.
-    pub(super) by_operation: BTreeMap<Operation, (Histogram, u64)>,
+    pub(super) by_operation: SortedMap<Operation, (Histogram, u64)>,
     /// Number of failures of each kind.
-    pub(super) errors: BTreeMap<String, u64>,
+    pub(super) errors: SortedMap<String, u64>,
     /// Descriptions of the first few responses that contained wrong data.
     pub(super) corruptions: Vec<String>,
     /// Throughput and latency over time. Only the sustained workload records them.

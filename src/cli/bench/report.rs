@@ -1,11 +1,9 @@
 //! Benchmark report in text and JSON form.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 
 use crate::table::Table;
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, SortedMap};
 
 use super::load::RunResults;
 use super::stats::{Histogram, Interval, Latencies};
@@ -74,7 +72,7 @@ pub(super) struct BenchReport {
     latency_ms: Latencies,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     timeline: Vec<Interval>,
-    errors: BTreeMap<String, u64>,
+    errors: SortedMap<String, u64>,
     damage: Vec<String>,
     client: ResourceStats,
     servers: Option<ResourceStats>,

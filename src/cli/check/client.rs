@@ -1,7 +1,7 @@
 //! S3 client of the checks. It reads and conditionally writes small objects in one bucket, using
 //! the endpoints in round-robin order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::endpoints::EndpointPool;
 use crate::signing::SigningArgs;
 use quorate_base::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
-use quorate_base::types::ExponentialBackoff;
+use quorate_base::types::{ExponentialBackoff, SortedMap};
 use quorate_network::client::{
     Client, ClientRequest, Condition, HttpResponse, TransportError, target,
 };
@@ -103,7 +103,7 @@ impl CheckClient {
     }
 
     /// Returns the URL and the first error of each endpoint that has ever failed to respond.
-    pub(super) fn failed_endpoints(&self) -> BTreeMap<String, String> {
+    pub(super) fn failed_endpoints(&self) -> SortedMap<String, String> {
         self.endpoints.failures()
     }
 

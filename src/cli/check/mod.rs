@@ -17,14 +17,13 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use quorate_base::env::{Entropy, OsEntropy};
-use quorate_base::types::with_causes;
+use quorate_base::types::{SortedMap, with_causes};
 use quorate_macros::boxed;
 use quorate_store::raise_descriptor_limit;
 
@@ -72,7 +71,7 @@ struct CasReport {
     reliable: bool,
     /// Endpoints that were temporarily skipped because they did not respond, each with its first
     /// error.
-    silent: BTreeMap<String, String>,
+    silent: SortedMap<String, String>,
     checks: Vec<Finding>,
 }
 

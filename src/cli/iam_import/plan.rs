@@ -9,6 +9,7 @@ use quorate_admin::admin_api::{
     RejectedEntity,
 };
 use quorate_admin::minio_admin::is_blank_policy;
+use quorate_base::types::{SortedMap, SortedSet};
 use quorate_network::signature::dates;
 
 use super::export::{Export, Mapping, ServiceAccount, Status};
@@ -83,7 +84,7 @@ impl Plan {
     pub(super) fn skip(&mut self, rejected: Vec<RejectedEntity>) {
         use ImportedKind::{AccessKey, Group, Policy, User};
 
-        let reasons: BTreeMap<(ImportedKind, String), String> =
+        let reasons: SortedMap<(ImportedKind, String), String> =
             rejected.into_iter().map(|it| ((it.kind, it.name), it.reason)).collect();
         let mut removed: BTreeSet<(ImportedKind, String)> = BTreeSet::new();
         let Self { request, skipped } = self;
@@ -128,7 +129,7 @@ fn attached(export: &Export, mapping: Option<&Mapping>) -> Vec<String> {
 /// Returns whether `document` is the unchanged default policy of this name.
 fn is_built_in(name: &str, document: &Value) -> bool {
     let Some((_, expected)) = BUILT_IN.iter().find(|(it, _)| *it == name) else { return false };
-    let mut actions = BTreeSet::new();
+    let mut actions = SortedSet::new();
     for statement in document["Statement"].as_array().into_iter().flatten() {
         let is_plain = |(field, value): (&String, &Value)| match field.as_str() {
             "Effect" => value == "Allow",

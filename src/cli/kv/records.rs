@@ -8,6 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use quorate_base::types::SortSmall as _;
+
 /// Maximum size of a line in bytes. It exceeds the size of any key that the API accepts.
 const LINE_BYTES_MAX: u64 = 3 << 20;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -110,7 +112,7 @@ impl Record {
             }]),
             (None, None, [_, ..]) if self.expires.is_none() => {
                 let mut siblings: Vec<&Sibling> = self.values.iter().collect();
-                siblings.sort_by_key(|sibling| sibling.merged_type.is_none());
+                siblings.sort_small_by_key(|sibling| sibling.merged_type.is_none());
                 siblings.into_iter().map(|sibling| sibling.write(&self.key)).collect()
             }
             _ => Err("a record needs either a non-empty list 'values', each with its own \

@@ -1,10 +1,10 @@
 //! The requests that restore one key. Each write is conditional on the state in the listing.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Method};
 
+use quorate_base::types::SortedMap;
 use quorate_network::client::encode_component;
 use quorate_network::client::s3::{RemoteError, RemotePart, RemoteVersion, S3Client, S3Request};
 
@@ -129,11 +129,11 @@ impl VersionCopy<'_> {
     }
 
     /// Returns the grantees of the source by header, or nothing if it has the default ACL.
-    async fn grants(&self) -> Result<BTreeMap<String, Vec<String>>, RemoteError> {
+    async fn grants(&self) -> Result<SortedMap<String, Vec<String>>, RemoteError> {
         let request = read(Method::GET, self.source).query("acl", "");
         let (_, acl) = self.client.document(request, "AccessControlPolicy").await?;
         let owner = acl.all("Owner").find_map(|it| it.text_of("ID"));
-        let (mut grants, mut is_private) = (BTreeMap::<String, Vec<String>>::new(), true);
+        let (mut grants, mut is_private) = (SortedMap::<String, Vec<String>>::new(), true);
         for grant in acl.all("AccessControlList").flat_map(|it| it.all("Grant")) {
             let permission = grant.required("Permission")?.to_ascii_lowercase().replace('_', "-");
             for grantee in grant.all("Grantee") {
@@ -145,7 +145,7 @@ impl VersionCopy<'_> {
                 grants.entry(format!("x-amz-grant-{permission}")).or_default().push(grantee);
             }
         }
-        Ok(if is_private { BTreeMap::new() } else { grants })
+        Ok(if is_private { SortedMap::new() } else { grants })
     }
 
     fn with_source(&self, request: S3Request) -> S3Request {
