@@ -42,6 +42,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("sync/bucket_replication", 8),
     ("sync/bucket_import", 9),
     ("sync/sites", 9),
+    ("admin/json", 9),
     ("admin/object_health", 10),
     ("api/kv", 10),
     ("admin/minio_admin", 10),
@@ -49,12 +50,13 @@ const LAYERS: &[(&str, u32)] = &[
     ("access/iam_api", 10),
     ("admin/admin_api", 10),
     ("admin/console", 10),
-    ("node", 11),
-    ("salvage", 12),
-    ("supervisor", 12),
-    ("cli", 13),
-    ("main.rs", 14),
-    ("sync/compat", 14),
+    ("admin/backend", 11),
+    ("node", 12),
+    ("salvage", 13),
+    ("supervisor", 13),
+    ("cli", 14),
+    ("main.rs", 15),
+    ("sync/compat", 15),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -882,7 +884,7 @@ mod checker {
             "\nuse quorate_store::Disk;\n",
             &["src/base/ring/a.rs:3: base/ring (layer 2) imports"],
         );
-        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 11)"]);
+        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 12)"]);
         check(
             "network/net/a.rs",
             "use crate::{net::{Call, Frame}, client::Client};",
