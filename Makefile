@@ -31,6 +31,7 @@ ARCHITECTURES ?=
 export ROCKSDB ?=
 QUICK := $(CARGO) --config config/quick.toml
 BUILD := eval "$$(scripts/prebuilt-rocksdb.sh)" && $(QUICK)
+LINT := export RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/scripts/lint/clippy.sh" && $(BUILD)
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 # Only src/main.rs reads this variable, so a new commit recompiles no library (see build.rs).
 BUILT_FROM_COMMIT ?= $(shell git --git-dir=.git rev-parse --short=12 HEAD 2>/dev/null)
@@ -38,10 +39,10 @@ export BUILT_FROM_COMMIT := $(BUILT_FROM_COMMIT)
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 # quorate-features gives a single package the same dependency features as the workspace, so that nothing is rebuilt.
-PACKAGES := $(if $(PACKAGE),--package quorate-features --package $(patsubst quorate-cli,quorate,quorate-$(PACKAGE)),--workspace)
+PACKAGES := $(if $(PACKAGE),--package quorate-features --package $(patsubst quorate-facade,quorate,quorate-$(PACKAGE)),--workspace)
 CLUSTER := scripts/local-cluster.sh
 
-.PHONY: help deps build programs release test test-all check fmt-check lint deny clippy doc doc-check reference fix \
+.PHONY: help deps build programs release test test-all check fmt-check lint deny clippy doc doc-check code-size reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
@@ -63,7 +64,8 @@ build: deps ## Build the quorate binary for local use
 programs: deps ## Build the quorate binary, the simulator and the fault injection tool
 	@$(BUILD) build --release --locked --workspace --bins $(FEATURES)
 
-release: deps ## Build the release binary with LTO, profile-guided optimisation (TRAINING=none skips it) and RocksDB from source
+release: export CARGO_PROFILE_RELEASE_LTO ?= fat
+release: deps ## Build the release binary with fat LTO, profile-guided optimisation (TRAINING=none skips it) and RocksDB from source
 	host=$$(rustc --print host-tuple) && trained=$$(scripts/training.sh) && \
 		ROCKSDB_COMPILE=1 $(CARGO) build --release --locked --target "$$host" --target-dir $(RELEASE) --config "$$trained" && \
 		install -D "$(RELEASE)/$$host/release/quorate" $(RELEASE)/release/quorate
@@ -77,7 +79,7 @@ test-all: ## Run every test that needs no release package: CI with all slow test
 	$(MAKE) e2e E2E_ARGS="--suite all"
 	$(MAKE) jepsen-slice jepsen install-test
 
-check: fmt-check lint deny clippy doc test ## Run the format check, all lints, the rustdoc check and all Rust tests
+check: fmt-check lint deny clippy doc test code-size ## Run the format check, all lints, the rustdoc check, all Rust tests and the size check
 
 fmt-check: ## Check the formatting
 	$(CARGO) fmt --all --check
@@ -92,16 +94,18 @@ advisories: ## Check the dependencies against the RustSec advisory database (nee
 	@scripts/deny.sh advisories
 
 clippy: deps ## Lint the Rust code
-	@# Clippy forwards only the cargo options that follow the subcommand.
-	@eval "$$(scripts/prebuilt-rocksdb.sh)" && \
-		$(CARGO) clippy --config config/quick.toml --release --locked --workspace --all-targets -- -D warnings
+	@$(LINT) check --release --locked --workspace --all-targets
 
 doc: deps ## Build the Rust documentation and fail on warnings
-	@export RUSTDOCFLAGS="-D warnings" && $(BUILD) doc --release --locked --workspace --exclude quorate-simulation --exclude quorate-jepsen \
+	@export RUSTDOCFLAGS="-D warnings" && $(LINT) doc --release --locked --workspace --exclude quorate-simulation --exclude quorate-jepsen \
 		--no-deps --document-private-items
 
 doc-check: ## Check the Rust documentation without rendering it
 	@RUSTDOC="$(CURDIR)/scripts/lint/rustdoc.sh" $(MAKE) doc
+
+code-size: deps ## Compare the machine code of each crate with its limit in config/code-size.toml
+	@set -o pipefail && $(BUILD) build --release --locked --workspace --bin quorate $(FEATURES) --message-format json-render-diagnostics | \
+		scripts/code_size.py config/code-size.toml
 
 reference: deps ## Regenerate docs/reference/ and the OpenAPI documents from the code
 	@export QUORATE_UPDATE_REFERENCE=1 && $(BUILD) test --release --locked --workspace $(FEATURES) --lib is_up_to_date
@@ -268,7 +272,7 @@ package-test: ## Install the packages of dist/ into a temporary root, and store 
 
 release-test: deps package-test image-test ## Test dist/: the packages, the images, real clients, and an upgrade with a rollback (needs root)
 	export QUORATE_BIN="$(CURDIR)/dist/quorate-linux-$$(uname -m)" && tests/e2e/run.sh --suite essential && \
-		tests/e2e/run.sh --suite all test_release.py test_cpu.py test_upgrade_e010cb8.py
+		tests/e2e/run.sh --suite all test_release.py test_cpu.py test_upgrade_40a4383.py
 
 image-test: ## Test the container image with bubblewrap instead of a container engine (needs root)
 	QUORATE_IMAGE="$(CURDIR)/dist/quorate-image-$$(uname -m).tar" \
