@@ -156,7 +156,9 @@ def present(runs: dict[str, Run], failed: list[str], options: argparse.Namespace
         origin += f"\n- **Command:** `benchmarks/sustained.py {flags}`."
         image = f"![Throughput, p99 latency, disk use and memory over time]({CHART})"
         pages.replace_section(pages.MANUAL, "sustained", [origin, *paragraphs, image])
-        headline = pages.wrap(f"{summary} The servers and clients shared {pages.hardware()}.")
+        versions = ", ".join(f"{name} {it.version}" for name, it in runs.items())
+        setup = f"The servers and clients shared {pages.hardware()}. The versions were {versions}."
+        headline = pages.wrap(f"{summary} {setup}")
         pages.replace_section(pages.README, "sustained", [headline, results.table(runs, results.HEADLINE_ROWS)])
 
 
