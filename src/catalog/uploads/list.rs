@@ -74,8 +74,18 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open.
-    #[boxed('a)]
     pub async fn list_parts(
+        self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+        request: ListParts,
+    ) -> Result<PartsPage, CatalogError> {
+        self.read_parts_page(bucket, key, upload, request).await
+    }
+
+    #[boxed('a)]
+    async fn read_parts_page(
         self,
         bucket: &BucketRecord,
         key: &Key,
