@@ -2,8 +2,7 @@
 //! values of the key-value API.
 //!
 //! [`Catalog`] provides the object operations and hands out the other components: [`Uploads`],
-//! [`KvStore`], [`KeyRotation`] and [`GarbageCollector`]. An exported method of a borrowing
-//! component wraps a boxed method, because `#[boxed]` ties the arguments to that borrow.
+//! [`KvStore`], [`KeyRotation`] and [`GarbageCollector`].
 //!
 //! # Invariants
 //! 1. An object exists from the moment its object record is durable on a quorum. No part of a PUT

@@ -6,10 +6,10 @@ use syn::{FnArg, Ident, ImplItemFn, Lifetime, Pat, ReturnType, Signature, Type, 
 
 use crate::lifetimes;
 
-/// Returns `function` with a boxed result, one lifetime for all borrows, and no `where` clause.
+/// Returns `function` with a boxed result, and one lifetime for all borrows.
 pub(crate) fn expand(
     mut function: ImplItemFn,
-    lifetime: Option<Lifetime>,
+    of_self: Option<Lifetime>,
 ) -> syn::Result<ImplItemFn> {
     let signature = &mut function.sig;
     if signature.asyncness.is_none() {
@@ -19,7 +19,7 @@ pub(crate) fn expand(
         let message = "#[boxed] cannot compile a generic function once; box its non-generic part";
         return Err(syn::Error::new_spanned(&signature.generics, message));
     }
-    let lifetime = lifetimes::unify(signature, lifetime);
+    let lifetime = lifetimes::unify(signature, of_self);
     let output = box_output(signature, &lifetime);
     let captures: Vec<_> = signature.inputs.iter_mut().enumerate().map(capture).collect();
     let result = Ident::new("result", Span::mixed_site());

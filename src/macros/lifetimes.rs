@@ -5,18 +5,15 @@ use syn::visit_mut::{self, VisitMut};
 use syn::{Lifetime, ParenthesizedGenericArguments, Receiver, Signature, TypeReference};
 use syn::{TypeBareFn, parse_quote};
 
-/// Gives all borrows of the arguments one lifetime, and returns that lifetime. It is `declared` if
-/// the surrounding `impl` has one.
-pub(crate) fn unify(signature: &mut Signature, declared: Option<Lifetime>) -> Lifetime {
-    let lifetime = declared.clone().unwrap_or_else(|| parse_quote!('future));
-    let borrows = name_elided(signature, Naming::Shared(lifetime.clone()));
-    if declared.is_none() {
-        if borrows.is_empty() {
-            return parse_quote!('static);
-        }
-        signature.generics = parse_quote!(<#lifetime>);
+/// Gives all borrows of the arguments one lifetime, and returns the lifetime of the future.
+/// `of_self` is the lifetime of a borrowing `Self`, which the future must not outlive either.
+pub(crate) fn unify(signature: &mut Signature, of_self: Option<Lifetime>) -> Lifetime {
+    if name_elided(signature, Naming::Shared).is_empty() {
+        return of_self.unwrap_or_else(|| parse_quote!('static));
     }
-    lifetime
+    signature.generics = parse_quote!(<'future>);
+    signature.generics.where_clause = of_self.map(|outer| parse_quote!(where #outer: 'future));
+    parse_quote!('future)
 }
 
 /// Declares the lifetimes and bounds that `#[async_trait]` gave the method in its trait, and
@@ -31,7 +28,7 @@ pub(crate) fn match_async_trait(signature: &mut Signature) -> Lifetime {
 enum Naming {
     /// One name for all outermost lifetimes. A lifetime behind a reference stays elided, because it
     /// outlives that reference, and may be invariant.
-    Shared(Lifetime),
+    Shared,
     /// A name of its own for every lifetime.
     Distinct,
 }
@@ -60,7 +57,7 @@ impl VisitMut for Elided {
             return;
         }
         *lifetime = match &self.naming {
-            Naming::Shared(shared) => shared.clone(),
+            Naming::Shared => parse_quote!('future),
             Naming::Distinct => {
                 Lifetime::new(&format!("'borrow{}", self.names.len()), Span::call_site())
             }

@@ -26,7 +26,7 @@ fn the_futures_of_small_requests_omit_rare_branches() {
         Catalog::kv(catalog).read(bucket, key, level)
     });
     let write = size_of_future(|(catalog, bucket, key, write)| {
-        Catalog::kv(catalog).run_write(bucket, key, write)
+        Catalog::kv(catalog).write(bucket, key, write)
     });
 
     let sizes = [("GET", get), ("PUT", put), ("DELETE", delete), ("read", read), ("write", write)];

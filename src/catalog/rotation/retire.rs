@@ -49,17 +49,8 @@ impl<'a> KeyRotation<'a> {
     ///
     /// # Errors
     /// Returns a [`RetireError`] if the generation was not deleted.
-    pub async fn retire(
-        self,
-        name: &KeyName,
-        generation: u32,
-        when_in_use: WhenInUse,
-    ) -> Result<KeyCensus, RetireError> {
-        self.run_retirement(name, generation, when_in_use).await
-    }
-
     #[boxed('a)]
-    async fn run_retirement(
+    pub async fn retire(
         self,
         name: &KeyName,
         generation: u32,

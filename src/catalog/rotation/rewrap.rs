@@ -84,16 +84,8 @@ impl<'a> KeyRotation<'a> {
     /// # Errors
     /// Returns [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that
     /// does not support rewrapping.
-    pub async fn rewrap(
-        self,
-        bucket: &BucketRecord,
-        after: (Bytes, Option<VersionId>),
-    ) -> Result<RewrapResult, CatalogError> {
-        self.run_rewrap(bucket, after).await
-    }
-
     #[boxed('a)]
-    async fn run_rewrap(
+    pub async fn rewrap(
         self,
         bucket: &BucketRecord,
         (after, _): (Bytes, Option<VersionId>),

@@ -24,17 +24,8 @@ impl<'a> Uploads<'a> {
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload is unknown or completed, or
     /// [`CatalogError::Unavailable`] if a concurrent completion may still create the object.
-    pub async fn abort(
-        self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-    ) -> Result<ServiceLevel, CatalogError> {
-        self.run_abort(bucket, key, upload).await
-    }
-
     #[boxed('a)]
-    async fn run_abort(
+    pub async fn abort(
         self,
         bucket: &BucketRecord,
         key: &Key,

@@ -52,19 +52,8 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns the same errors as [`Self::put_part`].
-    pub async fn put_encrypted_part(
-        self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-        part: NewPart,
-        body: &mut dyn BodySource,
-    ) -> Result<PutReceipt, CatalogError> {
-        self.store_encrypted_part(bucket, key, upload, part, body).await
-    }
-
     #[boxed('a)]
-    async fn store_encrypted_part(
+    pub async fn put_encrypted_part(
         self,
         bucket: &BucketRecord,
         key: &Key,

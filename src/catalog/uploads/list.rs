@@ -74,18 +74,8 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open.
-    pub async fn list_parts(
-        self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-        request: ListParts,
-    ) -> Result<PartsPage, CatalogError> {
-        self.read_parts_page(bucket, key, upload, request).await
-    }
-
     #[boxed('a)]
-    async fn read_parts_page(
+    pub async fn list_parts(
         self,
         bucket: &BucketRecord,
         key: &Key,

@@ -96,17 +96,8 @@ impl<'a> Uploads<'a> {
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if too few replicas respond, or
     /// [`CatalogError::Class`] if the cluster has too few nodes for the object's storage class.
-    pub async fn create(
-        self,
-        bucket: &BucketRecord,
-        key: Key,
-        object: NewObject,
-    ) -> Result<(UploadId, ServiceLevel), CatalogError> {
-        self.create_record(bucket, key, object).await
-    }
-
     #[boxed('a)]
-    async fn create_record(
+    pub async fn create(
         self,
         bucket: &BucketRecord,
         key: Key,
@@ -166,17 +157,8 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
-    pub async fn get_as_created(
-        self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-    ) -> Result<UploadSummary, CatalogError> {
-        self.read_as_created(bucket, key, upload).await
-    }
-
     #[boxed('a)]
-    async fn read_as_created(
+    pub async fn get_as_created(
         self,
         bucket: &BucketRecord,
         key: &Key,

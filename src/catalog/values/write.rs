@@ -185,17 +185,8 @@ impl<'a> KvStore<'a> {
     /// # Errors
     /// Returns the errors of [`Self::put`] and [`CatalogError::QuotaExceeded`], or the reason why a
     /// counter or a set cannot be updated.
-    pub async fn write(
-        self,
-        bucket: &BucketRecord,
-        key: &Key,
-        write: KvWrite,
-    ) -> Result<KvState, KvWriteError> {
-        self.run_write(bucket, key, write).await
-    }
-
     #[cfg_attr(not(test), quorate_macros::boxed('a))]
-    pub(crate) async fn run_write(
+    pub async fn write(
         self,
         bucket: &BucketRecord,
         key: &Key,
