@@ -42,7 +42,6 @@ const LAYERS: &[(&str, u32)] = &[
     ("sync/bucket_replication", 8),
     ("sync/bucket_import", 9),
     ("sync/sites", 9),
-    ("admin/json", 9),
     ("admin/object_health", 10),
     ("api/kv", 10),
     ("admin/minio_admin", 10),

@@ -5,5 +5,3 @@ pub mod backend;
 pub mod console;
 pub mod minio_admin;
 pub mod object_health;
-
-mod json;

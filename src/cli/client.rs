@@ -11,7 +11,7 @@ use http::{Method, StatusCode, Uri};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use quorate_admin::admin_api::{self, AdminError, Input, InputKind, Operation, decode_json};
+use quorate_admin::admin_api::{self, AdminError, Input, InputKind, Operation};
 use quorate_base::env::OsClock;
 use quorate_macros::boxed;
 use quorate_network::client::{
@@ -133,7 +133,7 @@ impl AdminClient {
     }
 
     fn decode<T: DeserializeOwned>(&self, body: &[u8]) -> anyhow::Result<T> {
-        decode_json(body).map_err(|error| self.undecodable(error))
+        serde_json::from_slice(body).map_err(|error| self.undecodable(error))
     }
 
     fn decode_value(&self, body: &[u8]) -> anyhow::Result<Value> {
@@ -181,7 +181,7 @@ impl AdminClient {
         if response.status.is_success() {
             return Ok(response.body);
         }
-        match decode_json::<AdminError>(&response.body) {
+        match serde_json::from_slice::<AdminError>(&response.body) {
             Ok(mut error) => {
                 error.message = terminal::escape(&error.message);
                 Err(error.into())

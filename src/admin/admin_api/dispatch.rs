@@ -19,7 +19,6 @@ use serde::de::DeserializeOwned;
 use super::control::ClusterControl;
 use super::endpoint::{Body, Endpoint, Input, Operation, OptionalBody, Query};
 use super::error::{ApiResult, invalid};
-use crate::json::{Erased, decode_json};
 
 /// The argument of a handler: a request with `N` path parameters and the input `T`.
 pub struct Call<const N: usize = 0, T = (), C: ?Sized = dyn ClusterControl> {
@@ -147,8 +146,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Decode for Query<T> {
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Decode for Body<T> {
     async fn decode(request: Request) -> Decoded<T> {
-        let body = Json::<Erased<T>>::from_request(request, &()).await;
-        Ok(body.map(|Json(Erased(body))| body).map_err(|rejection| invalid(&rejection.body_text())))
+        let body = Json::<T>::from_request(request, &()).await;
+        Ok(body.map(|Json(body)| body).map_err(|rejection| invalid(&rejection.body_text())))
     }
 }
 
@@ -157,7 +156,7 @@ impl<T: Serialize + DeserializeOwned + Default + Send + 'static> Decode for Opti
         let body = Bytes::from_request(request, &()).await?;
         Ok(match body.trim_ascii() {
             [] => Ok(T::default()),
-            json => decode_json::<Option<T>>(json)
+            json => serde_json::from_slice::<Option<T>>(json)
                 .map(Option::unwrap_or_default)
                 .map_err(|error| invalid(&format!("cannot parse the request body: {error}"))),
         })

@@ -52,8 +52,6 @@ mod workers;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use crate::json::decode_json;
 pub use api::{
     BucketCreation, BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo,
     ExtentReplica, GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest,

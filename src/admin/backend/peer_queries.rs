@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::admin_api::MissingResponse;
-use crate::json::decode_json;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{NodeId, name_of};
@@ -108,7 +107,8 @@ impl AdminBackend {
         query: PeerQuery,
     ) -> Result<R, String> {
         let response = self.send_query(node, query).await?;
-        decode_json(&response.body).map_err(|error| format!("cannot parse the response: {error}"))
+        serde_json::from_slice(&response.body)
+            .map_err(|error| format!("cannot parse the response: {error}"))
     }
 
     #[boxed]

@@ -11,7 +11,6 @@ use quorate_cluster::membership::{Liveness, PeerState, facts};
 
 use super::health::availability::NodeAbility;
 use crate::admin_api::{DiskState, LinkState, MediumUsage};
-use crate::json::decode_json;
 
 /// The gossip key for the disk that most needs attention. The value holds the disk's condition, the
 /// number of disks with a problem, and the disk's directory.
@@ -129,7 +128,10 @@ pub struct AffectedDisks {
 impl StallReport {
     /// Returns the report that `peer` publishes.
     pub fn of(peer: &PeerState) -> Self {
-        peer.facts.get(STALLS).and_then(|it| decode_json(it.as_bytes()).ok()).unwrap_or_default()
+        peer.facts
+            .get(STALLS)
+            .and_then(|it| serde_json::from_slice(it.as_bytes()).ok())
+            .unwrap_or_default()
     }
 }
 
@@ -172,7 +174,7 @@ impl PublishedMedia {
     }
 
     fn decode(text: &str) -> Option<Self> {
-        let (amounts, metadata, full): Compact = decode_json(text.as_bytes()).ok()?;
+        let (amounts, metadata, full): Compact = serde_json::from_slice(text.as_bytes()).ok()?;
         let media = Medium::ALL.map(|medium| {
             let [disks, counting, bytes @ ..] = amounts[medium as usize];
             let [total, free, raw, held, misplaced] = bytes.map(ByteCount);

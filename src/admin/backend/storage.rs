@@ -14,7 +14,6 @@ use crate::admin_api::{
     Finding, MemberState, NodeStatus, ServerDiskState, StorageDisk, StorageReport, StorageServer,
     StorageSummary,
 };
-use crate::json::decode_json;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::{NextStep, Step, Worker, blocking, log};
 use quorate_base::ring::Layout;
@@ -205,7 +204,7 @@ impl dyn LocalNode {
             if let Some((server, text)) =
                 peer.facts.get(facts::SERVER).zip(peer.facts.get(OFFLINE_DISKS))
             {
-                let parse = || decode_json(text.as_bytes()).unwrap_or_default();
+                let parse = || serde_json::from_slice(text.as_bytes()).unwrap_or_default();
                 offline.entry(server.clone()).or_insert_with(parse);
             }
         }

@@ -23,7 +23,6 @@ use http::{StatusCode, header};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::json::Erased;
 use quorate_access::audit::{self, Api};
 use quorate_base::env::Monotonic;
 use quorate_network::client::{elements, target};
@@ -192,9 +191,8 @@ pub(super) async fn create(
 ) -> Result<Json<ArchiveLink>, ConsoleError> {
     audit::operation(Api::Console, "CreateArchive");
     let (parts, body) = request.into_parts();
-    let selection =
-        Json::<Erased<Selection>>::from_request(Request::from_parts(parts.clone(), body), &());
-    let Json(Erased(Selection { bucket, prefix, objects, folders })) =
+    let selection = Json::<Selection>::from_request(Request::from_parts(parts.clone(), body), &());
+    let Json(Selection { bucket, prefix, objects, folders }) =
         selection.await.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
     audit::object(&bucket, &prefix);
     if !(1..=SELECTED_MAX).contains(&(objects.len() + folders.len()))

@@ -13,7 +13,6 @@ use axum::extract::{Path, State};
 use futures_util::future::join_all;
 use serde::Serialize;
 
-use crate::json::Erased;
 use quorate_catalog::BucketCounts;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
@@ -202,9 +201,9 @@ impl UsageView {
 pub(super) async fn usage(
     State(shared): State<Arc<ConsoleState>>,
     principal: Principal,
-    names: Result<Json<Erased<Vec<String>>>, JsonRejection>,
+    names: Result<Json<Vec<String>>, JsonRejection>,
 ) -> Result<Json<BTreeMap<String, UsageView>>, ConsoleError> {
-    let Json(Erased(names)) = names.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
+    let Json(names) = names.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
     if names.len() > USAGE_BUCKETS_MAX {
         let message = format!("request the usage of at most {USAGE_BUCKETS_MAX} buckets at once");
         return Err(ConsoleError::Invalid(message));

@@ -13,7 +13,6 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt as _;
 
-use crate::json::Erased;
 use quorate_access::audit::{self, Api as AuditedApi, Recorder};
 use quorate_access::identity_providers::Federation;
 use quorate_base::env::{Clock, Entropy};
@@ -289,10 +288,10 @@ impl ConsoleState {
 
 async fn sign_in(
     State(state): State<Arc<ConsoleState>>,
-    request: Result<Json<Erased<SignInRequest>>, JsonRejection>,
+    request: Result<Json<SignInRequest>, JsonRejection>,
 ) -> Result<Response, ConsoleError> {
     audit::operation(AuditedApi::Console, "SignIn");
-    let Json(Erased(request)) = request.map_err(|_| {
+    let Json(request) = request.map_err(|_| {
         ConsoleError::Invalid(
             "invalid sign-in request: send a JSON object with either token, or access_key_id and \
              secret_access_key"

@@ -9,7 +9,6 @@ use axum::extract::rejection::JsonRejection;
 use http::Uri;
 use serde::{Deserialize, Serialize};
 
-use crate::json::Erased;
 use quorate_access::audit::{self, Api};
 use quorate_network::signature::percent;
 
@@ -76,10 +75,9 @@ impl Share {
 pub(super) async fn create_link(
     State(state): State<Arc<ConsoleState>>,
     principal: Principal,
-    request: Result<Json<Erased<LinkRequest>>, JsonRejection>,
+    request: Result<Json<LinkRequest>, JsonRejection>,
 ) -> Result<Json<Link>, ConsoleError> {
-    let Json(Erased(request)) =
-        request.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
+    let Json(request) = request.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
     audit::operation(
         Api::Console,
         if request.share.is_some() { "ShareObject" } else { "CreateDownloadLink" },

@@ -14,7 +14,6 @@ use http::{Extensions, HeaderMap};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::json::Erased;
 use quorate_access::audit::{self, Api};
 use quorate_access::identity_providers::oidc::{Authorization, Callback};
 use quorate_access::identity_providers::{
@@ -51,8 +50,8 @@ fn sign_on(extensions: &Extensions) -> Result<&ConsoleSignOn, ConsoleError> {
     })
 }
 
-fn parse<T>(body: Result<Json<Erased<T>>, JsonRejection>, fields: &str) -> Result<T, ConsoleError> {
-    body.map(|Json(Erased(body))| body).map_err(|_| {
+fn parse<T>(body: Result<Json<T>, JsonRejection>, fields: &str) -> Result<T, ConsoleError> {
+    body.map(|Json(body)| body).map_err(|_| {
         ConsoleError::Invalid(format!("invalid sign-in request: send a JSON object with {fields}"))
     })
 }
@@ -80,7 +79,7 @@ async fn describe(extensions: Extensions) -> Json<Value> {
 async fn start(
     State(state): State<Arc<ConsoleState>>,
     extensions: Extensions,
-    body: Result<Json<Erased<StartRequest>>, JsonRejection>,
+    body: Result<Json<StartRequest>, JsonRejection>,
 ) -> Result<Json<Authorization>, ConsoleError> {
     audit::operation(Api::Console, "StartSignOn");
     let (flow, request) = (&sign_on(&extensions)?.flow, parse(body, "redirect_uri")?);
@@ -91,7 +90,7 @@ async fn finish(
     State(state): State<Arc<ConsoleState>>,
     extensions: Extensions,
     headers: HeaderMap,
-    body: Result<Json<Erased<Callback>>, JsonRejection>,
+    body: Result<Json<Callback>, JsonRejection>,
 ) -> Result<Response, ConsoleError> {
     audit::operation(Api::Console, "SignIn");
     let callback = parse(body, "code, verifier and redirect_uri")?;

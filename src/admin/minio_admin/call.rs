@@ -2,7 +2,6 @@
 
 use serde::de::DeserializeOwned;
 
-use crate::json::decode_json;
 use quorate_access::audit;
 use quorate_network::signature::Query;
 use quorate_registry::identities::{
@@ -154,7 +153,7 @@ impl Call<'_> {
 
     /// Parses the request body as JSON.
     pub(super) fn document<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        decode_json(&self.body).map_err(|error| {
+        serde_json::from_slice(&self.body).map_err(|error| {
             ApiError::new(Code::InvalidBody, format!("the request body is invalid: {error}"))
         })
     }

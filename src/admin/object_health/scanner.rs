@@ -9,7 +9,6 @@ use futures_util::FutureExt;
 use prometheus::{IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};
 
-use crate::json::decode_json;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
@@ -318,7 +317,7 @@ impl Scanner {
         let live = peers.iter().filter(|it| it.node != local && it.liveness == Liveness::Up);
         self.peer_damage = KnownDamage::default();
         for fact in live.filter_map(|peer| peer.facts.get(DAMAGE_FACT)) {
-            self.peer_damage.merge(decode_json(fact.as_bytes()).unwrap_or_default());
+            self.peer_damage.merge(serde_json::from_slice(fact.as_bytes()).unwrap_or_default());
         }
     }
 

@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::json::decode_json;
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{PeerState, facts};
@@ -66,7 +65,9 @@ impl SearchDuties {
             }
             let known = self.others.entry(peer.node).or_default();
             let published = peer.facts.get(DUTY_FACT);
-            if let Some(duty) = published.and_then(|it| decode_json::<Duty>(it.as_bytes()).ok()) {
+            if let Some(duty) =
+                published.and_then(|it| serde_json::from_slice::<Duty>(it.as_bytes()).ok())
+            {
                 self.own.owes_search |= ![0, duty.generation].contains(&known.generation);
                 *known = duty;
             }

@@ -6,7 +6,6 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::bucket::KvModeArg;
-use quorate_admin::admin_api::decode_json;
 use quorate_network::client::{ClientRequest, HttpResponse, target};
 
 use super::client::{BenchClient, Failure, Transferred};
@@ -27,7 +26,7 @@ struct Page {
 
 /// Returns the status and the error code of a response from either API.
 pub(super) fn failure_kind(response: &HttpResponse) -> String {
-    match decode_json::<ErrorBody>(&response.body) {
+    match serde_json::from_slice::<ErrorBody>(&response.body) {
         Ok(error) => format!("{} {}", response.status.as_u16(), error.code),
         Err(_) => response.kind(),
     }
@@ -53,7 +52,7 @@ impl BenchClient {
         }
         let cause = match request(Method::PUT, ("kv", mode)).await {
             Ok(response) if response.status.is_success() => return Ok(()),
-            Ok(response) => match decode_json::<ErrorBody>(&response.body) {
+            Ok(response) => match serde_json::from_slice::<ErrorBody>(&response.body) {
                 Ok(error) => error.message,
                 Err(_) => format!(
                     "{}; pass the URL of the key-value API with --endpoint",
@@ -97,7 +96,7 @@ impl BenchClient {
         let target = target(&self.bucket_path, &[("limit", "1000"), ("prefix", prefix)]);
         let request = ClientRequest { target, ..ClientRequest::default() };
         let response = self.send_expecting_success(request).await?;
-        let page = decode_json::<Page>(&response.body);
+        let page = serde_json::from_slice::<Page>(&response.body);
         match page.map_or(0, |page| page.entries.len() as u64) {
             listed if listed == expected => Ok(Transferred::default()),
             listed => Err(Failure::Corruption(format!(

@@ -17,7 +17,6 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use quorate_admin::admin_api::decode_json;
 use quorate_base::env::{Clock, Monotonic};
 use quorate_network::client::{ClientRequest, Condition, target};
 
@@ -73,7 +72,7 @@ pub(super) struct Population {
 
 impl Population {
     fn read(path: &Path) -> anyhow::Result<Self> {
-        Ok(decode_json(&std::fs::read(path)?)?)
+        Ok(serde_json::from_slice(&std::fs::read(path)?)?)
     }
 
     /// Writes the state file.

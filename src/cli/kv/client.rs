@@ -13,7 +13,6 @@ use crate::client::{transport_error, unknown_outcome_note};
 use crate::endpoints::EndpointPool;
 use crate::signing::SigningArgs;
 use crate::value_parsers;
-use quorate_admin::admin_api::decode_json;
 use quorate_base::env::OsClock;
 use quorate_network::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
 
@@ -56,7 +55,7 @@ impl KvApiError {
     /// Parses the response to a `method` request as an API error. Returns `None` if the body has
     /// another format.
     fn from_response(response: &HttpResponse, method: &Method) -> Option<Self> {
-        let api_error = decode_json::<Self>(&response.body).ok()?;
+        let api_error = serde_json::from_slice::<Self>(&response.body).ok()?;
         let outcome_note = match response.header("x-quorate-outcome").as_deref() {
             Some("unknown") => unknown_outcome_note(method).to_owned(),
             _ => String::new(),

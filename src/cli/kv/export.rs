@@ -17,7 +17,6 @@ use serde_json::json;
 
 use crate::OutputFormat;
 use crate::report::Report;
-use quorate_admin::admin_api::decode_json;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_cluster::tables::Level;
@@ -108,7 +107,7 @@ pub(super) async fn call_bucket<T: DeserializeOwned>(
     query: &[(&'static str, String)],
     body: Bytes,
 ) -> anyhow::Result<T> {
-    decode_json(&send_to_bucket(client, bucket, query, body).await?)
+    serde_json::from_slice(&send_to_bucket(client, bucket, query, body).await?)
         .context("cannot parse the response; the node may run a different release")
 }
 

@@ -18,7 +18,6 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use quorate_admin::admin_api::decode_json;
 use quorate_base::types::counted;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
@@ -248,7 +247,7 @@ async fn get(
     if response.header("x-quorate-type").is_some() {
         return operations::report_typed(&response, output);
     }
-    let values: Values = decode_json(&response.body)
+    let values: Values = serde_json::from_slice(&response.body)
         .context("cannot parse the response; the node may run a different release")?;
     let exit = if values.siblings.len() > 1 { Exit::Warn } else { Exit::Ok };
     match (output, values.siblings.as_slice()) {
@@ -403,7 +402,7 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
             return Ok(Report::text("").exit(Exit::Warn));
         };
         etag = etag.or(response.header("etag"));
-        let page: Page = decode_json(&response.body)
+        let page: Page = serde_json::from_slice(&response.body)
             .context("cannot parse the response; the node may run a different release")?;
         all.entries.extend(page.entries);
         all.next = page.next;

@@ -15,7 +15,6 @@ use crate::OutputFormat;
 use crate::bucket::KvModeArg;
 use crate::report::{Exit, Report};
 use crate::table::Table;
-use quorate_admin::admin_api::decode_json;
 use quorate_base::types::counted;
 use quorate_cluster::tables::Level;
 use quorate_network::client::{HttpResponse, KvPrecondition};
@@ -154,7 +153,7 @@ struct Deletion {
 }
 
 fn parse<T: DeserializeOwned>(response: &HttpResponse) -> anyhow::Result<T> {
-    decode_json(&response.body)
+    serde_json::from_slice(&response.body)
         .context("cannot parse the response; the node may run a different release")
 }
 
