@@ -115,10 +115,11 @@ impl Services {
 
     /// Handles a request to the S3 port.
     pub async fn handle_s3(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
-        Box::pin(self.port.handle(request.map(Body::new))).await.map(boxed_body)
+        self.port.handle(request.map(Body::new)).await.map(boxed_body)
     }
 
     /// Handles a request to the key-value port.
+    #[boxed]
     pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
         self.port.frontends.handle_kv(request.map(Body::new)).await.map(boxed_body)
     }

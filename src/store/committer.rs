@@ -18,8 +18,6 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
-use quorate_macros::boxed;
-
 use super::commit_history::CommitHistory;
 use super::driver::QueuedWriter;
 use super::error::StoreError;
@@ -65,7 +63,6 @@ pub(super) enum CommitWait {
 }
 
 impl CommitWait {
-    #[boxed]
     pub(super) async fn done(self) -> Result<(), StoreError> {
         match self {
             Self::Nothing => Ok(()),
@@ -191,7 +188,6 @@ impl Committer {
     }
 
     /// Waits for a permit to queue one more batch.
-    #[boxed]
     pub(super) async fn queue_capacity(&self) -> Result<OwnedSemaphorePermit, StoreError> {
         match Arc::clone(&self.queue_capacity).acquire_owned().await {
             Ok(permit) => Ok(permit),

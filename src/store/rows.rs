@@ -81,7 +81,6 @@ impl Rows {
     ///
     /// # Errors
     /// Returns the errors of [`Rows::get`], or [`StoreError::Stopping`].
-    #[boxed]
     pub async fn fetch(&self, family: Family, key: &Bytes) -> Result<Option<Bytes>, StoreError> {
         match self.meta().get_cached(family, key)? {
             Cached::Known(value) => Ok(value),
@@ -263,7 +262,6 @@ impl Rows {
     ///
     /// # Errors
     /// Returns the outer errors of [`Rows::update`].
-    #[boxed]
     pub async fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         if batch.is_empty() {
             return Ok(());

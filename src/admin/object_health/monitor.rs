@@ -212,7 +212,7 @@ impl ObjectMonitor {
         let transport = &**self.catalog.coordinator().transport();
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
         let service = (peer, OBJECT_HEALTH_SERVICE);
-        let mut call = call_large(transport, self.clock(), service, message, deadline);
+        let mut call = Box::pin(call_large(transport, self.clock(), service, message, deadline));
         // A status request must not wait out the timeout of a node whose failure it could report.
         let response = loop {
             let check = deadline_in(self.clock(), LIVENESS_INTERVAL);

@@ -11,7 +11,6 @@ use quorate_catalog::{
     KvWriteReceipt,
 };
 use quorate_cluster::tables::Level;
-use quorate_macros::boxed;
 use quorate_network::signature::RequestParts;
 use quorate_registry::BucketRecord;
 
@@ -34,7 +33,6 @@ pub(super) type ReadTarget<'a> = (&'a Catalog, &'a BucketRecord, Level);
 ///
 /// # Errors
 /// Returns the errors of [`check_readable`] and [`is_unmodified`].
-#[boxed]
 pub(super) async fn get(
     call: Call<'_>,
     key: &Key,

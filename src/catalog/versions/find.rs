@@ -18,7 +18,6 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, UploadId, boxed_future};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel};
-use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::cursor::VersionCursor;
@@ -81,7 +80,6 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`], [`CatalogError::NoSuchVersion`] or
     /// [`CatalogError::DeleteMarker`].
-    #[boxed]
     pub(crate) async fn find_version(
         &self,
         bucket: &BucketRecord,

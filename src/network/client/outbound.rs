@@ -169,7 +169,6 @@ where
 ///
 /// # Errors
 /// Returns [`TransportError::CutShort`] if the transfer fails or exceeds `limit` bytes.
-#[boxed]
 pub async fn read_body(mut body: OutboundBody, limit: usize) -> Result<Bytes, TransportError> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {

@@ -57,7 +57,6 @@ static LARGE_CALLS: LazyLock<IntCounter> = LazyLock::new(|| {
 ///
 /// # Errors
 /// Returns the same errors as [`Transport::call`].
-#[boxed]
 pub async fn call_large(
     transport: &dyn Transport,
     clock: &dyn Clock,

@@ -1,9 +1,9 @@
 //! The dispatcher that routes each request from a peer to the component that serves it.
 
+use std::convert::identity;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 
 use quorate_admin::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
@@ -85,9 +85,9 @@ impl Handler for RpcDispatcher {
         // A future for all services is as large as that of the largest one, so the most frequent
         // service has its own.
         match service {
-            REPLICA_SERVICE => Box::pin(
-                self.coordinator.serve_replica_of(context.peer, request).map_ok(inline_response),
-            ),
+            REPLICA_SERVICE => {
+                self.coordinator.serve_replica_of(context.peer, request, inline_response)
+            }
             _ => Box::pin(self.call_other_service(context, service, request)),
         }
     }
@@ -116,7 +116,7 @@ impl Handler for RpcDispatcher {
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
                     OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
                     QUERY_SERVICE => self.peer_queries.serve(request).await?,
-                    _ => self.coordinator.serve_replica_of(context.peer, request).await?,
+                    _ => self.coordinator.serve_replica_of(context.peer, request, identity).await?,
                 };
                 caller.answer(response).await
             }

@@ -8,7 +8,6 @@ use http::{Request, Response};
 
 use quorate_api::kv::KvFrontend;
 use quorate_api::s3::S3Frontend;
-use quorate_macros::boxed;
 use quorate_sync::sites::{ClientApi, Placements, SiteRequest};
 
 use crate::ports::listeners::http_limits;
@@ -74,7 +73,6 @@ impl SiteFrontends {
     }
 
     /// Handles a key-value request.
-    #[boxed]
     pub(crate) async fn handle_kv(&self, request: Request<Body>) -> Response<Body> {
         match self.placements.is_active() {
             true => self.kv.route_between_sites(&self.placements, request).await,

@@ -208,7 +208,6 @@ impl SegmentLog {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if `payload` does not match `crc`, and
     /// [`StoreError::Stopped`] if the log has stopped.
-    #[boxed]
     pub async fn append(
         &self,
         extent: ExtentId,
@@ -232,7 +231,6 @@ impl SegmentLog {
     /// Returns [`StoreError::Full`] if the disk is full or only reserved space is left,
     /// [`StoreError::Stopped`] after a failed sync, and [`StoreError::Io`] if chunks are missing.
     /// The extent is then abandoned.
-    #[boxed]
     pub async fn seal(
         &self,
         extent: ExtentId,
@@ -254,7 +252,6 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns the errors of [`SegmentLog::append`] and [`SegmentLog::seal`].
-    #[boxed]
     pub async fn put_whole(
         &self,
         extent: ExtentId,
@@ -331,7 +328,6 @@ impl SegmentLog {
     /// # Errors
     /// The outer error means that the extent lookup failed. An inner error applies to one chunk:
     /// [`StoreError::Damaged`], or [`StoreError::TooManyFiles`] if its segment could not be opened.
-    #[boxed]
     pub async fn read_many(
         &self,
         extent: ExtentId,

@@ -32,7 +32,7 @@ enum ReplicaRequest {
 async fn local_row(harness: &TestCluster, number: u8, row: &RowKey) -> RowContents {
     let node = harness.node(number);
     let replica = node.coordinator.replica();
-    replica.fetch(row, PARTITION, ReadDetail::RecordAndBytes).await.unwrap()
+    Box::pin(replica.fetch(row, PARTITION, ReadDetail::RecordAndBytes)).await.unwrap()
 }
 
 /// Passes node 1's copy of a registry row to node 3, with a voter epoch that node 3 does not know.

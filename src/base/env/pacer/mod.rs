@@ -20,8 +20,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use quorate_macros::boxed;
-
 use super::clock::{Clock, Monotonic};
 use crate::types::SortedMap;
 use backlog::Trend;
@@ -110,7 +108,6 @@ impl Pacer {
     }
 
     /// Waits for the current [`Pacer::write_delay`].
-    #[boxed]
     pub async fn delay_write(&self) {
         let delay = self.write_delay();
         if !delay.is_zero() {

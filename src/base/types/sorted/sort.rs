@@ -2,10 +2,13 @@
 
 use std::cmp::Ordering;
 
+/// The largest slice that is sorted by insertion, without an allocation. It covers any replica set.
+const IN_PLACE_MAX: usize = 16;
+
 /// Stable sorts in O(n log n) time that generate little code.
 ///
-/// They allocate and compare through a function pointer, so the request path should use the sorts of
-/// the standard library.
+/// They compare through a function pointer, so a long slice on the request path should use the sorts
+/// of the standard library.
 pub trait SortSmall<T> {
     /// Sorts the elements like `sort_by`.
     fn sort_small_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);
@@ -25,16 +28,47 @@ pub trait SortSmall<T> {
 }
 
 impl<T> SortSmall<T> for [T] {
-    fn sort_small_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
-        let swaps = plan_swaps(self.len(), &mut |left, right| compare(&self[left], &self[right]));
-        for (index, &other) in swaps.iter().enumerate() {
-            self.swap(index, other);
+    fn sort_small_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering) {
+        sort(self.len(), &mut Slice { elements: self, compare });
+    }
+}
+
+/// The elements of any slice, addressed by their indices.
+trait Elements {
+    fn compare(&mut self, left: usize, right: usize) -> Ordering;
+    fn swap(&mut self, left: usize, right: usize);
+}
+
+struct Slice<'a, T, F> {
+    elements: &'a mut [T],
+    compare: F,
+}
+
+impl<T, F: FnMut(&T, &T) -> Ordering> Elements for Slice<'_, T, F> {
+    fn compare(&mut self, left: usize, right: usize) -> Ordering {
+        (self.compare)(&self.elements[left], &self.elements[right])
+    }
+
+    fn swap(&mut self, left: usize, right: usize) {
+        self.elements.swap(left, right);
+    }
+}
+
+#[inline(never)]
+fn sort(len: usize, elements: &mut dyn Elements) {
+    if len > IN_PLACE_MAX {
+        let swaps = plan_swaps(len, &mut |left, right| elements.compare(left, right));
+        return swaps.iter().enumerate().for_each(|(index, &other)| elements.swap(index, other));
+    }
+    for mut index in 1..len {
+        while index > 0 && elements.compare(index - 1, index).is_gt() {
+            elements.swap(index - 1, index);
+            index -= 1;
         }
     }
 }
 
 /// Returns the swaps that sort `len` elements: step `i` exchanges the elements at `i` and `result[i]`.
-#[inline(never)]
 fn plan_swaps(len: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
     if (1..len).all(|index| compare(index - 1, index).is_le()) {
         return Vec::new();

@@ -85,7 +85,6 @@ impl QuorumCoordinator {
     /// Returns [`ReplicationError::Unavailable`] if too few replicas respond. The row is never
     /// reported as absent in that case. Returns [`ReplicationError::Contested`] if only a Paxos
     /// round can determine the current value.
-    #[boxed]
     pub(in crate::tables) async fn read(
         &self,
         row: &RowKey,

@@ -58,7 +58,6 @@ impl QuorumCoordinator {
 
     /// Handles a request to the local replica from a peer or from this node. The larger futures are
     /// boxed, so that a read does not allocate and copy their state.
-    #[boxed]
     pub(super) async fn handle_request(
         &self,
         request: ReplicaRequest,

@@ -57,6 +57,7 @@ impl QuorumCoordinator {
     }
 
     /// Works like [`QuorumCoordinator::serve_replica`], and exchanges commit numbers with `peer`.
+    /// `frame` adapts the response to its transport, so that the caller needs no future of its own.
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the message cannot be decoded.
@@ -66,6 +67,7 @@ impl QuorumCoordinator {
         &self,
         peer: NodeId,
         request: Message,
+        frame: fn(Message) -> Message,
     ) -> Result<Message, HandlerError> {
         let (mut body, mut witness) = (&request.body[..], None);
         if let Some((own, (received, rest))) = self.witness().zip(Testimony::split(body)) {
@@ -77,6 +79,6 @@ impl QuorumCoordinator {
         if let Some((witness, testimony)) = witness {
             witness.with_latest_commit(testimony).prepend_to(&mut body);
         }
-        Ok(Message { body: body.into(), attachment })
+        Ok(frame(Message { body: body.into(), attachment }))
     }
 }

@@ -6,8 +6,6 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 use tokio::sync::oneshot;
 
-use quorate_macros::boxed;
-
 use crate::membership::Liveness;
 use crate::tables::replica::error::{Outcome, ReplicationError};
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
@@ -114,7 +112,6 @@ impl QuorumCoordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`], which states whether the write may have taken
     /// effect.
-    #[boxed]
     pub(in crate::tables) async fn write(
         &self,
         row: &RowKey,

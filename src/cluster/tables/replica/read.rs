@@ -34,7 +34,6 @@ impl Replica {
     ///
     /// # Errors
     /// Returns the errors of [`Replica::read`].
-    #[boxed]
     pub async fn fetch(
         self: &Arc<Self>,
         row: &RowKey,

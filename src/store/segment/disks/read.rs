@@ -80,7 +80,6 @@ impl Disks {
     }
 
     /// Returns the location of an extent, and moves to a blocking thread if its row is not cached.
-    #[boxed]
     async fn locate(&self, key: FragmentKey) -> Result<Option<Location>, StoreError> {
         if !self.is_index_converted() {
             // A seek has no cached form, and a handoff for every read would cost more than it saves.
@@ -173,7 +172,6 @@ impl Disks {
 
     /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
     /// instead of waiting.
-    #[boxed]
     async fn acquire_read_permit(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
         let limit = if self.are_several() { CONCURRENT_READS_MAX } else { SINGLE_DISK_READS_MAX };
         let all = || Arc::new(Semaphore::new(limit));

@@ -7,8 +7,6 @@
 use bytes::Bytes;
 use futures_util::future::select;
 
-use quorate_macros::boxed;
-
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::Batch;
@@ -56,7 +54,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns the errors of [`SegmentLog::append`], or an error if the extent is being moved.
-    #[boxed]
     pub async fn append(
         &self,
         extent: ExtentId,
@@ -81,7 +78,6 @@ impl Disks {
     /// # Errors
     /// Returns the errors of [`SegmentLog::seal`], and [`StoreError::Full`] if the node is at its
     /// capacity.
-    #[boxed]
     pub async fn seal(
         &self,
         extent: ExtentId,
@@ -104,7 +100,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns the errors of [`Disks::append`] and [`Disks::seal`].
-    #[boxed]
     pub async fn put_whole(
         &self,
         extent: ExtentId,

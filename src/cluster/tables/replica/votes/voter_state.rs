@@ -240,7 +240,6 @@ impl VoterState {
     ///
     /// # Errors
     /// Returns an error if the state cannot be stored.
-    #[boxed]
     pub async fn follow(&self, number: VoterConfigNumber) -> Result<(), ReplicationError> {
         if number <= self.voting() {
             return Ok(());
