@@ -15,8 +15,8 @@ source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
 # Cargo compares modification times, so files with the commit's date could pass for already compiled.
 git archive "$COMMIT" | tar -x --touch -C "$source"
-# Earlier commits do not box their futures, and would need larger stacks without optimization.
-grep -vE '^(rustc-workspace-wrapper|quorate-.*opt-level = 0)' config/quick.toml >"$source/config/quick.toml"
+# Earlier commits lack the compiler wrapper, which changes only test executables.
+grep -v '^rustc-workspace-wrapper' config/quick.toml >"$source/config/quick.toml"
 eval "$(scripts/prebuilt-rocksdb.sh)"
 # Compiled dependencies are shared with the checkout. Up to 0e08512, the package `quorate` is the whole server.
 # Later commits have the checkout's crates. Another profile for the lowest crate gives them all other file names.
