@@ -222,10 +222,14 @@ def write_archive(path: pathlib.Path, sites: dict[str, Cluster], facts: Facts) -
             for node in cluster.nodes:
                 for directory in filter(pathlib.Path.exists, (node.data_dir, node.folder / FAST_DISK)):
                     archive.add(directory, name / directory.relative_to(cluster.folder), filter=former.needed)
-        encoded = json.dumps(facts).encode()
-        entry = tarfile.TarInfo("facts.json")
-        entry.size = len(encoded)
-        archive.addfile(entry, io.BytesIO(encoded))
+        add_facts(archive, facts)
+
+
+def add_facts(archive: tarfile.TarFile, facts: Facts) -> None:
+    encoded = json.dumps(facts).encode()
+    entry = tarfile.TarInfo("facts.json")
+    entry.size = len(encoded)
+    archive.addfile(entry, io.BytesIO(encoded))
 
 
 def make_fixture(binary: str, data: ModuleType) -> None:

@@ -20,6 +20,7 @@ FORMER_COMMITS = {
     "e5f7cb7": ("QUORATE_E5F7CB7_BIN", "former-e5f7cb7"),
     "0e08512": ("QUORATE_0E08512_BIN", "former-0e08512"),
     "e010cb8": ("QUORATE_E010CB8_BIN", "former-e010cb8"),
+    "40a4383": ("QUORATE_40A4383_BIN", "former-40a4383"),
 }
 # A test that uses one of these fixtures needs the prerequisite of the same name.
 FIXTURES = {"chromium", "minio"}

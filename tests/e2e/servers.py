@@ -52,6 +52,7 @@ class Server:
             self.env["QUORATE_CLUSTER__PEERS"] = f"{join.host}:{PEER_PORT}"
             self.env["QUORATE_CLUSTER__SECRET"] = join.secret
         self.env.update(env or {})
+        self.binary = BINARY
         self.process: subprocess.Popen[bytes] | None = None
         self.exports: dict[str, str] = {}
 
@@ -70,7 +71,7 @@ class Server:
         """Starts the supervisor without waiting for anything."""
         with open(self.directory / "log", "ab") as log:
             self.process = subprocess.Popen(
-                [BINARY, "server", *flags, *self.arguments],
+                [self.binary, "server", *flags, *self.arguments],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -181,7 +182,8 @@ class Server:
     def local_cli(self, *arguments: str, **more: str) -> subprocess.CompletedProcess[str]:
         """Runs a command with the server's own variables, as `docker exec` does."""
         env = clean_environment(**{**self.env, **more})
-        return subprocess.run([BINARY, *arguments], env=env, capture_output=True, text=True, timeout=200, check=False)
+        command = [self.binary, *arguments]
+        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=200, check=False)
 
     def cli(self, *arguments: object, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs a command with the variables that `quorate env` printed."""

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 import data_0e08512
+import data_40a4383
 import data_e5f7cb7
 import data_e010cb8
 import former
@@ -100,8 +101,10 @@ def released_bodies(commit: str) -> Bodies:
         sizes |= {(bucket, key): it[0] for bucket in data_e5f7cb7.BUCKETS for key, it in data_e5f7cb7.OBJECTS.items()}
     elif commit != "7b597d4":
         sizes |= {(bucket, key): size for bucket, (keys, size, _) in data_0e08512.OBJECTS.items() for key in keys}
-    if commit == "e010cb8":
+    if commit in ("e010cb8", "40a4383"):
         sizes["media", "fast"] = len(data_e010cb8.FAST_BODY)
+    if commit == "40a4383":
+        sizes |= {("compressed", key): it for key, it in (data_40a4383.COMPRESSED | data_40a4383.ENCRYPTED).items()}
     parts = b"".join(former.text("parts", size) for size in former.PARTS)
     return {name: former.text(name[1], size) for name, size in sizes.items()} | {("strong", "parts"): parts}
 
@@ -113,7 +116,7 @@ def unpack(commit: str, directory: Path) -> tuple[list[Path], Any]:
     return nodes, json.loads((directory / "facts.json").read_text())
 
 
-@pytest.mark.parametrize("commit", ["7b597d4", "e5f7cb7", "0e08512", "e010cb8"])
+@pytest.mark.parametrize("commit", ["7b597d4", "e5f7cb7", "0e08512", "e010cb8", "40a4383"])
 def test_every_released_format_is_exported_without_one_node(commit: str, tmp_path: Path) -> None:
     nodes, facts = unpack(commit, tmp_path)
     (tmp_path / "secret").write_text(facts.get("secret") or facts["secrets"]["east"])

@@ -2,6 +2,8 @@
 
 import pathlib
 from collections.abc import Callable
+from types import ModuleType
+from typing import NamedTuple
 
 import pytest
 
@@ -20,16 +22,29 @@ from test_upgrade_e5f7cb7 import wait_for_requests
 from test_upgrade_hold import Ledger, await_state
 
 OLD_BINARY = former_binary("e010cb8")
-OLD_REVISION = 8
+
+
+class Release(NamedTuple):
+    """An earlier release. `data` is `data_e010cb8` or a module that extends it."""
+
+    data: ModuleType
+    binary: str
+    revision: int
+    # The stage of a held cluster after all its nodes were upgraded.
+    held_stage: str
 
 
 def test_the_fixture_opens_completely_replicates_and_survives_the_loss_of_a_node(tmp_path: pathlib.Path) -> None:
-    with open_fixture(stored, tmp_path, stored.attach_fast_disk) as (east, west, facts):
+    check_fixture(stored, tmp_path)
+
+
+def check_fixture(data: ModuleType, tmp_path: pathlib.Path) -> None:
+    with open_fixture(data, tmp_path, stored.attach_fast_disk) as (east, west, facts):
         (first, second, third), (remote,) = east.nodes, west.nodes
         for name, cluster in (("west", west), ("east", east)):
             earlier.set_endpoints(first, name, [node.endpoint for node in cluster.nodes], [first, remote])
 
-        stored.check(first, facts)
+        data.check(first, facts)
         assert (earlier.ranges(first), earlier.pack_offsets(first)) == (facts["ranges"], facts["pack_offsets"])
         assert held(east, "fast") >= 3 * len(stored.FAST_BODY)
         eventually(lambda: "in 96 objects" in first.cli("bucket", "info", "split").stdout, "the usage is counted")
@@ -44,9 +59,13 @@ def test_the_fixture_opens_completely_replicates_and_survives_the_loss_of_a_node
 
 @pytest.mark.upgrade("e010cb8")
 def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cluster: Callable[..., Cluster]) -> None:
-    config = stored.CLASSES + earlier.EAGER
-    east, west = (new_cluster(it, more_config=config, binary=OLD_BINARY, partitions=32) for it in (3, 1))
-    facts, ledger, loads = stored.fill(east, west), Ledger(), []
+    upgrade_and_roll_back(new_cluster, Release(stored, OLD_BINARY, revision=8, held_stage="awaiting_finalization"))
+
+
+def upgrade_and_roll_back(new_cluster: Callable[..., Cluster], old: Release) -> None:
+    config = old.data.CLASSES + earlier.EAGER
+    east, west = (new_cluster(it, more_config=config, binary=old.binary, partitions=32) for it in (3, 1))
+    facts, ledger, loads = old.data.fill(east, west), Ledger(), []
     first, _, last, remote = nodes = east.nodes + west.nodes
     first.s3().create_bucket(Bucket="raced")
     race = Race([first.s3()], "raced")
@@ -68,7 +87,7 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
         ledger.write(first, step)
         for node in (last, remote):
             ledger.check(node)
-        stored.check(last, facts)
+        old.data.check(last, facts)
         earlier.check_copies(first, remote, step, earlier.write_at_homes(first, remote, step))
         for load in loads:
             assert load.wrong + load.audit([last.s3()]) == []
@@ -76,14 +95,14 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
     first.cli("upgrade", "hold")
     eventually(lambda: all(report(it, "upgrade", "status")["held"] for it in nodes), "both sites are held")
     restart_all(BINARY)
-    await_state(nodes, stage="awaiting_finalization", held=True, revision=OLD_REVISION)
+    await_state(nodes, stage=old.held_stage, held=True, revision=old.revision)
     write_and_check("held")
 
-    restart_all(OLD_BINARY)
+    restart_all(old.binary)
     write_and_check("rolled-back")
 
     restart_all(BINARY)
-    await_state(nodes, stage="awaiting_finalization")
+    await_state(nodes, stage=old.held_stage)
     first.cli("upgrade", "finalize", "--all-sites")
     await_state(nodes, stage="current", held=False)
     write_and_check("finalized")
