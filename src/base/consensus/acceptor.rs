@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
+use crate::types::invariant;
 
 use super::ballot::Ballot;
 use super::cell::{Content, RegisterValue};
@@ -132,6 +133,23 @@ impl<V: Content> Acceptor<V> {
 
     /// Handles a prepare or accept request.
     pub fn handle(
+        &mut self,
+        rules: &impl Rules,
+        partition_state: &PartitionVoteState,
+        incoming: AcceptorRequest<V>,
+    ) -> Effect<V> {
+        let (promised, accepted) = (self.promised, self.accepted_ballot());
+        let effect = self.respond(rules, partition_state, incoming);
+        invariant!(self.accepted_ballot() >= accepted, "the accepted ballot decreased (P1)");
+        invariant!(
+            matches!(effect, Effect::StoreThenAnswer(_))
+                || (self.promised, self.accepted_ballot()) == (promised, accepted),
+            "a response depends on a ballot that is not stored (rule 4)"
+        );
+        effect
+    }
+
+    fn respond(
         &mut self,
         rules: &impl Rules,
         partition_state: &PartitionVoteState,

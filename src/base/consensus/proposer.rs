@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::offer::Offer;
 use crate::causality::HybridTime;
-use crate::types::{NodeId, OperationId};
+use crate::types::{NodeId, OperationId, invariant};
 
 use super::ballot::Ballot;
 use super::cell::{Lineage, RegisterValue};
@@ -543,7 +543,11 @@ where
     }
 
     fn send_accept(&mut self, ballot: Ballot, cell: RegisterValue<V>, purpose: Purpose) -> Step<V> {
+        let is_prepared = matches!(&self.phase, Phase::Preparing(round) if round.ballot == ballot);
+        let is_blind = self.attempts.is_empty() && matches!(self.intent, Intent::Write(_));
+        invariant!(is_prepared || is_blind, "an accept skips the prepare phase (R2)");
         if purpose == Purpose::Apply {
+            invariant!(cell.lineage.contains(self.operation), "an attempt lacks its write (R3)");
             self.attempts.push(Attempt::new(ballot));
         }
         let (accepted, refused) = (BTreeSet::new(), BTreeSet::new());
