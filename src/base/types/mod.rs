@@ -7,6 +7,7 @@
 mod backoff;
 mod boxed_future;
 mod bytecount;
+mod compat;
 mod erasure_code;
 mod id;
 mod invariant;
@@ -24,15 +25,14 @@ mod zone;
 pub use backoff::ExponentialBackoff;
 pub use boxed_future::boxed_future;
 pub use bytecount::{ByteCount, ParseByteCountError};
+#[doc(hidden)]
+pub use compat::with_names;
 pub use erasure_code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};
 pub use invariant::{CHECKS_INVARIANTS, invariant};
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
 pub use medium::Medium;
-pub use naming::name_of;
-pub use naming::with_causes;
-#[doc(hidden)]
-pub use naming::with_names;
+pub use naming::{name_of, with_causes};
 pub use network::{Network, ParseNetworkError};
 pub use plural::counted;
 pub use reencoding::ReencodingProgress;

@@ -50,12 +50,6 @@ impl Assignment {
         self.led.contains(&partition)
     }
 
-    /// Returns the partitions that this node leads.
-    #[must_use]
-    pub const fn led_partitions(&self) -> &BTreeSet<Partition> {
-        &self.led
-    }
-
     /// Returns the scan ranges of an index shard that this node leads.
     #[must_use]
     pub fn led_scan_ranges(&self, shard: &Bytes) -> Vec<ScanRange> {

@@ -2,12 +2,11 @@
 //! [`ClusterClock`](super::ClusterClock) owns. The agreement on the time and the offsets in the
 //! status both come from that set.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
 
-use quorate_base::env::{Clock, Monotonic, UnixMillis};
+use quorate_base::env::{Monotonic, UnixMillis};
 use quorate_base::types::{NodeId, SortedMap};
 
 use super::time_agreement::Reading;
@@ -125,14 +124,6 @@ pub struct ClockFault {
     pub lead_ms: i64,
     /// The number of peers with a recent reading.
     pub peers: usize,
-}
-
-/// A clock that uses the peers' median wall time while the local clock is wrong.
-pub struct AgreedClock {
-    /// The local clock.
-    pub own: Arc<dyn Clock>,
-    /// The readings of the peers' clocks.
-    pub peers: Arc<PeerClocks>,
 }
 
 #[cfg(test)]

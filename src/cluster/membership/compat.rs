@@ -1,12 +1,14 @@
 //! The released methods that no node calls any more. The clock methods judge the local clock by
 //! the median of the peers. New code uses [`ClusterClock`](super::ClusterClock) instead.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 
 use quorate_base::env::{Clock, Monotonic, UnixMillis};
 use quorate_base::types::{NodeId, SortSmall};
 
-use super::clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PEERS_MIN, PeerClocks, Sample};
+use super::clocks::{CLOCK_OFFSET_MAX, ClockFault, PEERS_MIN, PeerClocks, Sample};
 use super::cluster_clock::{millis, origin_of};
 use super::identity::Identity;
 use super::incarnations::DataDirectoryState;
@@ -88,6 +90,14 @@ impl PeerClocks {
             _ => Ok(()),
         }
     }
+}
+
+/// A clock that uses the peers' median wall time while the local clock is wrong.
+pub struct AgreedClock {
+    /// The local clock.
+    pub own: Arc<dyn Clock>,
+    /// The readings of the peers' clocks.
+    pub peers: Arc<PeerClocks>,
 }
 
 impl Clock for AgreedClock {

@@ -46,9 +46,10 @@ pub use bootstrap::{
 };
 pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
-pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
+pub use clocks::{CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
 pub use clones::{clone_message, find_original};
 pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault};
+pub use compat::AgreedClock;
 pub use conflicts::{NodeConflict, find_node_conflict};
 pub use disk_sizes::{DiskSize, new_member, usable_space};
 pub use features::Feature;
