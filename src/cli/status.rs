@@ -99,19 +99,18 @@ fn nodes(nodes: &[&NodeStatus], healing: &[HealingMember]) -> String {
     for node in nodes {
         let mut cells = row(node);
         if let Some(member) = healing.iter().find(|member| member.node_id == node.node_id) {
-            if member.out_since_unix_ms.is_some() {
-                // The member is not a gateway, although it has no capacity for now.
-                cells[0] = cells[0].replace(" (gateway)", "");
-            }
-            cells[0].push_str(&state_suffix(member));
+            cells[0] = state(node, Some(member)) + &state_suffix(member);
         }
         table.row(cells);
     }
     table.render()
 }
 
-pub(super) fn row(node: &NodeStatus) -> [String; 13] {
-    let state = match (node.liveness, node.disk, node.rebuilding, node.capacity.0) {
+fn state(node: &NodeStatus, healing: Option<&HealingMember>) -> String {
+    // A member that is out is not a gateway, although it has no capacity for now.
+    let is_out = healing.is_some_and(|member| member.out_since_unix_ms.is_some());
+    let is_gateway = node.capacity.0 == 0 && !is_out;
+    match (node.liveness, node.disk, node.rebuilding, is_gateway) {
         (Liveness::Up, ..) if node.member == MemberState::Waiting => "waiting to join".to_owned(),
         (Liveness::Up, ..) if node.member == MemberState::Removed => "removed".to_owned(),
         (Liveness::Down, ..) => "DOWN".to_owned(),
@@ -123,11 +122,14 @@ pub(super) fn row(node: &NodeStatus) -> [String; 13] {
         (Liveness::Up, _, None, _) if node.member == MemberState::Leaving => {
             "up, leaving".to_owned()
         }
-        (Liveness::Up, _, None, 0) => "up (gateway)".to_owned(),
-        (Liveness::Up, _, None, _) => "up".to_owned(),
-    };
+        (Liveness::Up, _, None, true) => "up (gateway)".to_owned(),
+        (Liveness::Up, _, None, false) => "up".to_owned(),
+    }
+}
+
+pub(super) fn row(node: &NodeStatus) -> [String; 13] {
     [
-        state,
+        state(node, None),
         node.name.clone(),
         node.zone.to_string(),
         node.address.clone(),

@@ -1,4 +1,5 @@
-//! A finding with the typed facts from which later steps adapt it. No step reads a finding's text.
+//! A finding with the typed facts from which later steps adapt it. They may reword its text, but
+//! decide nothing by it.
 
 use std::ops::{Deref, DerefMut};
 

@@ -13,6 +13,9 @@ use super::codes::HealthCode;
 use super::diagnosis::{Diagnosis, Remedy, general};
 use super::{disks, providers, vault};
 
+/// What happened to a rebuilt node. The findings of a server say that its disk was replaced.
+pub(super) const LOST_DIRECTORY: &str = "lost its data directory";
+
 /// Returns the rebuild progress that `peer` publishes, or `None` if it is not being rebuilt.
 pub(crate) fn rebuild_progress(peer: &PeerState) -> Option<RebuildProgress> {
     let (done, total) = peer.facts.get(facts::REBUILDING)?.split_once('/')?;
@@ -140,7 +143,7 @@ fn duplicate_node_finding(peers: &[PeerState]) -> Option<Finding> {
 fn no_vote_finding(node: &NodeStatus) -> Option<Diagnosis> {
     (!node.votes && node.rebuilding.is_none()).then(|| {
         let summary = format!(
-            "node {} lost its data directory and cannot vote in Paxos rounds yet, so strong \
+            "node {} {LOST_DIRECTORY} and cannot vote in Paxos rounds yet, so strong \
              requests need a majority of all replicas without it",
             node.name
         );
@@ -154,7 +157,7 @@ fn rebuilding_finding(node: &NodeStatus) -> Option<Diagnosis> {
     Some(HealthCode::Rebuilding.diagnosis(
         &node.name,
         format!(
-            "node {} lost its data directory and is being rebuilt ({done} of {total} partitions \
+            "node {} {LOST_DIRECTORY} and is being rebuilt ({done} of {total} partitions \
              restored); it does not count toward quorums for the remaining partitions",
             node.name
         ),

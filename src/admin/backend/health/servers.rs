@@ -9,6 +9,7 @@ use quorate_base::types::{SortedSet, counted};
 
 use super::codes::HealthCode;
 use super::diagnosis::{Diagnosis, Remedy};
+use super::node_checks::LOST_DIRECTORY;
 
 /// The faults that all nodes of a machine share.
 const MACHINE_FAULTS: [HealthCode; 5] = [
@@ -141,7 +142,7 @@ pub(crate) fn translate(findings: &mut Vec<Diagnosis>, servers: &[StorageServer]
         ] {
             finding.summary = finding.summary.replace(&phrase, &name);
         }
-        finding.summary = finding.summary.replace("lost its data directory", "was replaced");
+        finding.summary = finding.summary.replace(LOST_DIRECTORY, "was replaced");
         // The advice to salvage a last replica must not give way to a replacement.
         match remedy(code, server, disk).filter(|_| finding.remedy != Remedy::Salvage) {
             Some(next) => (finding.finding.next, finding.remedy) = (next, Remedy::Plain),
