@@ -52,7 +52,9 @@ fn spaces<'a>(peers: impl Iterator<Item = &'a PeerState>) -> SortedMap<NodeId, f
     let mut spaces = SortedMap::new();
     for nodes in file_systems.values() {
         let divisor = GIB * nodes.len() as f64;
-        spaces.extend(nodes.iter().map(|(node, bytes)| (*node, *bytes as f64 / divisor)));
+        for (node, bytes) in nodes {
+            spaces.insert(*node, *bytes as f64 / divisor);
+        }
     }
     spaces
 }

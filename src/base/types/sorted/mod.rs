@@ -5,7 +5,8 @@
 //! sort among all callers.
 //!
 //! An insertion or a removal takes O(n) time. Use these types if the number of nodes, zones, disks
-//! or rules bounds the size, or if the collection is built once with `collect`.
+//! or rules bounds the size, or if the collection is built once with `collect`. Each call of
+//! `extend` sorts the whole collection.
 //!
 //! # Invariants
 //! 1. Keys are unique and in ascending order.
