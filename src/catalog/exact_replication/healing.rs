@@ -12,9 +12,10 @@
 //!   version must match the ETag. Data that the ETag does not confirm never replaces data that may
 //!   return.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use std::sync::Arc;
 
 use crate::body::BodySource;
 use crate::body::checksum::{ChecksumAlgorithm, ChecksumHasher};

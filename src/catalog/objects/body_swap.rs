@@ -5,6 +5,8 @@
 //! A swap never overrides a client's write. It uses Paxos in strong buckets, and a
 //! [revision](quorate_cluster::tables::QuorumCoordinator::revise) elsewhere.
 
+use std::sync::Arc;
+
 use crate::error::CatalogError;
 use crate::model::row_keys::object_row;
 use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
@@ -14,7 +16,6 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Level, ReadDetail, Record, RowKey};
 use quorate_registry::BucketRecord;
-use std::sync::Arc;
 
 use super::transition::VersionTarget;
 

@@ -1,7 +1,8 @@
 //! Queuing of existing objects for a subscription, as a backfill or a resync needs it.
 
-use quorate_macros::boxed;
 use std::sync::Arc;
+
+use quorate_macros::boxed;
 
 use crate::changes::write_context::Requester;
 use crate::error::CatalogError;

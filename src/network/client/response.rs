@@ -1,7 +1,5 @@
 //! Buffered HTTP responses, and the errors for requests that get no response.
 
-use quorate_macros::boxed;
-
 use std::error::Error;
 use std::time::Duration;
 
@@ -9,6 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
+use quorate_macros::boxed;
 
 /// Maximum size in bytes of a buffered response body.
 pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
