@@ -39,7 +39,8 @@ export BUILT_FROM_COMMIT := $(BUILT_FROM_COMMIT)
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 # quorate-features gives a single package the same dependency features as the workspace, so that nothing is rebuilt.
-PACKAGES := $(if $(PACKAGE),--package quorate-features --package $(patsubst quorate-facade,quorate,quorate-$(PACKAGE)),--workspace)
+# The tests of `cli` include those of the root package, which builds the binary.
+PACKAGES := $(if $(PACKAGE),--package quorate-features --package quorate-$(PACKAGE)$(if $(filter cli,$(PACKAGE)), --package quorate),--workspace)
 CLUSTER := scripts/local-cluster.sh
 
 .PHONY: help deps build programs release test test-all check fmt-check lint deny clippy doc doc-check code-size reference fix \
