@@ -1,6 +1,7 @@
 //! Merkle tree over a partition's leaves: root computation and leaf comparison.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use rs_merkle::{Hasher, MerkleTree};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,16 @@ use super::leaf::Leaf;
 /// Encoded size of one leaf (its number and sum), in bytes.
 const LEAF_BYTES: usize = 2 + 16;
 const WORDS: usize = Leaf::COUNT / 64;
+const HEIGHT: usize = Leaf::COUNT.ilog2() as usize;
+
+/// The hash of an empty subtree of each height. Most subtrees of a small partition are empty.
+static EMPTY_SUBTREES: LazyLock<[[u8; 32]; HEIGHT + 1]> = LazyLock::new(|| {
+    let mut hashes = [[0; 32]; HEIGHT + 1];
+    for height in 0..HEIGHT {
+        hashes[height + 1] = Sha256::hash([hashes[height]; 2].as_flattened());
+    }
+    hashes
+});
 
 /// The leaf sums of a tree. Empty leaves are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +50,16 @@ impl Hasher for Sha256 {
         let mut hash = [0; 32];
         hash.copy_from_slice(::ring::digest::digest(&::ring::digest::SHA256, data).as_ref());
         hash
+    }
+
+    fn concat_and_hash(left: &Self::Hash, right: Option<&Self::Hash>) -> Self::Hash {
+        let Some(right) = right else { return *left };
+        if left == right
+            && let Some(pair) = EMPTY_SUBTREES.windows(2).find(|pair| pair[0] == *left)
+        {
+            return pair[1];
+        }
+        Self::hash([*left, *right].as_flattened())
     }
 }
 
@@ -209,9 +230,10 @@ impl FromIterator<Leaf> for LeafSet {
 
 #[cfg(test)]
 mod tests {
-    use super::{LeafSet, LeafSums, Root};
+    use super::{LeafSet, LeafSums, Root, Sha256};
     use crate::merkle::Leaf;
     use proptest::prelude::*;
+    use rs_merkle::{Hasher, MerkleTree};
 
     fn sums() -> impl Strategy<Value = LeafSums> {
         let rows = prop::collection::vec((0_u16..1024, prop_oneof![Just(0), any::<u128>()]), 0..60);
@@ -226,7 +248,31 @@ mod tests {
         sums
     }
 
+    /// SHA-256 without the shortcut for empty subtrees.
+    #[derive(Clone)]
+    struct PlainSha256;
+
+    impl Hasher for PlainSha256 {
+        type Hash = [u8; 32];
+
+        fn hash(data: &[u8]) -> Self::Hash {
+            Sha256::hash(data)
+        }
+    }
+
     proptest! {
+        #[test]
+        fn skipping_empty_subtrees_does_not_change_the_root(
+            amounts in prop::collection::vec(prop_oneof![9 => Just(0_u8), 1 => 1_u8..3], 1..200),
+        ) {
+            let leaves: Vec<[u8; 32]> = amounts.iter().map(|amount| [*amount; 32]).collect();
+
+            prop_assert_eq!(
+                MerkleTree::<Sha256>::from_leaves(&leaves).root(),
+                MerkleTree::<PlainSha256>::from_leaves(&leaves).root()
+            );
+        }
+
         #[test]
         fn roots_are_equal_exactly_when_leaves_are(a in sums(), b in sums()) {
             prop_assert_eq!(a.root() == b.root(), a == b);
