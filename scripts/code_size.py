@@ -29,7 +29,9 @@ def libraries(messages: Iterable[str]) -> dict[str, str]:
 
 def kilobytes_of_code(archive: str) -> int:
     listing = subprocess.run(["size", "-A", archive], capture_output=True, text=True, check=True).stdout
-    return sum(int(line.split()[1]) for line in listing.splitlines() if line.startswith(".text")) // 1000
+    # Each function has a section of its own, which an incremental build repeats in several code generation units.
+    sizes = dict(line.split()[:2] for line in listing.splitlines() if line.startswith(".text."))
+    return sum(map(int, sizes.values())) // 1000
 
 
 def problems(sizes: dict[str, int], limits: dict[str, int]) -> list[str]:

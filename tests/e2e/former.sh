@@ -15,7 +15,7 @@ source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
 # Cargo compares modification times, so files with the commit's date could pass for already compiled.
 git archive "$COMMIT" | tar -x --touch -C "$source"
-# Earlier commits lack the compiler wrapper, which changes only test executables.
+# Earlier commits lack the compiler wrapper, which changes only test executables and incremental builds.
 grep -v '^rustc-workspace-wrapper' config/quick.toml >"$source/config/quick.toml"
 eval "$(scripts/prebuilt-rocksdb.sh)"
 # Compiled dependencies are shared with the checkout. Up to 0e08512, the package `quorate` is the whole server.
@@ -23,5 +23,6 @@ eval "$(scripts/prebuilt-rocksdb.sh)"
 export CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR:-$PWD/target} CARGO_INCREMENTAL=0
 cd "$source"
 ${CARGO:-cargo} --config config/quick.toml --config profile.release.package.quorate.opt-level=1 \
+    --config profile.release.package.quorate.codegen-units=4 \
     --config profile.release.package.quorate-base.codegen-units=3 \
     build --release --locked --workspace --bin quorate --target-dir "$target"
