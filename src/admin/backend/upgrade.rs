@@ -32,7 +32,8 @@ const fn describe(state: (UpgradeStage, bool), revision: u32) -> (&'static str, 
             "upgrade the remaining members",
         ),
         (UpgradeStage::Current, false) => (
-            "The cluster uses the formats of its release, and cannot be rolled back.",
+            "The cluster uses the formats of its release, and cannot be rolled back to a release \
+             with older formats.",
             "before the next upgrade, run 'quorate upgrade hold'",
         ),
         (UpgradeStage::Current, true) => (
