@@ -19,11 +19,13 @@ pub mod codec {
 
 /// Exports of [`quorate_base::types`].
 pub mod types {
+    #[doc(hidden)]
+    pub use quorate_base::types::compat::with_names;
     pub use quorate_base::types::{
         BucketId, ByteCount, ClusterId, Code, DiskId, ExtentId, InvalidKey, KEY_BYTES_MAX, Key,
         Network, NodeId, OperationId, ParseByteCountError, ParseCodeError, ParseIdError,
         ParseNetworkError, ReencodingProgress, StringOrNumber, TextDecodeError, UploadId, Zone,
-        counted, decode_text, scale_decimal, trim_value, with_causes, with_names,
+        counted, decode_text, scale_decimal, trim_value, with_causes,
     };
 
     #[doc(hidden)]
@@ -201,11 +203,12 @@ pub mod client {
 
 /// Exports of [`quorate_cluster::membership`].
 pub mod membership {
+    pub use quorate_cluster::membership::compat::AgreedClock;
     pub use quorate_cluster::membership::{
-        AddressBook, AgreedClock, ApprovalError, BootstrapError, CLOCK_OFFSET_MAX, ChitchatGossip,
-        ClockFault, DataDirectoryState, FormerMember, Gossip, GossipConfig, GossipError,
-        IDENTITY_FILE, Identity, IdentityError, IncarnationRecord, LAYOUT_BYTES_MAX, LayoutHolder,
-        Liveness, LivenessMarkerStore, MEMBERS_MAX, MEMBERSHIP_SERVICE, MemberLookup, Membership,
+        AddressBook, ApprovalError, BootstrapError, CLOCK_OFFSET_MAX, ChitchatGossip, ClockFault,
+        DataDirectoryState, FormerMember, Gossip, GossipConfig, GossipError, IDENTITY_FILE,
+        Identity, IdentityError, IncarnationRecord, LAYOUT_BYTES_MAX, LayoutHolder, Liveness,
+        LivenessMarkerStore, MEMBERS_MAX, MEMBERSHIP_SERVICE, MemberLookup, Membership,
         MembershipEnvironment, MembershipState, NodeConflict, PeerClocks, PeerRecord, PeerState,
         PreviousIdentity, REBUILD_APPROVAL_LIFETIME, StartupState, find_node_conflict,
         initial_facts, is_rebuild_approved, member_of, query_former_member,

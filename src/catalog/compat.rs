@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use quorate_base::env::Worker;
 use quorate_base::ring::ScanRange;
-use quorate_base::types::{Key, UploadId, with_names};
+use quorate_base::types::compat::with_names;
+use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{Level, ServiceLevel};
 use quorate_registry::settings::Usage;
 use quorate_registry::{BucketRecord, KeyName, Registry};

@@ -7,7 +7,7 @@
 mod backoff;
 mod boxed_future;
 mod bytecount;
-mod compat;
+pub mod compat;
 mod erasure_code;
 mod id;
 mod invariant;
@@ -25,8 +25,6 @@ mod zone;
 pub use backoff::ExponentialBackoff;
 pub use boxed_future::boxed_future;
 pub use bytecount::{ByteCount, ParseByteCountError};
-#[doc(hidden)]
-pub use compat::with_names;
 pub use erasure_code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};
 pub use invariant::{CHECKS_INVARIANTS, invariant};
