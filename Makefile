@@ -65,7 +65,6 @@ build: deps ## Build the quorate binary for local use
 programs: deps ## Build the quorate binary, the simulator and the fault injection tool
 	@$(BUILD) build --release --locked --workspace --bins $(FEATURES)
 
-release: export CARGO_PROFILE_RELEASE_LTO ?= fat
 release: deps ## Build the release binary with fat LTO, profile-guided optimisation (TRAINING=none skips it) and RocksDB from source
 	host=$$(rustc --print host-tuple) && trained=$$(scripts/training.sh) && \
 		ROCKSDB_COMPILE=1 $(CARGO) build --release --locked --target "$$host" --target-dir $(RELEASE) --config "$$trained" && \

@@ -16,7 +16,6 @@ GLIBC=2.28
 MEBIBYTES_MAX=96
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 export CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_INCREMENTAL=false CARGO_PROFILE_RELEASE_STRIP=symbols
-export CARGO_PROFILE_RELEASE_LTO=fat
 # Inside the checkout, Zig would report relative header paths, which RocksDB's build script cannot resolve.
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/package-tools
 export PATH=$TOOLS/bin:$PATH
