@@ -10,7 +10,7 @@
 //! - *The other disks fill up, or the node crashes.* The position of a pass is not stored. The
 //!   index shows the remaining extents, and the next pass continues with them.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -19,7 +19,9 @@ use prometheus::IntCounter;
 
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe};
+use quorate_base::env::{
+    Monotonic, NextStep, PerNode, Step, Worker, deadline_in, log, metrics, probe,
+};
 use quorate_base::types::{ExtentId, SortedMap};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicationError;
@@ -30,7 +32,7 @@ use super::extent::{ExtentRecord, LOCAL_SLOT};
 use super::fetch_queue::record_key;
 use super::registrar::ExtentRegistrar;
 
-static MOVED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
+static MOVED_BYTES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_disk_moved_bytes_total",
         "Bytes moved between the disks of this node, from retiring disks or to another medium.",

@@ -3,7 +3,7 @@
 //! to one node is called a lane.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use quorate_base::codec::{Crc32c, encode_format};
 use quorate_base::consensus::majority;
-use quorate_base::env::{Monotonic, deadline_in, metrics, timeout_at};
+use quorate_base::env::{Monotonic, PerNode, deadline_in, metrics, timeout_at};
 use quorate_base::types::{Code, ExtentId, FailureCause, NodeId, SortedMap, invariant};
 use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
 
@@ -37,7 +37,7 @@ const REWRITE_GRACE_FACTOR: u32 = 4;
 /// The interval at which a blocked write checks whether the other lanes have run out of data.
 const LANE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-static LEFT_BEHIND: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static LEFT_BEHIND: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_slow_replica_writes_total",
         "Number of times that the write of an extent continued without a slow replica.",

@@ -34,7 +34,7 @@ use tokio::sync::Semaphore;
 
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{
-    Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
+    Monotonic, NextStep, PerNode, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
 };
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
@@ -60,14 +60,14 @@ use super::registrar::ExtentRegistrar;
 use super::sink::{PlacedExtent, Sink};
 use super::stranded::BlockedOperation;
 
-static MISSING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static MISSING: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_extents_missing",
         "Number of extents that this node should store but that are missing or corrupt.",
     )
 });
 
-static UNREFERENCED: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static UNREFERENCED: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_extents_unreferenced",
         "Number of extents that this node failed to fetch and that no object refers to, such as \
@@ -75,22 +75,21 @@ static UNREFERENCED: std::sync::LazyLock<prometheus::IntGauge> = std::sync::Lazy
     )
 });
 
-static FETCHED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static FETCHED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_extents_fetched_total",
         "Number of extents that this node fetched for repair or rebalancing.",
     )
 });
 
-static FETCHED_BYTES: std::sync::LazyLock<prometheus::IntCounter> =
-    std::sync::LazyLock::new(|| {
-        metrics::counter(
-            "quorate_fetched_bytes_total",
-            "Bytes of extents that this node fetched for repair or rebalancing.",
-        )
-    });
+static FETCHED_BYTES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
+    metrics::counter(
+        "quorate_fetched_bytes_total",
+        "Bytes of extents that this node fetched for repair or rebalancing.",
+    )
+});
 
-static FAILED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static FAILED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_fetches_failed_total",
         "Number of extent fetches that failed, for example because no intact copy was reachable.",

@@ -8,14 +8,14 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use quorate_base::env::{Clock, Monotonic, metrics};
+use quorate_base::env::{Clock, Monotonic, PerNode, metrics};
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::StoreError;
 
@@ -39,7 +39,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of chunks over which a client's rate is averaged, because sockets accept data in bursts.
 const RATE_WINDOW_CHUNKS: u32 = 16;
 
-static LENT_BYTES: LazyLock<prometheus::IntGauge> = LazyLock::new(|| {
+static LENT_BYTES: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_read_ahead_bytes",
         "Bytes of memory currently reserved for reading ahead of download clients.",

@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{
-    Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log, metrics, probe,
+    Backlog, BacklogReport, Monotonic, NextStep, PerNode, Step, Worker, log, metrics, probe,
 };
 use quorate_base::ring::Partition;
 use quorate_base::types::{ExtentId, NodeId};
@@ -49,14 +49,14 @@ use super::extent_row::{ExtentRow, ExtentState};
 use super::fetch_queue::{is_gone, record_key};
 use super::handoff::ExtentHandoff;
 
-static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static REGISTERED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_extents_registered_total",
         "Number of sealed extents that were registered in the replicated extent table.",
     )
 });
 
-static CORRUPT: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static CORRUPT: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_extents_damaged_total",
         "Number of times that this node found a damaged extent and queued its repair.",

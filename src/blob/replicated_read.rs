@@ -7,14 +7,13 @@
 //! 2. A read fails only after every source has failed twice for the same chunk.
 
 use std::ops::Range;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
-use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
+use quorate_base::env::{Clock, Monotonic, PerNode, deadline_in, log, metrics, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortSmall, SortedSet};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::ReplicaPlan;
@@ -34,7 +33,7 @@ const READ_ROUNDS: usize = 2;
 /// Number of chunks over which the pace of a peer is measured. It spans two disk reads.
 const PACE_CHUNKS: u32 = 8;
 
-static HEDGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static HEDGES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_hedged_body_reads_total",
         "Number of hedges for late chunks of replicated bodies. The result label is won (the \

@@ -1,7 +1,7 @@
 //! The lifecycle of a production node, from its configuration to its graceful shutdown, with the
 //! real clock, disks and network.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -17,7 +17,7 @@ use quorate_admin::backend::{AdminBackend, STORED_SECRETS, TrafficHistory};
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
 use quorate_base::env::{
-    OsClock, OsEntropy, Tasks, blocking, build_info, deadline_in, log, metrics, timeout_at,
+    OsClock, OsEntropy, PerNode, Tasks, blocking, build_info, deadline_in, log, metrics, timeout_at,
 };
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
@@ -68,7 +68,7 @@ const CONNECTIONS_MIN: usize = 16;
 /// of client load.
 const ADMIN_CONNECTIONS_DIVISOR: usize = 8;
 
-static STARTED: LazyLock<IntGauge> = LazyLock::new(|| {
+static STARTED: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_started_seconds",
         "Start time of the node, in seconds since the Unix epoch.",

@@ -1,12 +1,11 @@
 //! Gauges for the state of RocksDB: its files, its compaction backlog and its write stalls.
 
-use std::sync::LazyLock;
-
 use prometheus::{IntGauge, IntGaugeVec};
 use rocksdb::{DB, properties};
 
 use super::descriptors::table_files_max;
 use super::meta::Family;
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{gauge, gauges};
 
 /// The property for the size of a column family's blob files, including their garbage.
@@ -16,34 +15,34 @@ const BLOB_FILES: &str = "rocksdb.num-blob-files";
 /// The number of levels in each column family, which is RocksDB's default.
 const LEVELS: usize = 7;
 
-static FILES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static FILES: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_store_files",
         "Number of files with rows in the metadata store. The kind label is table or blob.",
         &["kind"],
     )
 });
-static OPEN_FILES_MAX: LazyLock<IntGauge> = LazyLock::new(|| {
+static OPEN_FILES_MAX: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_store_open_files_max",
         "Number of files that the metadata store may keep open, which is an eighth of the open \
          file limit. Reads are slower if the store has more files.",
     )
 });
-static PENDING_COMPACTION: LazyLock<IntGauge> = LazyLock::new(|| {
+static PENDING_COMPACTION: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_store_table_compaction_pending_bytes",
         "Estimated bytes that RocksDB must rewrite to finish its pending compactions.",
     )
 });
-static STALLED: LazyLock<IntGauge> = LazyLock::new(|| {
+static STALLED: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_store_writes_stalled",
         "1 if RocksDB delays or blocks writes until flushes and compactions catch up, or 0 \
          otherwise.",
     )
 });
-static BLOB_GARBAGE: LazyLock<IntGauge> = LazyLock::new(|| {
+static BLOB_GARBAGE: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_store_blob_garbage_bytes",
         "Bytes of deleted and overwritten bodies that compactions have found in blob files and \

@@ -13,15 +13,15 @@
 //!   is not read again until it has grown by a quarter.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
 
-use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics, probe};
 use quorate_base::reconfiguration::{SplitBuilder, SplitError};
 use quorate_base::ring::{Layout, LayoutVersion, Partition, ScanRange};
 use quorate_base::types::{ByteCount, NodeId};
@@ -57,7 +57,7 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The limit on surveys, which take at most `1 / SURVEY_TIME_DIVISOR` of the time.
 const SURVEY_TIME_DIVISOR: u32 = 10;
 
-static SPLITS: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static SPLITS: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_layout_splits_total",
         "Number of index shards and ranges that this node split because of their size.",

@@ -2,7 +2,7 @@
 //! to a sink in batches.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prometheus::{IntCounterVec, IntGaugeVec};
 use tokio::sync::Notify;
 
-use quorate_base::env::{Clock, Monotonic, NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{Clock, Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_macros::boxed;
 
@@ -28,7 +28,7 @@ const FAILURE_GRACE: Duration = Duration::from_secs(30);
 /// Time for which dropped lines count as a fault.
 const DROP_MEMORY: Duration = Duration::from_secs(15 * 60);
 
-static DELIVERED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static DELIVERED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_audit_lines_total",
         "Number of audit log lines delivered. The destination label is file or webhook.",
@@ -36,7 +36,7 @@ static DELIVERED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static DROPPED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_audit_lines_dropped_total",
         "Number of audit log lines lost. The destination label is file or webhook; reason is \
@@ -45,7 +45,7 @@ static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static FAILURES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static FAILURES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_audit_failures_total",
         "Number of failed attempts to deliver a batch of audit log lines. The destination label \
@@ -54,7 +54,7 @@ static FAILURES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static QUEUED: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static QUEUED: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_audit_queue_bytes",
         "Size of the audit log lines that await delivery, in bytes. The destination label is file \

@@ -1,15 +1,14 @@
 //! Metrics of the IAM and STS frontend.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use http::StatusCode;
 use prometheus::{HistogramVec, IntCounterVec};
 
-use quorate_base::env::log;
 use quorate_base::env::metrics::{counters, latencies};
+use quorate_base::env::{PerNode, log};
 
-static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_iam_requests_total",
         "Number of completed IAM and STS requests, by action name and HTTP status class (such as \
@@ -18,7 +17,7 @@ static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
+static LATENCY: PerNode<HistogramVec> = PerNode::new(|| {
     latencies(
         "quorate_iam_request_seconds",
         "IAM and STS request latency in seconds by action name, measured until the response is \

@@ -4,11 +4,11 @@
 //! claim or the LDAP settings name. The name of a session without a role always derives from the
 //! verified identity, because policies can refer to that name.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use prometheus::IntCounterVec;
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_registry::identities::limits::{
     ROLE_SESSION_SECONDS_DEFAULT, ROLE_SESSION_SECONDS_MAX,
 };
@@ -35,7 +35,7 @@ const TAG_ACTION: &str = "sts:TagSession";
 /// earlier release looks for them.
 const ROLE_CLAIMS: [&str; 4] = ["sub", "aud", "email", "preferred_username"];
 
-static SIGN_INS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static SIGN_INS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_federation_sign_ins_total",
         "Number of sign-ins through an identity provider. The method label is web_identity, ldap \

@@ -1,13 +1,12 @@
 //! Metrics of the rate limiter. They do not name tenants, because the metrics endpoint is public.
 
-use std::sync::LazyLock;
-
 use prometheus::{CounterVec, IntCounterVec, IntGauge};
 
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{counters, gauge, seconds};
 
 /// Rejected requests by the scope and the kind of the limit.
-pub(super) static REJECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static REJECTIONS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_rate_limit_rejections_total",
         "Number of S3 and key-value requests that a rate limit rejected. The label scope is \
@@ -18,7 +17,7 @@ pub(super) static REJECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 });
 
 /// Time for which transfers were paused, by the scope and the kind of the limit.
-pub(super) static WAITED: LazyLock<CounterVec> = LazyLock::new(|| {
+pub(super) static WAITED: PerNode<CounterVec> = PerNode::new(|| {
     seconds(
         "quorate_rate_limit_wait_seconds_total",
         "Total time in seconds for which a rate limit paused transfers. The label scope is account \
@@ -28,7 +27,7 @@ pub(super) static WAITED: LazyLock<CounterVec> = LazyLock::new(|| {
 });
 
 /// Transfers that are being paced.
-pub(super) static PACED_TRANSFERS: LazyLock<IntGauge> = LazyLock::new(|| {
+pub(super) static PACED_TRANSFERS: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_rate_limit_paced_transfers",
         "Number of uploads, downloads and copies that a rate limit is currently pacing.",

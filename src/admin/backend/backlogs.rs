@@ -1,11 +1,10 @@
 //! The backlogs of this node's background work, in the admin API, the metrics and cluster health.
 
-use std::sync::LazyLock;
-
 use prometheus::{IntGauge, IntGaugeVec};
 
 use crate::admin_api::{BacklogInfo, BacklogsReport};
 use crate::backend::LocalNode;
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{gauge, gauges};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 
@@ -14,7 +13,7 @@ use super::health::diagnosis::Diagnosis;
 use super::status::name_of;
 use super::workers::millis;
 
-static SIZE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static SIZE: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_backlog_size",
         "Amount of queued background work on this node, in bytes for compaction and in entries \
@@ -22,21 +21,21 @@ static SIZE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["backlog"],
     )
 });
-static AGE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static AGE: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_backlog_age_seconds",
         "Time for which the oldest work of each backlog has been due, in seconds.",
         &["backlog"],
     )
 });
-static GROWING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static GROWING: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_backlog_growing",
         "1 if the backlog is late and has grown for five minutes, and 0 otherwise.",
         &["backlog"],
     )
 });
-static WRITE_DELAY: LazyLock<IntGauge> = LazyLock::new(|| {
+static WRITE_DELAY: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_backlog_write_delay_milliseconds",
         "Delay that this node adds to each client write so that its background work keeps up, in \

@@ -3,7 +3,7 @@
 //! A disk that is down cannot describe itself, so the other disks of its server gossip its path and
 //! the state that their supervisor reports.
 
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -15,7 +15,7 @@ use crate::admin_api::{
     StorageSummary,
 };
 use quorate_base::env::metrics::gauges;
-use quorate_base::env::{NextStep, Step, Worker, blocking, log};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, blocking, log};
 use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{DiskSize, Liveness, PeerState, facts};
@@ -34,7 +34,7 @@ const FIRST_EXPORT_DELAY: Duration = Duration::from_secs(2);
 const EXPORT_INTERVAL: Duration = Duration::from_secs(30);
 const ACCEPT_ADVICE: &str = "to accept the risk, set node.accept_no_redundancy = true";
 
-static TOLERATED: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static TOLERATED: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_layout_failures_tolerated",
         "Number of failures after which a default bucket still serves requests, counted from a \
@@ -42,14 +42,14 @@ static TOLERATED: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["domain"],
     )
 });
-static USABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static USABLE: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_layout_usable_bytes",
         "Total size of the objects that fit into the cluster, in bytes. The class label is STANDARD.",
         &["class"],
     )
 });
-static NOTICES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static NOTICES: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_notices",
         "Number of notices about disks that provide no redundancy. The code label is NO_REDUNDANCY \

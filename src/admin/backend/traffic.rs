@@ -15,7 +15,7 @@ use prometheus::proto::Metric;
 
 use crate::admin_api::{TrafficReport, TrafficSample};
 use crate::backend::LocalNode;
-use quorate_base::env::metrics::LATENCY_BUCKETS;
+use quorate_base::env::metrics::{LATENCY_BUCKETS, gather};
 use quorate_base::env::{NextStep, Step, UnixMillis, Worker};
 use quorate_cluster::membership::{Liveness, PeerState};
 
@@ -38,10 +38,10 @@ struct TrafficCounts {
 }
 
 impl TrafficCounts {
-    /// Reads the totals since process start from the Prometheus registry.
+    /// Reads the totals of this node from its metrics.
     fn now() -> Self {
         let mut counts = Self::default();
-        for family in prometheus::gather() {
+        for family in gather() {
             family.get_metric().iter().for_each(|metric| counts.add_metric(family.name(), metric));
         }
         counts

@@ -1,14 +1,12 @@
 //! Prometheus metrics of the MinIO admin API.
 
-use std::sync::LazyLock;
-
 use http::StatusCode;
 use prometheus::IntCounterVec;
 
-use quorate_base::env::log;
 use quorate_base::env::metrics::counters;
+use quorate_base::env::{PerNode, log};
 
-static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_iam_minio_requests_total",
         "Number of completed requests to the MinIO admin API, by the path below /minio/admin/v3/ \

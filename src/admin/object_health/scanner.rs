@@ -2,7 +2,7 @@
 //! and forwards the loss records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -10,7 +10,7 @@ use prometheus::{IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{Format, decode_format, encode_format};
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics};
+use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, deadline_in, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_catalog::{Assignment, KnownDamage};
@@ -28,7 +28,7 @@ use super::sloppy::{PAGE_PAUSE, SloppyWrites};
 use super::tally::Tally;
 use super::verification::{Verification, VerificationCursor};
 
-static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static OBJECTS: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_objects_at_risk",
         "Number of object versions without full redundancy in the index shards that this node \
@@ -38,7 +38,7 @@ static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
+static LOST_SHARDS: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_lost_shards",
         "Number of index shards that lost all their replicas and whose loss has not been \
@@ -46,7 +46,7 @@ static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
-static SUSPECT_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
+static SUSPECT_SHARDS: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_possible_loss_shards",
         "Number of index shards that may have lost writes, until that is acknowledged.",

@@ -1,15 +1,14 @@
 //! Prometheus metrics of the key-value API.
 
-use std::sync::LazyLock;
-
 use prometheus::{HistogramVec, IntCounterVec, IntGauge};
 
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{counters, gauge, latencies};
 
 use super::route::Operation;
 
 /// The request count by operation and status class, such as `2xx`.
-pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_kv_requests_total",
         "Key-value API requests, by operation and HTTP status class. The operation is `refused` \
@@ -21,7 +20,7 @@ pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 });
 
 /// The latency until the response headers are ready.
-pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
+pub(super) static LATENCY: PerNode<HistogramVec> = PerNode::new(|| {
     latencies(
         "quorate_kv_request_seconds",
         "Key-value API request latency in seconds, by operation, measured until the response \
@@ -31,12 +30,12 @@ pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
 });
 
 /// The number of waiting readers.
-pub(super) static WAITERS: LazyLock<IntGauge> = LazyLock::new(|| {
+pub(super) static WAITERS: PerNode<IntGauge> = PerNode::new(|| {
     gauge("quorate_kv_waiters", "Key-value API requests that are waiting for a change.")
 });
 
 /// The reads for waiting readers, by cause.
-pub(super) static WAIT_READS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static WAIT_READS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_kv_wait_reads_total",
         "Reads and scans for waiting key-value requests. Requests for the same key share a read. The \
@@ -45,7 +44,7 @@ pub(super) static WAIT_READS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static BATCHED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static BATCHED: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_kv_batched_operations_total",
         "Operations on single keys within batches and prefix deletions, by operation and HTTP status \

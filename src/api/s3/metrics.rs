@@ -1,13 +1,12 @@
 //! Metrics of the S3 frontend.
 
-use std::sync::LazyLock;
-
 use prometheus::{HistogramVec, IntCounter, IntCounterVec};
 
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{counter, counters, latencies};
 
 /// Completed requests by operation and status class (such as `2xx`).
-pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_s3_requests_total",
         "Number of completed S3 requests, by operation name and HTTP status class (such as 2xx). \
@@ -18,7 +17,7 @@ pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 
 /// Time until the response headers are ready. It includes reading the request body but not sending
 /// the response body.
-pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
+pub(super) static LATENCY: PerNode<HistogramVec> = PerNode::new(|| {
     latencies(
         "quorate_s3_request_seconds",
         "S3 request latency in seconds by operation name, measured until the response headers \
@@ -28,7 +27,7 @@ pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
 });
 
 /// Request body bytes received, excluding chunk framing.
-pub(super) static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static BYTES_IN: PerNode<IntCounter> = PerNode::new(|| {
     counter(
         "quorate_s3_bytes_in_total",
         "Bytes received in S3 request bodies, excluding chunk framing.",
@@ -36,12 +35,12 @@ pub(super) static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| {
 });
 
 /// Object bytes sent.
-pub(super) static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static BYTES_OUT: PerNode<IntCounter> = PerNode::new(|| {
     counter("quorate_s3_bytes_out_total", "Bytes of object data sent in S3 responses.")
 });
 
 /// Completed appends by result.
-pub(super) static APPENDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static APPENDS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_s3_appends_total",
         "Number of PutObject requests with a write offset, by result: appended, wrong_offset or \
@@ -51,7 +50,7 @@ pub(super) static APPENDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 });
 
 /// Completed website requests by status class (such as `2xx`).
-pub(super) static WEBSITE_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static WEBSITE_REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     counters(
         "quorate_website_requests_total",
         "Number of completed requests on the website listeners, by HTTP status class (such as 2xx).",
@@ -60,7 +59,7 @@ pub(super) static WEBSITE_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 });
 
 /// Listeners that were disconnected because their queue overflowed.
-pub(super) static SLOW_LISTENERS: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static SLOW_LISTENERS: PerNode<IntCounter> = PerNode::new(|| {
     counter(
         "quorate_watch_slow_listeners_total",
         "Number of event listeners that were disconnected because they read too slowly.",

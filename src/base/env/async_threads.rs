@@ -5,12 +5,12 @@
 //! [`leave_runtime`].
 
 use std::cell::Cell;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntCounter;
 
+use super::node_slot::PerNode;
 use super::{bulk_runtime, log, metrics};
 
 /// The longest wait of an async thread for a lock whose holder may be waiting for a disk.
@@ -20,7 +20,7 @@ pub const LOCK_WAIT_MAX: Duration = Duration::from_millis(5);
 /// exceeds the sum of the limits on threads that wait for the metadata store and for its disk.
 pub const BLOCKING_THREADS_MAX: usize = 2_048;
 
-static VIOLATIONS: LazyLock<IntCounter> = LazyLock::new(|| {
+static VIOLATIONS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_async_disk_calls_total",
         "Number of disk operations that ran on a request thread. A value above 0 indicates a bug.",
@@ -33,7 +33,7 @@ thread_local! {
 
 /// Subjects the calling thread to the rule. A multi-threaded runtime calls this on each new thread.
 pub fn mark_async_thread() {
-    LazyLock::force(&VIOLATIONS);
+    PerNode::force(&VIOLATIONS);
     IS_ASYNC.set(true);
 }
 

@@ -3,18 +3,19 @@
 //! The binary passes its commit in at startup. If a library contained the commit, each new commit
 //! would recompile that library and all crates that depend on it.
 
-use std::sync::{LazyLock, OnceLock};
+use std::sync::OnceLock;
 
 use prometheus::IntGaugeVec;
 
 use super::metrics;
+use super::node_slot::PerNode;
 
 /// The version of this release. Nodes compare feature revisions, and never versions.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-static BUILD_INFO: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static BUILD_INFO: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_build_info",
         "Always 1. The labels are the version of the binary and the commit from which it was built.",

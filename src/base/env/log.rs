@@ -4,11 +4,10 @@
 //! use the module path, which starts with the name of an internal crate. These macros take the same
 //! arguments, and translate the path at compile time.
 
-use std::sync::LazyLock;
-
 use prometheus::IntCounter;
 
 use super::metrics;
+use super::node_slot::PerNode;
 
 #[doc(hidden)]
 pub use tracing;
@@ -19,7 +18,7 @@ pub use crate::{
     log_trace as trace, log_warn as warn,
 };
 
-static DROPPED_LINES: LazyLock<IntCounter> = LazyLock::new(|| {
+static DROPPED_LINES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_log_lines_dropped_total",
         "Number of log lines that were dropped because stderr was blocked or failed.",

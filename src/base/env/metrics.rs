@@ -1,15 +1,21 @@
 //! Helpers for declaring Prometheus metrics. Each module declares its metrics next to the code that
 //! updates them.
 //!
-//! Metrics do not affect a node's behaviour, so the registry is global instead of injected. Nodes
-//! that run in one process, as in the simulation, share their metrics.
+//! Metrics do not affect a node's behaviour, so they are statics instead of injected values. Each is
+//! a [`PerNode`], so the nodes of a server have separate series and separate pages.
 
-use crate::env::log;
+use crate::env::{NodeSlot, PerNode, log};
 use prometheus::core::Collector;
 use prometheus::{
     CounterVec, Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec, Opts, Registry, TextEncoder,
 };
+
+/// The registry of each node. Programs that embed a node read Prometheus's default registry.
+static REGISTRY: PerNode<Registry> = PerNode::new(|| match NodeSlot::current() {
+    NodeSlot::PROCESS => prometheus::default_registry().clone(),
+    _ => Registry::new(),
+});
 
 /// Upper bounds of the latency histogram buckets, in seconds (0.25 ms to 30 s).
 pub const LATENCY_BUCKETS: [f64; 16] = [
@@ -33,10 +39,10 @@ fn register_in<C: Collector + Clone + 'static>(
 }
 
 fn register<C: Collector + Clone + 'static>(result: prometheus::Result<C>) -> C {
-    register_in(prometheus::default_registry(), result)
+    register_in(&REGISTRY, result)
 }
 
-/// Registers a counter. Call it once per name, from a `LazyLock`.
+/// Registers a counter. Call it once per name, from a [`PerNode`].
 #[must_use]
 pub fn counter(name: &str, help: &str) -> IntCounter {
     register(IntCounter::new(name, help))
@@ -73,10 +79,16 @@ pub fn latencies(name: &str, help: &str, labels: &[&str]) -> HistogramVec {
     register(HistogramVec::new(options, labels))
 }
 
-/// Renders all registered metrics in the Prometheus text format.
+/// Returns the current values of this node's metrics.
+#[must_use]
+pub fn gather() -> Vec<prometheus::proto::MetricFamily> {
+    REGISTRY.gather()
+}
+
+/// Renders this node's metrics in the Prometheus text format.
 #[must_use]
 pub fn exposition() -> String {
-    render(prometheus::default_registry())
+    render(&REGISTRY)
 }
 
 fn render(registry: &Registry) -> String {
@@ -90,12 +102,12 @@ fn render(registry: &Registry) -> String {
 /// The metrics whose labels name tenants. They have a registry of their own, because `/metrics` needs
 /// no token.
 pub mod tenant {
-    use std::sync::LazyLock;
-
     use parking_lot::RwLock;
     use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
 
-    static REGISTRY: LazyLock<Registry> = LazyLock::new(Registry::new);
+    use crate::env::PerNode;
+
+    static REGISTRY: PerNode<Registry> = PerNode::new(Registry::new);
     static REPLACING: RwLock<()> = RwLock::new(());
 
     /// Registers a counter with labels.

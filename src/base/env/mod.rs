@@ -7,6 +7,7 @@
 //! 3. Deadlines and durations use [`Monotonic`]. [`UnixMillis`] is used for HLC timestamps and for
 //!    display.
 
+mod activity;
 mod async_threads;
 mod blocking_pool;
 pub mod build_info;
@@ -21,13 +22,16 @@ mod future_set;
 pub mod log;
 pub mod metrics;
 pub mod mutation;
+mod node_slot;
 mod pacer;
 pub mod probe;
 mod real;
+mod task_scope;
 mod tasks;
 pub mod timeline;
 mod workers;
 
+pub use activity::Activity;
 pub use async_threads::{
     BLOCKING_THREADS_MAX, IoMutex, LOCK_WAIT_MAX, is_async_thread, leave_runtime,
     mark_async_thread, note_disk_call,
@@ -39,7 +43,9 @@ pub use cpu::{UnsupportedCpu, check_cpu};
 pub use deferred_wake::wake_deferred;
 pub use entropy::Entropy;
 pub use future_set::FutureSet;
+pub use node_slot::{NodeSlot, PerNode};
 pub use pacer::{Backlog, BacklogReport, BacklogStatus, Pacer};
 pub use real::{OsClock, OsEntropy, TokioTasks};
+pub use task_scope::TaskScope;
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
 pub use workers::{LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers};

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::pin::pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -11,11 +11,13 @@ use parking_lot::Mutex;
 use prometheus::{CounterVec, IntCounterVec};
 use tokio::sync::Notify;
 
+use super::activity::Activity;
 use super::clock::{Clock, Monotonic};
 use super::metrics;
+use super::node_slot::PerNode;
 use super::tasks::{TaskHandle, Tasks};
 
-static STEPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static STEPS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_worker_steps_total",
         "Number of steps completed by each background worker.",
@@ -23,7 +25,7 @@ static STEPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static ERRORS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static ERRORS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_worker_errors_total",
         "Number of failed steps of each background worker.",
@@ -31,7 +33,7 @@ static ERRORS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static SECONDS: LazyLock<CounterVec> = LazyLock::new(|| {
+static SECONDS: PerNode<CounterVec> = PerNode::new(|| {
     metrics::seconds(
         "quorate_worker_seconds_total",
         "Total time that each background worker spent running steps, in seconds.",
@@ -45,7 +47,15 @@ pub struct NextStep {
     pause: Option<Duration>,
     notify: Option<Arc<Notify>>,
     debounce: Duration,
+    rest: Option<Rest>,
     error: Option<String>,
+}
+
+/// The permission to skip steps while the node is idle.
+#[derive(Clone, Copy, Debug)]
+struct Rest {
+    /// The time after which a step runs even on an idle node.
+    due: Option<Duration>,
 }
 
 impl NextStep {
@@ -79,18 +89,47 @@ impl NextStep {
         Self { debounce, ..self }
     }
 
+    /// Postpones the step beyond its pause until the node has been [active](Activity) since the
+    /// previous step began. Use it only if that step left nothing to do, and if time alone cannot
+    /// create work. A failed step is repeated regardless.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unless_idle(self) -> Self {
+        Self { rest: Some(Rest { due: None }), ..self }
+    }
+
+    /// Works like [`Self::unless_idle`], but for work that becomes due after `due`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unless_idle_for(self, due: Duration) -> Self {
+        Self { rest: Some(Rest { due: Some(due) }), ..self }
+    }
+
     /// Records the error in `result`, if any. The step is responsible for logging it.
     #[must_use]
     pub fn with_error_of<T, E: Display>(self, result: &Result<T, E>) -> Self {
         Self { error: result.as_ref().err().map(ToString::to_string), ..self }
     }
 
-    async fn wait(&self, clock: &dyn Clock) {
+    /// Waits until the step is due. `activity` is the node's activity and its count at the start of
+    /// the previous step.
+    async fn wait(
+        &self,
+        clock: &dyn Clock,
+        activity: Option<(&Activity, u64)>,
+        state: &Mutex<WorkerState>,
+    ) {
+        let now = clock.monotonic();
+        let until = self.pause.map(|pause| now + pause);
+        state.lock().doing = WorkerPhase::Waiting { until, is_callable: self.notify.is_some() };
         let pause = async {
-            match self.pause {
-                Some(pause) if pause.is_zero() => {}
-                Some(pause) => clock.sleep(pause).await,
-                None => pending().await,
+            if self.pause != Some(Duration::ZERO) {
+                sleep_until(clock, until).await;
+            }
+            if let (Some(rest), Some((activity, seen)), None) = (self.rest, activity, &self.error) {
+                let until = rest.due.map(|due| now + due);
+                state.lock().doing = WorkerPhase::Waiting { until, is_callable: true };
+                select(pin!(activity.exceeds(seen)), pin!(sleep_until(clock, until))).await;
             }
         };
         match &self.notify {
@@ -102,6 +141,13 @@ impl NextStep {
         if !self.debounce.is_zero() {
             clock.sleep(self.debounce).await;
         }
+    }
+}
+
+async fn sleep_until(clock: &dyn Clock, time: Option<Monotonic>) {
+    match time {
+        Some(time) => clock.sleep_until(time).await,
+        None => pending().await,
     }
 }
 
@@ -214,6 +260,7 @@ pub struct WorkerState {
 pub struct Workers {
     clock: Arc<dyn Clock>,
     tasks: Arc<dyn Tasks>,
+    activity: Option<Arc<Activity>>,
     running: Mutex<Vec<(Arc<Mutex<WorkerState>>, TaskHandle)>>,
 }
 
@@ -221,7 +268,14 @@ impl Workers {
     /// Creates an empty set of workers.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, tasks: Arc<dyn Tasks>) -> Self {
-        Self { clock, tasks, running: Mutex::default() }
+        Self { clock, tasks, activity: None, running: Mutex::default() }
+    }
+
+    /// Lets the workers rest while there is no `activity`. Otherwise they keep their schedules.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resting_without(self, activity: Arc<Activity>) -> Self {
+        Self { activity: Some(activity), ..self }
     }
 
     /// Starts the given workers.
@@ -238,7 +292,8 @@ impl Workers {
                 counts: worker.count.unit,
                 total: (worker.count.read)(),
             }));
-            let run = run(worker, Arc::clone(&self.clock), Arc::clone(&state));
+            let run =
+                run(worker, Arc::clone(&self.clock), self.activity.clone(), Arc::clone(&state));
             let task = self.tasks.spawn(name, run.boxed());
             self.running.lock().push((state, task));
         }
@@ -252,12 +307,16 @@ impl Workers {
 }
 
 /// Runs a worker's steps until one returns `None`.
-async fn run(mut worker: Worker, clock: Arc<dyn Clock>, state: Arc<Mutex<WorkerState>>) {
-    let mut next = worker.first;
+async fn run(
+    mut worker: Worker,
+    clock: Arc<dyn Clock>,
+    activity: Option<Arc<Activity>>,
+    state: Arc<Mutex<WorkerState>>,
+) {
+    let (mut next, mut seen) = (worker.first, None);
     loop {
-        let until = next.pause.map(|pause| clock.monotonic() + pause);
-        state.lock().doing = WorkerPhase::Waiting { until, is_callable: next.notify.is_some() };
-        next.wait(&*clock).await;
+        next.wait(&*clock, activity.as_deref().zip(seen), &state).await;
+        seen = activity.as_deref().map(Activity::count);
         let started = clock.monotonic();
         state.lock().doing = WorkerPhase::Working(started);
         let Some(after) = worker.steps.step().await else { break };
@@ -293,7 +352,7 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::{NextStep, Worker, WorkerPhase, Workers};
-    use crate::env::{Clock, OsClock, TokioTasks};
+    use crate::env::{Activity, Clock, OsClock, TokioTasks};
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -378,6 +437,29 @@ mod tests {
         clock.sleep(SECOND * 3 / 2).await;
         assert_eq!(workers.states()[0].steps, 3);
         clock.sleep(61 * SECOND).await;
+        assert_eq!(workers.states()[0].steps, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_worker_runs_only_after_activity_or_at_its_due_time() {
+        let ((workers, clock), component) = (workers(), component());
+        let activity = Arc::new(Activity::default());
+        let workers = workers.resting_without(Arc::clone(&activity));
+        workers.start([worker(&component, NextStep::now(), |component| {
+            let next = NextStep::after(SECOND).unless_idle_for(100 * SECOND);
+            async move { step_once(component).await.map(|_| next) }.boxed()
+        })]);
+
+        clock.sleep(50 * SECOND).await;
+        assert_eq!(workers.states()[0].steps, 1);
+        activity.note();
+        clock.sleep(SECOND / 4).await;
+        activity.note();
+        clock.sleep(SECOND / 4).await;
+        assert_eq!(workers.states()[0].steps, 2, "activity does not shorten the pause");
+        clock.sleep(50 * SECOND).await;
+        assert_eq!(workers.states()[0].steps, 3);
+        clock.sleep(60 * SECOND).await;
         assert_eq!(workers.states()[0].steps, 4);
     }
 

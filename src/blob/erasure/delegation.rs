@@ -15,7 +15,6 @@
 //!   another peer, and finally decodes locally. Only the local attempt can declare an extent lost.
 //! - *The peer runs an earlier release.* It is not asked.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::context::BlobContext;
@@ -24,7 +23,7 @@ use crate::replica_stream::receive_chunk;
 use crate::sink::PlacedExtent;
 use crate::wire::{BLOB_SERVICE, BlobRequest, DecodeRequest, PieceHeader, STALL_MAX};
 use quorate_base::codec::encode_message;
-use quorate_base::env::{deadline_in, metrics, timeout_at};
+use quorate_base::env::{PerNode, deadline_in, metrics, timeout_at};
 use quorate_base::types::{ByteCount, NodeId, SortedSet};
 use quorate_network::net::{BulkStream, HandlerError};
 
@@ -37,7 +36,7 @@ use super::windows::rebuild_windows;
 /// the first chunk within [`STALL_MAX`].
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(2);
 
-static DECODED_BYTES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static DECODED_BYTES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_fragments_decoded_for_peers_bytes_total",
         "Bytes of fragments that this node decoded and sent to rebuilding peers.",

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -19,7 +19,7 @@ use crate::peer_query::query_fragment;
 use crate::sink::PlacedExtent;
 use crate::wire::{DecodeRequest, FragmentClaim};
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::{log, metrics, probe};
+use quorate_base::env::{PerNode, log, metrics, probe};
 use quorate_base::types::{ExtentId, NodeId, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{Feature, Liveness};
 use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
@@ -41,7 +41,7 @@ const UNCONFIRMED_MAX: usize = 100_000;
 /// Number of peers that are asked to decode a fragment before this node decodes it.
 const DELEGATIONS_MAX: usize = 2;
 
-static REBUILT: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+static REBUILT: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_fragments_rebuilt_total",
         "Number of fragments that this node restored. The method label is copied (another node had \

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,13 +11,13 @@ use futures_util::future::Shared;
 use tokio::sync::oneshot;
 
 use crate::error::BlobError;
-use quorate_base::env::{Monotonic, TaskHandle, metrics};
+use quorate_base::env::{Monotonic, PerNode, TaskHandle, metrics};
 use quorate_base::types::{ExtentId, invariant};
 
 /// The time without use after which a block is dropped.
 const RETENTION: Duration = Duration::from_secs(30);
 
-static CACHED_BYTES: LazyLock<prometheus::IntGauge> = LazyLock::new(|| {
+static CACHED_BYTES: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge("quorate_read_cache_bytes", "Bytes of popular objects in the read cache.")
 });
 

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use crate::error::BlobError;
 use crate::extent::{EXTENT_BYTES_MAX, chunk_at, chunk_count};
 use crate::sink::{PlacedExtent, ReadProgress};
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 
 use super::blocks::BlockChunks;
 use super::{Chunks, DirectRead, ReadCache, chunk_offset};
@@ -19,7 +19,7 @@ use super::{Chunks, DirectRead, ReadCache, chunk_offset};
 /// The distance in bytes up to which blocks are requested ahead of a client.
 const PREFETCH_BYTES: u64 = 4 << 20;
 
-static SHARED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static SHARED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_reads_shared_total",
         "Number of downloads served through the read cache, which shares the reads of a popular \
@@ -27,7 +27,7 @@ static SHARED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     )
 });
 
-static SHARED_BYTES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static SHARED_BYTES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter("quorate_reads_shared_bytes_total", "Bytes served through the read cache.")
 });
 

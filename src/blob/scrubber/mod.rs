@@ -26,7 +26,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::types::{DiskId, ExtentId};
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{
@@ -40,18 +40,18 @@ use super::fetch_queue::FetchEntry;
 use super::registrar::ExtentRegistrar;
 use pass::Pass;
 
-static SCRUBBED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static SCRUBBED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter("quorate_scrubbed_bytes_total", "Bytes of extents that the scrubber verified.")
 });
 
-static CORRUPT: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static CORRUPT: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_scrub_damaged_total",
         "Number of corrupt extents that the scrubber found.",
     )
 });
 
-static ROUNDS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static ROUNDS: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_scrub_rounds_total",
         "Number of completed scrub rounds. A round verifies every extent on the node once.",

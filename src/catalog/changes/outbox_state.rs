@@ -2,8 +2,8 @@
 //! lost, because the outbox index schedules the same work again.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use quorate_base::env::{UnixMillis, metrics};
+use quorate_base::env::{PerNode, UnixMillis, metrics};
 use quorate_base::types::{BucketId, SortedMap};
 use quorate_cluster::tables::{Change, RowKey};
 use quorate_registry::settings::{Purpose, SubscriptionId};
@@ -22,7 +22,7 @@ use super::outbox_index::{LaneId, entries_of, outbox_in, replace_entries};
 /// The maximum number of rows that wait in memory for one lane.
 const QUEUED_ROWS_MAX: usize = 4096;
 
-pub(crate) static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(crate) static DROPPED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_outbox_dropped_total",
         "Events that were discarded because the target had reached its limit of pending events.",

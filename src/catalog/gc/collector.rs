@@ -32,7 +32,9 @@ use futures_util::FutureExt;
 
 use crate::error::CatalogError;
 use quorate_base::codec::decode_format;
-use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{
+    Backlog, BacklogReport, Monotonic, NextStep, PerNode, Step, Worker, log, metrics,
+};
 use quorate_base::ring::{Partition, Reassignment};
 use quorate_base::types::ExtentId;
 use quorate_blob::{ExtentRef, ObjectName};
@@ -47,7 +49,7 @@ use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind};
 use super::queued_manifests::{QueuedManifest, QueuedManifests};
 use super::sweep::FREED;
 
-static PENDING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static PENDING: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_unrefs",
         "Entries in this node's garbage collection queue (extents, uploads and versions).",

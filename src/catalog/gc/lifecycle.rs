@@ -29,7 +29,7 @@
 //! - *The bucket is recreated, or its rules change.* The rules are read again for each page.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -44,7 +44,7 @@ use crate::rows::Succession;
 use crate::service::Catalog;
 use crate::uploads::{ListUploads, is_import_upload};
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
-use quorate_base::env::{Backlog, UnixMillis, log, metrics, probe};
+use quorate_base::env::{Backlog, PerNode, UnixMillis, log, metrics, probe};
 use quorate_base::ring::{Partition, ScanRange};
 use quorate_base::types::{BucketId, Key};
 use quorate_cluster::membership::ConfirmedTime;
@@ -57,7 +57,7 @@ use quorate_registry::settings::{ChangeSource, Purpose, SiteAccess};
 
 use super::handle::GarbageCollector;
 
-pub(super) static LIFECYCLE_ACTIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+pub(super) static LIFECYCLE_ACTIONS: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_lifecycle_actions_total",
         "Actions taken by lifecycle rules. The label 'what' is object, version or marker for an \

@@ -43,7 +43,7 @@ use crate::versions::minus_clock_skew;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{BucketId, ExtentId};
 use quorate_blob::{ExtentRef, ExtentRow, ObjectName, extent_of};
@@ -57,7 +57,7 @@ use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers};
 use super::screening::Screening;
 use super::sweep::{CONCURRENT_REQUESTS, run_limited};
 
-static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static ORPHANS: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_orphan_extents_total",
         "Orphaned extents found: extents that were still unreferenced when the purge watermark \

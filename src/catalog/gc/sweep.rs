@@ -3,7 +3,6 @@
 //! [`collector`](super::collector) lists the failure cases.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
@@ -15,7 +14,7 @@ use crate::service::ReplicationParams;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{log, metrics, probe};
+use quorate_base::env::{PerNode, log, metrics, probe};
 use quorate_base::types::ExtentId;
 use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
 use quorate_cluster::tables::{Level, ReadDetail, ReplicationError, RowBatch, RowKey};
@@ -26,11 +25,11 @@ use super::handle::GarbageCollector;
 use super::queue::{ExtentRole, GcEntry, GcEntryKind, Referrers, upload_id};
 use super::screening::Screening;
 
-pub(super) static FREED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+pub(super) static FREED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter("quorate_extents_freed_total", "Unreferenced extents that this node freed.")
 });
 
-static FREED_BYTES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static FREED_BYTES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_freed_bytes_total",
         "Bytes of the extents that this node freed, counting each extent once regardless of its \

@@ -1,20 +1,18 @@
 //! The cursors with which jobs page through this node's rows and through the job index.
 
-use std::sync::LazyLock;
-
 use bytes::Bytes;
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::service::Catalog;
-use quorate_base::env::{Monotonic, metrics};
+use quorate_base::env::{Monotonic, PerNode, metrics};
 use quorate_cluster::tables::{LocalRow, ReadDetail, ReplicationError, RowKey, TableId};
 use quorate_store::{Family, KeyRange, Visit, next_prefix};
 
 use super::pace::Pace;
 
-pub(super) static ROWS_READ: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static ROWS_READ: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_job_rows_read_total",
         "Local rows that background jobs read. The label 'source' is index for entries of the job \

@@ -2,7 +2,6 @@
 //! it. It also counts new ranges, so that every replica has their totals before they are needed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +14,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, decode_message, encode_message};
-use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ScanRange};
 use quorate_base::types::{BucketId, ByteCount, SortSmall};
 use quorate_blob::ExtentRow;
@@ -28,11 +27,11 @@ use super::entries::{BODIES, CHECKED_EXTENTS, OPEN_UPLOADS, row_of_entry};
 use super::index::JobIndex;
 use super::pace::Pace;
 
-static COMPLETE: LazyLock<IntGauge> = LazyLock::new(|| {
+static COMPLETE: PerNode<IntGauge> = PerNode::new(|| {
     let help = "Whether the job index covers all rows of this node (1) or is being built (0).";
     metrics::gauge("quorate_job_index_complete", help)
 });
-static INDEXED: LazyLock<IntCounter> = LazyLock::new(|| {
+static INDEXED: PerNode<IntCounter> = PerNode::new(|| {
     let help = "Rows that were visited to build or verify the job index.";
     metrics::counter("quorate_job_index_rows_total", help)
 });

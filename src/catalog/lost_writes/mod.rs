@@ -13,7 +13,7 @@
 
 pub(crate) mod reporter;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::{Dot, Stamp};
 use quorate_base::codec::{Format, decode_format, encode_format};
-use quorate_base::env::{UnixMillis, log, metrics};
+use quorate_base::env::{PerNode, UnixMillis, log, metrics};
 use quorate_base::ring::Partition;
 use quorate_base::types::SortSmall;
 use quorate_cluster::tables::{Change, NodeContext, Record, ReplicationError, RowKey, TableId};
@@ -45,7 +45,7 @@ pub(super) const BATCH_ROWS: usize = 256;
 const LIST_PREFIX: u8 = b'l';
 pub(super) const UNREPORTED_PREFIX: u8 = b'u';
 
-pub(super) static LOST_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static LOST_WRITES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_lww_conflicts_total",
         "Writes that lost to a concurrent write. Each is counted once, by the first replica of \
@@ -161,7 +161,7 @@ impl LostWrites {
         context: Arc<NodeContext>,
         registry: Arc<RegistryCache>,
     ) -> Arc<Self> {
-        LazyLock::force(&LOST_WRITES);
+        PerNode::force(&LOST_WRITES);
         Arc::new(Self { rows, context, registry })
     }
 

@@ -6,18 +6,16 @@
 //! 2. Inline bodies and SSE-C objects are never compressed, because another cluster must be able to
 //!    supply their exact stored bytes.
 
-use std::sync::LazyLock;
-
 use prometheus::IntCounterVec;
 
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::service::Catalog;
 use quorate_base::compression::Compression;
-use quorate_base::env::{metrics, probe};
+use quorate_base::env::{PerNode, metrics, probe};
 use quorate_cluster::membership::Feature;
 use quorate_registry::{BucketRecord, CompressionMode};
 
-static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static BYTES: PerNode<IntCounterVec> = PerNode::new(|| {
     let help = "Bytes of the bodies that this node has tried to compress. The stage label is input \
                 or output.";
     metrics::counters("quorate_compression_bytes_total", help, &["stage"])

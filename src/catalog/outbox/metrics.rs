@@ -1,12 +1,10 @@
 //! The metrics of the dispatcher.
 
-use std::sync::LazyLock;
-
 use prometheus::{HistogramVec, IntCounterVec, IntGaugeVec};
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 
-pub(super) static DELIVERIES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static DELIVERIES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_outbox_deliveries_total",
         "Attempts to deliver a change to a target. The purpose label is notification, replication \
@@ -15,7 +13,7 @@ pub(super) static DELIVERIES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-pub(super) static DELIVERY_LAG: LazyLock<HistogramVec> = LazyLock::new(|| {
+pub(super) static DELIVERY_LAG: PerNode<HistogramVec> = PerNode::new(|| {
     metrics::latencies(
         "quorate_outbox_delivery_lag_seconds",
         "Time from a change until the target acknowledged it, in seconds.",
@@ -23,7 +21,7 @@ pub(super) static DELIVERY_LAG: LazyLock<HistogramVec> = LazyLock::new(|| {
     )
 });
 
-pub(super) static PENDING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+pub(super) static PENDING: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_outbox_pending",
         "Pending changes that this node must deliver to a target. The sum over all nodes is the \
@@ -32,7 +30,7 @@ pub(super) static PENDING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-pub(super) static LAG: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+pub(super) static LAG: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_outbox_lag_seconds",
         "Age of the oldest pending change that this node must deliver to a target, in seconds.",

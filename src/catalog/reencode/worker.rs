@@ -2,7 +2,7 @@
 //! time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -13,7 +13,7 @@ use crate::error::CatalogError;
 use crate::jobs::{Assignment, Follower, FormWatch, Pace, RowForm, ShardWork, WatchChanges};
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ScanRange};
 use quorate_base::types::{NodeId, SortSmall, SortedMap};
 use quorate_cluster::membership::{Feature, facts};
@@ -27,30 +27,30 @@ use super::scan::{BodyRecord, Cursor, ScannedBody, Shard};
 use super::schedule::{Pass, PassKind, Schedule};
 use super::suspects::is_suspect;
 
-static OBJECTS: LazyLock<IntCounter> = LazyLock::new(|| {
+static OBJECTS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter("quorate_reencoded_objects_total", "Objects and parts that were re-encoded.")
 });
 
-static BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
+static BYTES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter("quorate_reencoded_bytes_total", "Bytes that were re-encoded.")
 });
 
-static FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
+static FAILURES: PerNode<IntCounter> = PerNode::new(|| {
     let help = "Attempts to check or re-encode an object that failed and will be retried.";
     metrics::counter("quorate_reencoding_failures_total", help)
 });
 
-static PENDING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static PENDING: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Objects and parts that this node has yet to re-encode. The label 'reason' is outdated, \
          zone_unsafe or too_wide.";
     metrics::gauges("quorate_reencoding_pending_objects", help, &["reason"])
 });
 
-static PENDING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
+static PENDING_BYTES: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge("quorate_reencoding_pending_bytes", "Bytes that this node has yet to re-encode.")
 });
 
-static ZONE_UNSAFE: LazyLock<IntGauge> = LazyLock::new(|| {
+static ZONE_UNSAFE: PerNode<IntGauge> = PerNode::new(|| {
     let help =
         "Objects checked by this node whose erasure code does not survive the loss of a zone.";
     metrics::gauge("quorate_zone_unsafe_objects", help)
@@ -145,8 +145,8 @@ impl Catalog {
             review_at: self.coordinator.context().clock.monotonic(),
             published: SortedMap::new(),
         };
-        LazyLock::force(&OBJECTS);
-        LazyLock::force(&FAILURES);
+        PerNode::force(&OBJECTS);
+        PerNode::force(&FAILURES);
         let step: Step<Reencoder> = |reencoder| reencoder.step().map(Some).boxed();
         Worker::new("reencoding", NextStep::after(REVIEW_INTERVAL), state, step)
             .counting("bytes", || BYTES.get())

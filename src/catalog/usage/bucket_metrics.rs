@@ -7,11 +7,12 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use parking_lot::RwLock;
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::tenant::{counters, gauges, replace};
 use quorate_base::types::SortSmall;
 use quorate_registry::settings::{Quota, StorageAmount};
@@ -24,39 +25,39 @@ const OTHER: &str = "(other)";
 
 const STATUSES: [&str; 5] = ["2xx", "3xx", "4xx", "5xx", "throttled"];
 
-static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     let help = "Number of completed S3 and key-value requests, by bucket and HTTP status class (such \
                 as 2xx). The class is throttled if a rate limit rejected the request.";
     counters("quorate_bucket_requests_total", help, &["bucket", "status"])
 });
 
-static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static BYTES: PerNode<IntCounterVec> = PerNode::new(|| {
     let help = "Bytes of object data and of key-value bodies, by bucket. The direction label is in \
                 or out.";
     counters("quorate_bucket_traffic_bytes_total", help, &["bucket", "direction"])
 });
 
-static SIZE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static SIZE: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Logical size of a bucket in bytes. The kind label is used (with versions and open \
                 uploads), saved (the part that compression saves) or quota. \
                 Only one node reports it.";
     gauges("quorate_bucket_bytes", help, &["bucket", "kind"])
 });
 
-static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static OBJECTS: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Number of object versions and keys in a bucket. The kind label is used or quota. \
                 Only one node reports it.";
     gauges("quorate_bucket_objects", help, &["bucket", "kind"])
 });
 
-static QUOTA_USED: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static QUOTA_USED: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Used share of a quota in percent, for bytes or objects, whichever is higher. The \
                 scope label is bucket or account, and name is its name. Only one node reports it.";
     gauges("quorate_bucket_quota_used_percent", help, &["scope", "name"])
 });
 
-static TRAFFIC: LazyLock<RwLock<BTreeMap<String, Arc<BucketTraffic>>>> =
-    LazyLock::new(RwLock::default);
+static TRAFFIC: PerNode<RwLock<BTreeMap<String, Arc<BucketTraffic>>>> =
+    PerNode::new(RwLock::default);
 
 /// A bucket and its usage.
 pub struct CountedBucket {

@@ -17,13 +17,13 @@
 //!   An unavailable count does not cause a write to be rejected.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::env::{Monotonic, log, metrics, probe};
+use quorate_base::env::{Monotonic, PerNode, log, metrics, probe};
 use quorate_base::types::{NodeId, SortedMap, boxed_future};
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
@@ -38,7 +38,7 @@ use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
 use crate::usage::{CountResult, CountedKeys, ShardUsage};
 
-static REJECTED_WRITES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static REJECTED_WRITES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_quota_refusals_total",
         "Writes rejected because they would exceed a quota.",

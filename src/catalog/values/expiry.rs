@@ -9,7 +9,6 @@
 //! - *A deletion fails.* The entry remains, and the next full pass retries it.
 //! - *A row moves to other nodes, or its bucket is deleted.* The worker removes the stale entry.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +19,9 @@ use prometheus::IntCounter;
 use crate::error::CatalogError;
 use crate::jobs::{Assignment, DueKeys, Pace, Schedule};
 use crate::service::Catalog;
-use quorate_base::env::{Backlog, BacklogReport, NextStep, Step, UnixMillis, Worker, log, metrics};
+use quorate_base::env::{
+    Backlog, BacklogReport, NextStep, PerNode, Step, UnixMillis, Worker, log, metrics,
+};
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Change, ReadDetail, ReplicationError, RowKey, TableId};
 use quorate_registry::bucket_of;
@@ -29,7 +30,7 @@ use quorate_store::{Batch, Family, KeyRange, Visit};
 use super::state::KeyRecord;
 use super::value::ATTRIBUTES_FORMAT;
 
-pub(super) static EXPIRED_KEYS: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static EXPIRED_KEYS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_kv_expired_keys_total",
         "Expired keys that this node replaced with a tombstone, for a request or in the background.",

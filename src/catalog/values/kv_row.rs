@@ -10,7 +10,6 @@
 //!    this replica, and another replica serves the read.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use prometheus::IntCounter;
 use serde::de::IgnoredAny;
@@ -21,7 +20,7 @@ use quorate_base::causality::{
 };
 use quorate_base::codec::{Field, Format, decode_message};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{metrics, probe};
+use quorate_base::env::{PerNode, metrics, probe};
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Record, TableId, Version};
 
@@ -30,14 +29,14 @@ use super::sibling_update::{SiblingUpdate, is_set_marker};
 use super::value::{ATTRIBUTES_FORMAT, KvType, KvValue, MERGE_FORMAT};
 use crate::changes::delivery_marks::{DeliveryMarks, StateDigest};
 
-static REJECTED_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
+static REJECTED_WRITES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_kv_siblings_refused_total",
         "Writes rejected with status 409 because the key would have too many siblings.",
     )
 });
 
-static SIBLINGS_CREATED: LazyLock<IntCounter> = LazyLock::new(|| {
+static SIBLINGS_CREATED: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_kv_siblings_made_total",
         "Writes that left a key with more than one sibling on the replica that assigned their \

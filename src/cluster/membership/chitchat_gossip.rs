@@ -31,11 +31,11 @@ use quorate_macros::boxed;
 
 use super::gossip::{Gossip, Liveness, PeerState};
 use super::gossip_admission::{INCARNATION_BYTES_MAX, admit, digest_bytes};
-use quorate_base::env::{Clock, TaskHandle, Tasks, log, metrics};
+use quorate_base::env::{Clock, PerNode, TaskHandle, Tasks, log, metrics};
 use quorate_base::types::{NodeId, with_causes};
 use quorate_network::net::{GossipPacket, QuicTransport, Transport};
 
-static INCARNATIONS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static INCARNATIONS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_gossip_lives",
         "Number of node incarnations tracked by gossip. Each start of a node adds one.",

@@ -10,14 +10,14 @@
 
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
 use prometheus::IntCounterVec;
 
 use quorate_base::codec::{EncodeError, decode_format, encode_format, encode_message};
-use quorate_base::env::{blocking, deadline_in, log, metrics};
+use quorate_base::env::{PerNode, blocking, deadline_in, log, metrics};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
@@ -32,7 +32,7 @@ use super::layout_delta::{LayoutDelta, LayoutId};
 
 // The node that starts a transfer counts it. The node that serves a fetch cannot, because it
 // handles the request twice if the response does not fit in one frame.
-static TRANSFER_BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static TRANSFER_BYTES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_layout_transfer_bytes_total",
         "Bytes of layouts that this node pushed to or fetched from other members, by direction \

@@ -1,13 +1,13 @@
 //! The upkeep of the cluster clock: it collects the readings of each membership round, stores the
 //! time for the next start, and reports a time that is not confirmed.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
-use quorate_base::env::{Clock, Monotonic, UnixMillis, blocking, log, metrics};
+use quorate_base::env::{Clock, Monotonic, PerNode, UnixMillis, blocking, log, metrics};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
@@ -26,13 +26,13 @@ const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
 /// The time after startup in which missing peers are not reported as a fault of the time.
 const REPORT_DELAY: Duration = Duration::from_secs(30);
 
-static CONFIRMED: LazyLock<IntGauge> = LazyLock::new(|| {
+static CONFIRMED: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_time_confirmed",
         "1 if this node's time is confirmed, and 0 while the node has paused automatic deletions.",
     )
 });
-static OFFSET: LazyLock<IntGauge> = LazyLock::new(|| {
+static OFFSET: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_time_offset_seconds",
         "Seconds by which this node's system clock is ahead of cluster time; negative if behind.",

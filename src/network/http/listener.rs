@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-use quorate_base::env::{Clock, TaskHandle, Tasks, log, metrics, timeout_at};
+use quorate_base::env::{Clock, PerNode, TaskHandle, Tasks, log, metrics, timeout_at};
 use quorate_macros::boxed;
 
 use super::bulk::BulkState;
@@ -32,14 +32,14 @@ use super::tls::Tls;
 /// towards the node's memory limit.
 const KERNEL_UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-static OPEN_CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static OPEN_CONNECTIONS: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_http_connections",
         "Number of open HTTP connections. The label listener identifies the port.",
         &["listener"],
     )
 });
-static REFUSED_CONNECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REFUSED_CONNECTIONS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_http_connections_refused_total",
         "Number of HTTP connections refused because the connection limit was reached. The label \

@@ -1,13 +1,12 @@
 //! The limit on the in-flight requests of a listener.
 
 use std::future::Future;
-use std::sync::LazyLock;
 
 use axum::body::Body;
 use http::{HeaderValue, Response, StatusCode, header};
 use prometheus::IntCounterVec;
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 
 use super::health::is_health_check;
 use super::limits::WAITING_PER_REQUEST;
@@ -18,7 +17,7 @@ const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// Number of small-response slots per request slot.
 const SMALL_PER_REQUEST: usize = 8;
 
-static REJECTED_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REJECTED_REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_http_requests_refused_total",
         "Number of HTTP requests rejected because the limit on in-flight requests was reached. \

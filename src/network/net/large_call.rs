@@ -20,8 +20,6 @@
 //! - *The peer runs a release without large calls.* It rejects the request, which then has no
 //!   effect.
 
-use std::sync::LazyLock;
-
 use bytes::{Bytes, BytesMut};
 use prometheus::IntCounter;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -34,7 +32,7 @@ use super::transport::{
     BulkReceiver, BulkSender, BulkStream, HandlerError, Message, PeerError, RequestContext,
     ServiceId, Transport,
 };
-use quorate_base::env::{Clock, Monotonic, log, metrics, timeout_at};
+use quorate_base::env::{Clock, Monotonic, PerNode, log, metrics, timeout_at};
 use quorate_base::types::NodeId;
 
 /// Maximum combined size of the body and attachment of a large request or response, in bytes.
@@ -43,7 +41,7 @@ pub const LARGE_CALL_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of large calls that a node serves concurrently.
 const CONCURRENT_CALLS_MAX: usize = 8;
 
-static LARGE_CALLS: LazyLock<IntCounter> = LazyLock::new(|| {
+static LARGE_CALLS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_peer_long_calls_total",
         "Number of peer requests sent as bulk transfers because the request or its response did \

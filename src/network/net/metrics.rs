@@ -1,15 +1,15 @@
 //! Metrics of the peer transport.
 
-use std::sync::{LazyLock, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::purpose::ConnectionPurpose;
 use super::transport::{Message, PeerError, ServiceId};
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 
-static CALLS: LazyLock<HistogramVec> = LazyLock::new(|| {
+static CALLS: PerNode<HistogramVec> = PerNode::new(|| {
     metrics::latencies(
         "quorate_peer_call_seconds",
         "Latency of requests to peers in seconds, by service id and result (ok, unreachable, \
@@ -19,9 +19,10 @@ static CALLS: LazyLock<HistogramVec> = LazyLock::new(|| {
 });
 
 /// The series of `CALLS` for the result `ok`, by service id.
-static SUCCESSFUL_CALLS: [OnceLock<Histogram>; 256] = [const { OnceLock::new() }; 256];
+static SUCCESSFUL_CALLS: PerNode<Box<[OnceLock<Histogram>]>> =
+    PerNode::new(|| (0..=u8::MAX).map(|_| OnceLock::new()).collect());
 
-static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static BYTES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_peer_bytes_total",
         "Payload bytes exchanged with peers, measured before encryption, by direction (in or out).",
@@ -29,17 +30,17 @@ static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["out"]));
-static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["in"]));
+static BYTES_OUT: PerNode<IntCounter> = PerNode::new(|| BYTES.with_label_values(&["out"]));
+static BYTES_IN: PerNode<IntCounter> = PerNode::new(|| BYTES.with_label_values(&["in"]));
 
-static BATCHES: LazyLock<IntCounter> = LazyLock::new(|| {
+static BATCHES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_peer_batches_total",
         "Number of batches of small requests or responses sent to peers.",
     )
 });
 
-static BATCHED_MESSAGES: LazyLock<IntCounter> = LazyLock::new(|| {
+static BATCHED_MESSAGES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_peer_batched_messages_total",
         "Number of small requests and responses sent to peers. Divide it by the number of batches \
@@ -47,7 +48,7 @@ static BATCHED_MESSAGES: LazyLock<IntCounter> = LazyLock::new(|| {
     )
 });
 
-static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static CONNECTIONS: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_peer_connections",
         "Number of open QUIC connections to peers, by class (control or bulk).",
@@ -55,7 +56,7 @@ static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static FAR_DIALS: LazyLock<IntCounter> = LazyLock::new(|| {
+static FAR_DIALS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_peer_far_dials_total",
         "Number of bulk connections dialled with the large flow control windows used for \
@@ -63,11 +64,11 @@ static FAR_DIALS: LazyLock<IntCounter> = LazyLock::new(|| {
     )
 });
 
-static TCP_CONNECTIONS: LazyLock<IntGauge> = LazyLock::new(|| {
+static TCP_CONNECTIONS: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge("quorate_peer_tcp_connections", "Number of open bulk TCP connections to peers.")
 });
 
-static TCP_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static TCP_DIALS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_peer_tcp_dials_total",
         "Number of attempts to open a bulk TCP connection, by result (ok or failed). Bulk data \
@@ -76,7 +77,7 @@ static TCP_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static TCP_FALLBACKS: LazyLock<IntCounter> = LazyLock::new(|| {
+static TCP_FALLBACKS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_peer_tcp_fallbacks_total",
         "Number of transfers that resumed over QUIC because the peer stopped acknowledging TCP \
@@ -84,7 +85,7 @@ static TCP_FALLBACKS: LazyLock<IntCounter> = LazyLock::new(|| {
     )
 });
 
-static TCP_BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static TCP_BYTES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_peer_tcp_bytes_total",
         "Bytes exchanged with peers over bulk TCP connections, measured before encryption, by \
@@ -93,11 +94,10 @@ static TCP_BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static TCP_BYTES_OUT: LazyLock<IntCounter> =
-    LazyLock::new(|| TCP_BYTES.with_label_values(&["out"]));
-static TCP_BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| TCP_BYTES.with_label_values(&["in"]));
+static TCP_BYTES_OUT: PerNode<IntCounter> = PerNode::new(|| TCP_BYTES.with_label_values(&["out"]));
+static TCP_BYTES_IN: PerNode<IntCounter> = PerNode::new(|| TCP_BYTES.with_label_values(&["in"]));
 
-static REJECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REJECTIONS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_peer_refusals_total",
         "Number of peer requests rejected before they reached a handler, and of failed \

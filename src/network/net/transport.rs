@@ -267,6 +267,12 @@ pub trait Transport: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns whether `peer` runs in this process, so that messages reach it in memory.
+    #[doc(hidden)]
+    fn is_local(&self, _peer: NodeId) -> bool {
+        false
+    }
+
     /// Returns the counters of the link to `peer`.
     #[doc(hidden)]
     fn link_stats(&self, _peer: NodeId) -> LinkStats {

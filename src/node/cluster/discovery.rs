@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use prometheus::{IntCounterVec, IntGauge};
 use tokio::sync::mpsc;
 
-use quorate_base::env::{Monotonic, deadline_in, metrics};
+use quorate_base::env::{Monotonic, PerNode, deadline_in, metrics};
 use quorate_base::types::{ExponentialBackoff, NodeId, SortSmall};
 use quorate_cluster::membership::{ChitchatGossip, Liveness};
 
@@ -41,7 +41,7 @@ const FOUND_DELAY: Duration = Duration::from_secs(30);
 const LOOKUPS_MAX: usize = 16;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-static LOOKUPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static LOOKUPS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_peer_lookups_total",
         "Number of DNS lookups of cluster.peers made while members were missing. The result \
@@ -50,7 +50,7 @@ static LOOKUPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static MISMATCHES: LazyLock<IntGauge> = LazyLock::new(|| {
+static MISMATCHES: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_peer_secret_mismatches",
         "Number of peers that this node cannot connect to because they have a different \

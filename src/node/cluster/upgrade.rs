@@ -10,14 +10,14 @@
 //! 3. Once a node sees that the new formats have started, earlier releases refuse its data directory.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use prometheus::IntGauge;
 
 use quorate_admin::backend::published::SUPPORTED_FACT;
-use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::types::invariant;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
@@ -30,7 +30,7 @@ use crate::start::Node;
 const REVISION_KEY: &[u8] = b"revision";
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
-static HELD: LazyLock<IntGauge> = LazyLock::new(|| {
+static HELD: PerNode<IntGauge> = PerNode::new(|| {
     let help =
         "Whether a hold keeps this node at the formats of the previous release (1) or not (0).";
     metrics::gauge("quorate_upgrade_held", help)

@@ -1,13 +1,12 @@
 //! The publication of hung and slow disks through gossip, metrics, the log and the disk list.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use prometheus::IntGaugeVec;
 
 use quorate_admin::backend::published::{AffectedDisks, HUNG_AFTER, STALLS, StallReport};
-use quorate_base::env::log;
 use quorate_base::env::metrics::gauges;
+use quorate_base::env::{PerNode, log};
 use quorate_base::types::{DiskId, SortedMap};
 
 use super::Volume;
@@ -18,7 +17,7 @@ use crate::storage::disks::set;
 /// The maximum number of characters of a directory in the gossip value.
 const PATH_CHARS_MAX: usize = 200;
 
-static UNRESPONSIVE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static UNRESPONSIVE: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disks_unresponsive",
         "Number of this node's disks that are hung or whose fsyncs are persistently slow. The state \
@@ -27,7 +26,7 @@ static UNRESPONSIVE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static PROBE_TIME: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static PROBE_TIME: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_probe_microseconds",
         "Duration of the last completed fsync probe of each disk, in microseconds. The folder label \

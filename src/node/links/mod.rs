@@ -9,7 +9,7 @@ mod matrix;
 pub(crate) mod service;
 
 use std::cmp::Reverse;
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -20,7 +20,7 @@ use prometheus::IntGaugeVec;
 use quorate_admin::admin_api::LinkState;
 use quorate_admin::backend::published::LINK_FAULTS;
 use quorate_base::env::metrics::gauges;
-use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log};
 use quorate_base::types::{NodeId, SortSmall, SortedMap};
 use quorate_cluster::membership::{Liveness, PeerState};
 
@@ -40,7 +40,7 @@ const TCP_PROBE_ROUNDS: u64 = 5;
 /// The maximum number of working TCP ports that one round probes, and likewise of failing ports.
 const TCP_PROBES_MAX: usize = 8;
 
-static LINKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static LINKS: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_peer_links",
         "Number of links from this node to the peers that are up. The state label is ok, \

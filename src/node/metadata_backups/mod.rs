@@ -16,7 +16,7 @@ mod directory;
 use std::cmp::Reverse;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -24,7 +24,7 @@ use prometheus::IntGauge;
 
 use quorate_admin::backend::published::BACKUP_FAULT;
 use quorate_base::env::metrics::gauge;
-use quorate_base::env::{NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, blocking, deadline_in, log, timeout_at};
 use quorate_base::types::SortSmall;
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_store::{DiskCondition, StoreError};
@@ -45,13 +45,13 @@ const BACKUPS_KEPT: usize = 2;
 /// The checkpoint that is being copied. It consists of hard links, so it is inside the store.
 const CHECKPOINT: &str = "meta/checkpoint";
 
-static NEWEST: LazyLock<IntGauge> = LazyLock::new(|| {
+static NEWEST: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_store_backup_seconds",
         "Time of the newest metadata backup, in seconds since the Unix epoch, or 0 if there is none.",
     )
 });
-static FAILING: LazyLock<IntGauge> = LazyLock::new(|| {
+static FAILING: PerNode<IntGauge> = PerNode::new(|| {
     gauge("quorate_store_backup_failed", "1 if the last metadata backup failed, otherwise 0.")
 });
 

@@ -2,11 +2,11 @@
 //! update them periodically from the statistics of the lower layers.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use prometheus::{IntGauge, IntGaugeVec};
 use tikv_jemalloc_ctl::{epoch, stats};
 
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{gauge, gauges};
 use quorate_base::ring::Layout;
 use quorate_cluster::membership::{Liveness, PeerState};
@@ -19,7 +19,7 @@ use crate::config::Config;
 use quorate_admin::backend::published::ability;
 use quorate_admin::backend::{NodeAbility, QuorumAvailability};
 
-static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static MEMORY: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_memory_bytes",
         "Memory usage in bytes. The kind label is allocated or resident (reported by the \
@@ -27,7 +27,7 @@ static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["kind"],
     )
 });
-static MEMORY_LIMITS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static MEMORY_LIMITS: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_memory_limit_bytes",
         "Memory limits in bytes. The kind label is budget, or one of its shares: block_cache, \
@@ -35,7 +35,7 @@ static MEMORY_LIMITS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["kind"],
     )
 });
-static PEERS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static PEERS: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_gossip_peers",
         "Number of nodes by liveness: up counts the nodes that this node sees, including itself; \
@@ -43,7 +43,7 @@ static PEERS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["liveness"],
     )
 });
-static DISK: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static DISK: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_bytes",
         "Disk space in bytes. The kind label is free or total (all data disks), tables (RocksDB \
@@ -52,11 +52,11 @@ static DISK: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         &["kind"],
     )
 });
-static SEGMENTS: LazyLock<IntGauge> =
-    LazyLock::new(|| gauge("quorate_segments", "Number of segment files that store object data."));
-static OPEN_EXTENTS: LazyLock<IntGauge> =
-    LazyLock::new(|| gauge("quorate_open_extents", "Number of extents that are being written."));
-static ROWS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static SEGMENTS: PerNode<IntGauge> =
+    PerNode::new(|| gauge("quorate_segments", "Number of segment files that store object data."));
+static OPEN_EXTENTS: PerNode<IntGauge> =
+    PerNode::new(|| gauge("quorate_open_extents", "Number of extents that are being written."));
+static ROWS: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_rows_estimated",
         "Number of rows as estimated by RocksDB. The table label is the table's name.",
@@ -64,13 +64,13 @@ static ROWS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static VOTE: LazyLock<IntGauge> = LazyLock::new(|| {
+static VOTE: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_strong_vote",
         "1 if this node can vote in Paxos rounds for strong keys, or 0 if it has lost its vote.",
     )
 });
-static WITHOUT_QUORUM: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static WITHOUT_QUORUM: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_partitions_without_quorum",
         "Number of partitions without a quorum, as this node sees them. The keys label is all \
@@ -80,46 +80,46 @@ static WITHOUT_QUORUM: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static LAYOUT: LazyLock<IntGauge> = LazyLock::new(|| {
+static LAYOUT: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_layout_version",
         "Version of the layout that this node uses, or 0 if it has none.",
     )
 });
-static RING_SIZE: LazyLock<IntGauge> = LazyLock::new(|| {
+static RING_SIZE: PerNode<IntGauge> = PerNode::new(|| {
     gauge("quorate_layout_ring_partitions", "Number of ring partitions, which excludes ranges.")
 });
-static RANGES: LazyLock<IntGauge> = LazyLock::new(|| {
+static RANGES: PerNode<IntGauge> = PerNode::new(|| {
     gauge("quorate_layout_ranges", "Number of ranges of index shards. The limit is 32,768.")
 });
-static NARROW_BUCKETS: LazyLock<IntGauge> = LazyLock::new(|| {
+static NARROW_BUCKETS: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_layout_narrow_buckets",
         "Number of buckets that have fewer metadata replicas than their erasure codes need, \
          including the buckets that are being widened.",
     )
 });
-static MOVING: LazyLock<IntGauge> = LazyLock::new(|| {
+static MOVING: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_partitions_moving",
         "Number of partitions whose replicas do not match the target layout yet or are still \
          catching up.",
     )
 });
-static REPLICAS_TO_COPY: LazyLock<IntGauge> = LazyLock::new(|| {
+static REPLICAS_TO_COPY: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_copies_to_make",
         "Number of partitions for which this node must become a replica and has not caught up yet.",
     )
 });
-static REPLICAS_TO_HAND_OFF: LazyLock<IntGauge> = LazyLock::new(|| {
+static REPLICAS_TO_HAND_OFF: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_copies_to_hand_on",
         "Number of partitions that this node no longer replicates but whose rows it is still \
          handing off.",
     )
 });
-static IDENTITIES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static IDENTITIES: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_iam_identities",
         "Number of identities in all accounts of the cluster. The kind label is user, group, role, \

@@ -4,15 +4,15 @@
 //! one disk restarts, and many gauges describe the whole cluster.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use prometheus::IntGaugeVec;
 use prometheus::core::Collector;
 
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::gauges;
 
 /// Only the name and the help are used, because the values belong to one scrape.
-static DISK_UP: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static DISK_UP: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_up",
         "Whether the node of each disk of a server responded to this scrape (1) or not (0). The \

@@ -4,14 +4,14 @@
 //! up the totals of the buckets again only after such a change, at a bounded rate.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use prometheus::IntGaugeVec;
 
 use quorate_base::env::metrics::gauges;
-use quorate_base::env::{Monotonic, NextStep, Step, Worker};
+use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker};
 use quorate_base::types::NodeId;
 use quorate_catalog::{BucketTraffic, CountedBucket, export_bucket_usage};
 use quorate_cluster::membership::{Feature, Liveness};
@@ -30,7 +30,7 @@ const STEP_INTERVAL: Duration = Duration::from_secs(30);
 const COUNT_PAUSE_MIN: Duration = Duration::from_secs(300);
 const COUNT_PAUSE_PER_BUCKET: Duration = Duration::from_millis(300);
 
-static CLUSTER_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static CLUSTER_BYTES: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Data in the whole cluster, in bytes. The kind label is logical (as clients wrote it) \
         or raw (on disk, with redundancy and metadata). Only one node reports it.";
     gauges("quorate_disk_cluster_bytes", help, &["kind"])

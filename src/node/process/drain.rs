@@ -2,19 +2,19 @@
 //!
 //! The node fails its readiness check, asks HTTP/1 clients to reconnect, and tells its peers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use axum::body::Body;
 use http::{HeaderValue, Response, Version, header};
 use prometheus::IntGauge;
 
 use quorate_admin::backend::published::STOPPING;
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 
 use crate::start::Node;
 
-static DRAINING: LazyLock<IntGauge> = LazyLock::new(|| {
+static DRAINING: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge("quorate_draining", "1 if the node has been told to stop, and otherwise 0.")
 });
 

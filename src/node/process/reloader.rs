@@ -7,13 +7,13 @@
 //!    from startup, and is reported as needing a restart for as long as the file differs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
 use quorate_admin::admin_api::{NodeReload, ReloadState, redact_urls};
-use quorate_base::env::{log, metrics};
+use quorate_base::env::{PerNode, log, metrics};
 use quorate_base::types::with_causes;
 
 use crate::config::Config;
@@ -29,13 +29,13 @@ const RELOADABLE: [&str; 7] = [
     "repair.rebuild_after",
 ];
 
-static RELOAD_FAILED: LazyLock<IntGauge> = LazyLock::new(|| {
+static RELOAD_FAILED: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_config_reload_failed",
         "1 if the latest reload found an invalid configuration, otherwise 0.",
     )
 });
-static PENDING_RESTART: LazyLock<IntGauge> = LazyLock::new(|| {
+static PENDING_RESTART: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_config_keys_pending_restart",
         "Number of changed configuration keys that the latest successful reload could not apply.",

@@ -2,19 +2,18 @@
 //! from them.
 
 use std::path::PathBuf;
-use std::sync::LazyLock;
 
 use anyhow::Context;
 use prometheus::IntGauge;
 
 use quorate_admin::admin_api::AdminToken;
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::NodeId;
 use quorate_network::net::{ClusterSecret, NetError, PeerIdentity};
 
 use crate::config::{Config, RootCredential, Secret, derived_admin_token};
 
-static HAS_PREVIOUS: LazyLock<IntGauge> = LazyLock::new(|| {
+static HAS_PREVIOUS: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_previous_secret_accepted",
         "1 while the node accepts cluster.previous_secret, otherwise 0.",

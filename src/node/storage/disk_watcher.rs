@@ -13,7 +13,7 @@
 //!   writes.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -22,7 +22,7 @@ use prometheus::IntGauge;
 use quorate_admin::admin_api::DiskState;
 use quorate_admin::backend::published::{FULL_DIRECTORY, published_disk_state};
 use quorate_base::env::metrics::gauge;
-use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_store::{DiskSpace, StoreError};
 
@@ -38,7 +38,7 @@ const DIRECTORY_BYTES_MAX: usize = 200;
 /// collection speeds up at the same threshold.
 const NEARLY_FULL_DIVISOR: u64 = 10;
 
-static STOPPED: LazyLock<IntGauge> = LazyLock::new(|| {
+static STOPPED: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_disk_stopped",
         "1 if a write or fsync failed and this node rejects writes until it is restarted, \

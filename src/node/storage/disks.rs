@@ -8,7 +8,6 @@
 //! and in `quorate disk list`.
 
 use std::path::Path;
-use std::sync::LazyLock;
 
 use prometheus::IntGaugeVec;
 
@@ -16,15 +15,15 @@ use quorate_admin::backend::published::{
     CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, REACHED, WORST_DISK,
 };
 use quorate_admin::backend::{normalized_path, worst_disk_gossip_value};
-use quorate_base::env::log;
 use quorate_base::env::metrics::gauges;
+use quorate_base::env::{PerNode, log};
 use quorate_base::types::ByteCount;
 use quorate_store::{DiskCondition, DiskDetails, DiskDirectories};
 
 use crate::config::Node as NodeConfig;
 use crate::start::Node;
 
-static DISKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static DISKS: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disks",
         "Number of this node's disks in each state. The state label has the values that 'quorate \
@@ -33,13 +32,13 @@ static DISKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static DISK_SPACE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static DISK_SPACE: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Space on each working disk, in bytes. The folder label is the disk's directory; kind is \
          free, total, or held (live extent data).";
     gauges("quorate_disk_room_bytes", help, &["folder", "kind"])
 });
 
-static CAPACITY_USAGE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static CAPACITY_USAGE: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Capacity usage in bytes, reported only if node.capacity_is_limit is set. The kind label \
          is held (bytes stored) or most (the limit).";
     gauges("quorate_capacity_bytes", help, &["kind"])

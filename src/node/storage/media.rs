@@ -1,13 +1,12 @@
 //! The media of this node: their settings, and the publication of their usage through gossip and
 //! metrics.
 
-use std::sync::LazyLock;
-
 use prometheus::IntGaugeVec;
 
 use quorate_admin::admin_api::MediumUsage;
 use quorate_admin::backend::normalized_path;
 use quorate_admin::backend::published::{MEDIA_FACT, PublishedMedia};
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::gauges;
 use quorate_base::types::{ByteCount, Medium};
 use quorate_catalog::{AutomaticClasses, ClassMedia};
@@ -18,7 +17,7 @@ use super::disks::set;
 use crate::config::Config;
 use crate::start::Node;
 
-static MEDIUM_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static MEDIUM_BYTES: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Space on this node's disks of each medium (fast or regular), in bytes. The kind label \
         is total, free, held (live extent data), or misplaced (data that belongs on this medium but \
         is stored on the other one).";

@@ -1,7 +1,7 @@
 //! The HTTP client for HashiCorp Vault and OpenBao. It calls the transit engine to encrypt and
 //! decrypt, classifies failures, and runs a worker that renews the token and detects recovery.
 
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -16,7 +16,7 @@ use quorate_macros::boxed;
 
 use crate::config::{Secret, Vault};
 use crate::start::Node;
-use quorate_base::env::{Clock, NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{Clock, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_catalog::{KeyManagementService, KmsError};
 use quorate_network::client::{
     BufferedOutbound, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
@@ -37,7 +37,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const LOOKUP_SELF: &str = "auth/token/lookup-self";
 const RENEW_SELF: &str = "auth/token/renew-self";
 
-static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_vault_requests_total",
         "Number of Vault operations. The operation label is encrypt, decrypt or token; outcome \
@@ -46,7 +46,7 @@ static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
+static TOKEN_TTL: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_vault_token_ttl_seconds",
         "Remaining lifetime of the Vault token at its last check, in seconds; 0 if it never expires.",

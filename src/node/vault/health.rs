@@ -6,7 +6,7 @@
 //! that operation succeeds, or expires when clients stop attempting the operation.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use quorate_admin::backend::published::VAULT_FAULT;
 use quorate_admin::backend::vault::{KINDS, kind_of};
-use quorate_base::env::{Clock, Monotonic, log, metrics};
+use quorate_base::env::{Clock, Monotonic, PerNode, log, metrics};
 use quorate_catalog::{KmsError, vault_key_version};
 use quorate_cluster::membership::Gossip;
 use quorate_registry::KeyName;
@@ -32,7 +32,7 @@ const READ_FAULT_LIFETIME: Duration = Duration::from_secs(3_600);
 /// have misspelled a key name.
 const FAULT_LIFETIME: Duration = Duration::from_secs(600);
 
-static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static FAULT: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_vault_fault",
         "1 while this node has a Vault fault, otherwise 0. The kind label is unreachable, \

@@ -1,12 +1,10 @@
 //! The metrics of imports.
 
-use std::sync::LazyLock;
-
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 
-pub(super) static COPIES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static COPIES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_import_copies_total",
         "Number of attempts to copy an object from the origin of an import. The result is copied, \
@@ -15,14 +13,14 @@ pub(super) static COPIES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-pub(super) static COPIED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static COPIED_BYTES: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_import_copied_bytes_total",
         "Size of the objects that this node copied from the origins of imports, in bytes.",
     )
 });
 
-pub(super) static CLIENT_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static CLIENT_REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_import_client_requests_total",
         "Number of times that a client's request needed the origin of an import. The result is ok \
@@ -31,11 +29,11 @@ pub(super) static CLIENT_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-pub(super) static RUNNING: LazyLock<IntGauge> = LazyLock::new(|| {
+pub(super) static RUNNING: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge("quorate_import_running", "Number of buckets that are being imported.")
 });
 
-pub(super) static STALLED: LazyLock<IntGauge> = LazyLock::new(|| {
+pub(super) static STALLED: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_import_stalled",
         "Number of imports that cannot finish, because the origin is unreachable, some objects \

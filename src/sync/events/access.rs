@@ -6,13 +6,13 @@
 //! 2. Each target has its own bounded queue, so a slow target delays no other target.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::SortedMap;
 use quorate_registry::settings::{Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, Target};
@@ -27,7 +27,7 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// The maximum number of concurrent sends to one target.
 const SENDERS_MAX: usize = 8;
 
-static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static EVENTS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_notification_access_events_total",
         "ObjectAccessed events, which are sent once. The result label is delivered, failed, or \

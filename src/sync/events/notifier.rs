@@ -8,7 +8,7 @@
 //! 3. Each delivery of one event has the same ID and the same sequencer.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -17,7 +17,9 @@ use prometheus::IntGaugeVec;
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 
-use quorate_base::env::{Entropy, NextStep, Step, Tasks, Worker, deadline_in, metrics, timeout_at};
+use quorate_base::env::{
+    Entropy, NextStep, PerNode, Step, Tasks, Worker, deadline_in, metrics, timeout_at,
+};
 use quorate_catalog::{BacklogLimit, Catalog, Delivery, DeliveryError, DeliveryRequest};
 use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
@@ -37,7 +39,7 @@ use crate::target_clients::s3_client;
 /// The interval at which stale connections are closed and the limits are published.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-static BACKLOG_LIMIT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static BACKLOG_LIMIT: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_notification_backlog_limit",
         "Number of pending events in the whole cluster at which a target rejects writes or drops \

@@ -6,8 +6,8 @@
 //! - *The connection fails after a request was sent.* The error reports an unknown outcome.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use serde_bytes::ByteBuf;
 
 use quorate_access::audit;
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{deadline_in, metrics, timeout_at};
+use quorate_base::env::{PerNode, deadline_in, metrics, timeout_at};
 use quorate_base::types::SortSmall;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -51,7 +51,7 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which an endpoint is tried last after a failure.
 const AVOIDANCE: Duration = Duration::from_secs(15);
 
-static CALLS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static CALLS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_site_calls_total",
         "Control calls to other sites, by the site and by whether it responded (ok or failed).",

@@ -1,47 +1,46 @@
 //! The report on the sites, and the metrics that are derived from it.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use prometheus::{IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_registry::BucketName;
 
 use super::list::{Membership, Site};
 use super::service::Sites;
 
-static REACHABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static REACHABLE: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_site_reachable",
         "Whether the site in the label responded to this node's latest status request (1 or 0).",
         &["site"],
     )
 });
-static PRINCIPAL: LazyLock<IntGauge> = LazyLock::new(|| {
+static PRINCIPAL: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_site_is_principal",
         "Whether this cluster is the principal site (1 or 0).",
     )
 });
-static TERM: LazyLock<IntGauge> = LazyLock::new(|| {
+static TERM: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge("quorate_site_term", "Term of the principal site, or 0 without sites.")
 });
-static AGE: LazyLock<IntGauge> = LazyLock::new(|| {
+static AGE: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_site_registry_age_seconds",
         "Time since this site last had all buckets, identities and settings of the principal site, \
          in seconds. It is -1 if that has not happened since the node started.",
     )
 });
-static RESTORED: LazyLock<IntGauge> = LazyLock::new(|| {
+static RESTORED: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_site_restored",
         "Whether this site is recovering after a restore from an older copy (1 or 0).",
     )
 });
-static LOST: LazyLock<IntGauge> = LazyLock::new(|| {
+static LOST: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_site_lost_changes",
         "Registry changes that a forced promotion discarded, and that no operator has acknowledged.",

@@ -3,14 +3,14 @@
 //! A request triggers the refresh, so an idle target causes no work. If a refresh fails, the previous
 //! credentials stay in use until they expire.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use prometheus::IntCounterVec;
 use serde::Deserialize;
 
-use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
+use quorate_base::env::{Clock, Monotonic, PerNode, deadline_in, log, metrics, timeout_at};
 use quorate_macros::boxed;
 use quorate_network::client::outbound::{Connector, Outbound};
 use quorate_network::client::s3::SignerSource;
@@ -34,7 +34,7 @@ const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 /// The time limit of one refresh.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
-static REFRESHES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REFRESHES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_target_credential_refreshes_total",
         "Attempts to obtain the credentials of an S3 target from a file or from STS. The result is \

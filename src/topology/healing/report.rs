@@ -1,20 +1,19 @@
 //! The operator-facing report and the metrics of self-healing.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use prometheus::IntGaugeVec;
 use serde::{Deserialize, Serialize};
 
 use crate::service::Topology;
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::ring::{Layout, Member};
 use quorate_base::types::{ByteCount, NodeId, SortSmall, SortedMap, Zone};
 use quorate_cluster::membership::Liveness;
 
 use super::hold::Hold;
 
-static MEMBERS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static MEMBERS: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_healing_members",
         "Number of members by self-healing state, as this node sees them. The state label is out \

@@ -2,7 +2,7 @@
 //! commits the automatic plans that `decision` calls for.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use crate::plan::{Plan, has_startup_facts};
 use crate::proposal::TopologyError;
 use crate::service::Topology;
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, LayoutVersion, Member, OutMember};
 use quorate_base::types::{NodeId, SortedMap};
 use quorate_cluster::membership::{Feature, PeerState, facts};
@@ -24,7 +24,7 @@ use super::guards::{DiskUsage, Schemes};
 use super::hold::Hold;
 use super::timers::{HealingSettings, Timers, VoterView};
 
-pub(super) static CHANGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static CHANGES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_healing_changes_total",
         "Number of members that this node marked out, wrote off or took back in. The change label \

@@ -14,8 +14,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -25,7 +25,7 @@ use prometheus::IntGauge;
 use tokio::sync::Semaphore;
 
 use crate::identity_providers::error::FederationError;
-use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
+use quorate_base::env::{Clock, Monotonic, PerNode, deadline_in, log, metrics, timeout_at};
 use quorate_base::types::SortSmall;
 use quorate_registry::ldap_names::{is_valid_dn, normalize_dn};
 
@@ -53,7 +53,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The result codes of a bind that mean that the server is at fault: busy and unavailable.
 const SERVER_FAULTS: [u32; 2] = [51, 52];
 
-static SERVER_UP: LazyLock<IntGauge> = LazyLock::new(|| {
+static SERVER_UP: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_ldap_up",
         "1 if the last check of the LDAP server, including its searches, succeeded, otherwise 0.",

@@ -7,7 +7,7 @@
 //!   node rejects the issuer's tokens, because the issuer may have withdrawn a key.
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,7 +18,7 @@ use prometheus::{IntCounterVec, IntGaugeVec};
 use serde_json::{Map, Value};
 
 use crate::identity_providers::error::FederationError;
-use quorate_base::env::{Clock, Monotonic, log, metrics};
+use quorate_base::env::{Clock, Monotonic, PerNode, log, metrics};
 
 use super::discovery::{Discovery, FlowEndpoints, IssuerSettings};
 use super::keys::KeySet;
@@ -31,7 +31,7 @@ pub(super) const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The longest time between two scheduled refreshes while the issuer is unreachable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-static REFRESHES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REFRESHES: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_oidc_refreshes_total",
         "Number of attempts to load the signing keys of an OpenID Connect issuer. The issuer label \
@@ -40,7 +40,7 @@ static REFRESHES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-static ISSUER_UP: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static ISSUER_UP: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_oidc_issuer_up",
         "1 if the last attempt to load the signing keys of an OpenID Connect issuer succeeded, \

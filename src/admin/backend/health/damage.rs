@@ -1,7 +1,7 @@
 //! The report of known damage that awaits repair. One count for each kind feeds both the metric
 //! and, through gossip, the health finding.
 
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -9,7 +9,7 @@ use prometheus::IntGaugeVec;
 
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
-use quorate_base::env::{NextStep, Step, Worker, metrics};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, metrics};
 use quorate_base::types::counted;
 use quorate_cluster::membership::{Liveness, PeerState};
 
@@ -20,7 +20,7 @@ use super::diagnosis::Diagnosis;
 const FACT: &str = "damage";
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
-static PENDING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static PENDING: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_damage_pending",
         "Number of damaged items on this node that await repair. The kind label is segment (a file \

@@ -1,6 +1,5 @@
 //! The report of persistently slow disks in gossip, health findings, metrics and the disk list.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use prometheus::IntGaugeVec;
@@ -8,6 +7,7 @@ use prometheus::IntGaugeVec;
 use crate::admin_api::DiskInfo;
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
+use quorate_base::env::PerNode;
 use quorate_base::env::metrics::gauges;
 use quorate_base::types::SortSmall;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
@@ -25,7 +25,7 @@ const READ_MILLIS: &str = "read_ms";
 /// Maximum length in bytes of the directory in the gossip value.
 const PATH_BYTES_MAX: usize = 200;
 
-static READ_TIME: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static READ_TIME: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_read_microseconds",
         "Mean duration of the recent reads of object data from each disk, in microseconds. The \
@@ -34,7 +34,7 @@ static READ_TIME: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static SLOW: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static SLOW: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_slow",
         "Whether each working disk is persistently slow (1) or not (0). The folder label is the \

@@ -1,6 +1,6 @@
 //! The observer that buffers access log records, and the worker that writes them as objects.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use crate::s3::request::to_key;
 use quorate_access::audit::{Api, Event, Observer};
 use quorate_base::codec::Md5;
 use quorate_base::env::{
-    Clock, Entropy, Monotonic, NextStep, Step, UnixMillis, Worker, log, metrics,
+    Clock, Entropy, Monotonic, NextStep, PerNode, Step, UnixMillis, Worker, log, metrics,
 };
 use quorate_base::types::Key;
 use quorate_catalog::{
@@ -42,14 +42,14 @@ const RETRY_PERIOD: Duration = Duration::from_secs(3600);
 /// Time for which the worker collects notifications before it runs.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 
-static DELIVERED: LazyLock<IntCounter> = LazyLock::new(|| {
+static DELIVERED: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_access_log_records_total",
         "Number of S3 server access log records delivered to their target buckets.",
     )
 });
 
-static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static DROPPED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_access_log_records_dropped_total",
         "Number of S3 server access log records lost. The reason label is buffer_full, rejected \

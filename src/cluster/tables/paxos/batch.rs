@@ -10,7 +10,7 @@
 //! 3. A batch runs in a detached task, so that a client that disconnects affects no other client.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ use crate::tables::replica::table::Schema;
 use crate::tables::replica::version::Version;
 use quorate_base::consensus::{Ballot, Lineage};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{Monotonic, metrics, probe};
+use quorate_base::env::{Monotonic, PerNode, metrics, probe};
 use quorate_base::types::invariant;
 
 use super::Coordinator;
@@ -38,7 +38,7 @@ use super::turns::Turn;
 const BATCH_OPERATIONS_MAX: usize = 128;
 const QUEUED_OPERATIONS_MAX: usize = 4_096;
 
-static SHARED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static SHARED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_strong_shared_rounds_total",
         "Number of key-value operations that shared a Paxos round with an earlier operation.",

@@ -2,7 +2,7 @@
 //! path unless Paxos has to decide the row.
 
 use std::ops::Deref;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -22,14 +22,14 @@ use crate::tables::replica::mode::{ReplicationMode, era_of};
 use crate::tables::replica::read::check_inline;
 use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
-use quorate_base::env::{metrics, probe};
+use quorate_base::env::{PerNode, metrics, probe};
 use quorate_base::ring::ScanRange;
 
 use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
 use super::state::PaxosState;
 
-pub(in crate::tables) static CONFLICTS_RESOLVED: LazyLock<prometheus::IntCounter> =
-    LazyLock::new(|| {
+pub(in crate::tables) static CONFLICTS_RESOLVED: PerNode<prometheus::IntCounter> =
+    PerNode::new(|| {
         metrics::counter(
             "quorate_strong_settled_total",
             "Number of Paxos rounds that resolved a row of a strong bucket on which the replicas \

@@ -3,7 +3,7 @@
 //! the proposer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -28,7 +28,7 @@ use quorate_base::consensus::{
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe};
+use quorate_base::env::{FutureSet, Monotonic, PerNode, deadline_in, log, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, invariant};
 
 use super::Coordinator;
@@ -37,7 +37,7 @@ use super::operation::{ChangeAdapter, OperationKind, PaxosOperation};
 use super::response::{VoteResponse, VoteResult, classify_failure, decode_response};
 use super::turns::Turn;
 
-pub(super) static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+pub(super) static OPERATIONS: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_strong_operations_total",
         "Number of operations run through Paxos. The outcome label is done, mismatch (condition \
@@ -45,7 +45,7 @@ pub(super) static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::ne
         &["outcome"],
     )
 });
-static ROUND_RETRIES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static ROUND_RETRIES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_strong_rounds_again_total",
         "Number of Paxos rounds retried because of a higher ballot or too few responses.",

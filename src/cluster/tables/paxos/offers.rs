@@ -16,7 +16,7 @@
 //! - *The local disk is slow, or the peers do not respond.* This node makes no offers for a while.
 //!   An ordinary round does not wait for the local disk, and its `Prepare` fails without effect.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,14 +27,14 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::votes::message::PaxosRequest;
 use crate::tables::replica::votes::value::Value;
 use quorate_base::consensus::{AcceptorRequest, Offer, Outcome, Step};
-use quorate_base::env::{deadline_in, metrics, probe, timeout_at};
+use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::types::NodeId;
 
 use super::driver::{ProposerDriver, SafetyRules};
 use super::operation::OperationKind;
 use super::response::{VoteResponse, VoteResult};
 
-static OFFERS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+static OFFERS: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_strong_offers_total",
         "Number of conditional, versioned or subscribed writes that were sent to the other \

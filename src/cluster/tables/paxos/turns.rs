@@ -14,7 +14,7 @@
 //! - *Only one gateway cannot reach the first replica.* It tells its rival to skip that replica too.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -32,7 +32,7 @@ use crate::tables::quorum::row_locks::RowLocks;
 use crate::tables::replica::message::WireRowKey;
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{Monotonic, deadline_in, metrics, probe, timeout_at};
+use quorate_base::env::{Monotonic, PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::types::{NodeId, SortedMap};
 use quorate_network::net::{HandlerError, Message, ServiceId};
 
@@ -53,7 +53,7 @@ const TURN_DIVISOR: u32 = 16;
 /// The time for which a node that failed to grant a turn is not asked again.
 const FAILURE_PERIOD: Duration = Duration::from_secs(3);
 
-static TURNS: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static TURNS: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_strong_turns_total",
         "Number of turns that this node obtained for Paxos operations on contended keys.",

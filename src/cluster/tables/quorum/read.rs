@@ -14,7 +14,7 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::{ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey};
 use crate::tables::replica::read::RowContents;
 use crate::tables::replica::row_key::RowKey;
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::{FailureCause, NodeId};
 
 use super::QuorumCoordinator;
@@ -23,7 +23,7 @@ use super::plan::ReplicaPlan;
 use super::read_state::QuorumRead;
 use super::response_times::RequestKind;
 
-static READS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
+static READS: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_quorum_reads_total",
         "Number of replicated reads. The outcome label is reached (quorum reached) or unavailable.",
@@ -70,8 +70,8 @@ pub(super) enum ReadResponse {
 
 /// Counts a finished read in the metrics.
 pub(in crate::tables) fn count_read(read: &Result<ReadReceipt, ReplicationError>) {
-    static REACHED: std::sync::LazyLock<prometheus::IntCounter> =
-        std::sync::LazyLock::new(|| READS.with_label_values(&["reached"]));
+    static REACHED: PerNode<prometheus::IntCounter> =
+        PerNode::new(|| READS.with_label_values(&["reached"]));
     match read {
         Ok(_) => REACHED.inc(),
         Err(_) => READS.with_label_values(&["unavailable"]).inc(),

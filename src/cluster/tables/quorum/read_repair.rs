@@ -11,13 +11,13 @@ use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::hooks::WritePurpose;
 use crate::tables::replica::message::ReadDetail;
 use crate::tables::replica::row_key::RowKey;
-use quorate_base::env::{log, metrics, probe};
+use quorate_base::env::{PerNode, log, metrics, probe};
 use quorate_base::types::NodeId;
 
 use super::QuorumCoordinator;
 use super::replicate::RowBytes;
 
-static REPAIRS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static REPAIRS: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter("quorate_read_repairs_total", "Number of read repairs sent to stale replicas.")
 });
 

@@ -18,7 +18,9 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::{MergeEffect, TableId};
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe, timeout_at};
+use quorate_base::env::{
+    FutureSet, Monotonic, PerNode, deadline_in, log, metrics, probe, timeout_at,
+};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortedMap};
 
 use super::QuorumCoordinator;
@@ -28,7 +30,7 @@ use super::read::{HeldBy, ReadReceipt, ReadResponse};
 use super::response_times::RequestKind;
 use super::tally::{ReadDecision, ReadTally};
 
-static HEDGES: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static HEDGES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_hedged_reads_total",
         "Number of hedged requests sent to an additional replica because a read was slow.",

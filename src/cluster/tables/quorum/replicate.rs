@@ -12,7 +12,7 @@ use crate::tables::replica::message::{QuorumStatus, ReplicaReply, ReplicaRequest
 use crate::tables::replica::replica_set::ReplicaSet;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::version::Version;
-use quorate_base::env::{metrics, probe};
+use quorate_base::env::{PerNode, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 use quorate_network::net::PeerError;
 
@@ -23,13 +23,12 @@ use super::response_times::RequestKind;
 use super::tally::WriteAnswer;
 use super::write::NewWrite;
 
-static FALLBACK_WRITES: std::sync::LazyLock<prometheus::IntCounter> =
-    std::sync::LazyLock::new(|| {
-        metrics::counter(
-            "quorate_stand_ins_total",
-            "Number of writes sent to a fallback node as hints for an unreachable replica.",
-        )
-    });
+static FALLBACK_WRITES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
+    metrics::counter(
+        "quorate_stand_ins_total",
+        "Number of writes sent to a fallback node as hints for an unreachable replica.",
+    )
+});
 
 /// Additional information in a replica's response to a write.
 #[derive(Debug)]

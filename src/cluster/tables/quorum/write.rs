@@ -18,7 +18,7 @@ use crate::tables::replica::version::Version;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{deadline_in, metrics, probe, timeout_at};
+use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::Epoch;
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 use quorate_store::StoreError;
@@ -33,7 +33,7 @@ use super::replicate::{Rejection, Remark, VersionedRow, quorum_error, rebuilding
 use super::response_times::RequestKind;
 use super::tally::WriteAnswer;
 
-static WRITES: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
+static WRITES: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_quorum_writes_total",
         "Number of writes on the quorum path. The outcome label is reached (quorum reached), \
@@ -42,16 +42,15 @@ static WRITES: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyL
     )
 });
 
-static REVERSIONED_WRITES: std::sync::LazyLock<prometheus::IntCounter> =
-    std::sync::LazyLock::new(|| {
-        metrics::counter(
-            "quorate_writes_minted_again_total",
-            "Number of writes that were assigned a higher version because another replica held a \
+static REVERSIONED_WRITES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
+    metrics::counter(
+        "quorate_writes_minted_again_total",
+        "Number of writes that were assigned a higher version because another replica held a \
          newer write.",
-        )
-    });
+    )
+});
 
-static LATE_DROPPED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static LATE_DROPPED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_late_writes_dropped_total",
         "Number of acknowledged writes that stopped waiting for a slow replica because too many \

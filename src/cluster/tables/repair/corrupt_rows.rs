@@ -39,7 +39,7 @@ use crate::tables::replica::read::RowContents;
 use crate::tables::replica::row_format::{RowFlags, record_of};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_store::{Family, KeyRange, MetaStore, Visit, next_prefix};
@@ -47,18 +47,16 @@ use quorate_store::{Family, KeyRange, MetaStore, Visit, next_prefix};
 use super::scrub_progress::ScrubProgress;
 use crate::tables::paxos::Coordinator;
 
-static REPAIRED_ROWS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(
-    || {
-        metrics::counters(
-            "quorate_inline_mended_total",
-            "Number of corrupt rows handled on this node. The outcome label is mended (repaired) or \
+static REPAIRED_ROWS: PerNode<prometheus::IntCounterVec> = PerNode::new(|| {
+    metrics::counters(
+        "quorate_inline_mended_total",
+        "Number of corrupt rows handled on this node. The outcome label is mended (repaired) or \
          lost (no other replica holds the write).",
-            &["outcome"],
-        )
-    },
-);
+        &["outcome"],
+    )
+});
 
-static CORRUPT_ROWS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static CORRUPT_ROWS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_inline_damaged_rows",
         "Number of corrupt rows on this node that await repair.",

@@ -11,17 +11,17 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{Guard, IncomingWrite, Verdict, WritePurpose};
 use crate::tables::replica::node_context::NodeContext;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::{UnixMillis, metrics};
+use quorate_base::env::{PerNode, UnixMillis, metrics};
 use quorate_base::types::{ByteCount, NodeId};
 
-static ROWS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static ROWS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_hints",
         "Number of hinted rows that this node stores for replicas that were unreachable.",
     )
 });
 
-static BYTES: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static BYTES: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_hint_bytes",
         "Size in bytes of the hinted rows that this node stores for replicas that were \
@@ -29,7 +29,7 @@ static BYTES: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::n
     )
 });
 
-static CORRUPT: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static CORRUPT: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
         "quorate_hints_damaged",
         "Number of hinted rows that are corrupt on this node and are not known to exist on their \
@@ -37,7 +37,7 @@ static CORRUPT: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock:
     )
 });
 
-static REJECTED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static REJECTED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_hints_refused_total",
         "Number of hinted writes that this node rejected because a hint limit was reached.",

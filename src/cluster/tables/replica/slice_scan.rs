@@ -1,10 +1,8 @@
 //! The local scan of one slice, which is a range of rows under one routing key.
 
-use std::sync::LazyLock;
-
 use bytes::{Bytes, BytesMut};
 
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::ring::{Partition, ScanRange};
 use quorate_store::{KeyRange, Rows, ScanCache, StoreError, Visit};
 
@@ -39,7 +37,7 @@ const RUN_ROWS_MAX: usize = 256;
 /// the same row, regardless of the other request parameters.
 const RUN_BYTES_MAX: usize = 256 << 10;
 
-static SKIPPED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static SKIPPED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_scan_tombstones_skipped_total",
         "Number of tombstones that listings skipped without reading because an earlier scan had \

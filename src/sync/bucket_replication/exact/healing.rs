@@ -3,8 +3,8 @@
 //! the same requests.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
@@ -15,7 +15,7 @@ use quorate_macros::boxed;
 
 use crate::bucket_replication::backfill::common_prefix;
 use crate::bucket_replication::replicator::is_readable_by_owner;
-use quorate_base::env::{log, metrics};
+use quorate_base::env::{PerNode, log, metrics};
 use quorate_base::types::BucketId;
 use quorate_catalog::{
     Catalog, CatalogError, CheckDepth, DamagedBody, DataCursor, DataQuery, DigestScope,
@@ -42,7 +42,7 @@ const NOT_CONFIDENTIAL: &str = "cannot send an encrypted object over plain HTTP;
 pub(crate) const OLDER_RELEASE: &str =
     "one of the clusters cannot verify its data yet; finish the upgrade of both";
 
-static HEALINGS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static HEALINGS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_replication_healings_total",
         "Attempts of this node to replace unreadable data with that of another site or an exact \

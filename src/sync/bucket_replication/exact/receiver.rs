@@ -1,14 +1,12 @@
 //! The receiver, which decodes a request, applies it to the catalog and encodes the response. It
 //! does not depend on HTTP, so the S3 frontend, the site listener and the simulation all use it.
 
-use std::sync::LazyLock;
-
 use bytes::Bytes;
 use http::StatusCode;
 use prometheus::IntCounterVec;
 
 use quorate_base::codec::Crc32c;
-use quorate_base::env::metrics;
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::Key;
 use quorate_catalog::{
     BodySource, ByteStream, Catalog, CatalogError, ENTRY_BYTES_MAX, EntryOutcome, ObjectRecord,
@@ -24,7 +22,7 @@ use super::messages::{DataLocation, DataRequest, Reply, Request, Response};
 use super::removals;
 use super::sender::EAGER_BYTES_MAX;
 
-static RECEIVED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static RECEIVED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_replication_received_total",
         "Changes that other Quorate clusters replicated to this node. The result is `applied`, \

@@ -2,8 +2,8 @@
 //! of a site that has failed shows what a failover may lose. Reports are kept only in memory.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, metrics};
+use quorate_base::env::{Monotonic, NextStep, PerNode, Step, UnixMillis, Worker, metrics};
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::Feature;
 use quorate_registry::EntryDigest;
@@ -36,7 +36,7 @@ const LONG_FREEZE: Duration = Duration::from_secs(10);
 /// The used fraction of its disks from which a site passes new buckets to the emptiest site.
 const FULL_FRACTION: f64 = 0.7;
 
-static PROBLEMS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static PROBLEMS: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_site_placement_problems",
         "Buckets whose placement needs attention. The label 'problem' is frozen, home_down, \

@@ -6,7 +6,7 @@
 //! proxy to obtain a site signature for any other request.
 
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use quorate_macros::boxed;
 use crate::sites::SiteError;
 use quorate_access::audit;
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{log, metrics};
+use quorate_base::env::{PerNode, log, metrics};
 use quorate_cluster::tables::Outcome;
 use quorate_network::client::outbound::{StallTimeout, boxed_body};
 use quorate_network::http::{Caller, TlsVersion, parse_tls_version, tls_version_number};
@@ -57,7 +57,7 @@ const CONTINUE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time without progress after which a forwarded request fails. It exceeds the longest poll.
 const STALL_TIMEOUT: Duration = Duration::from_secs(330);
 
-static FORWARDED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static FORWARDED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_site_forwarded_requests_total",
         "Client requests that this node forwarded to another site. The label 'result' is answered \

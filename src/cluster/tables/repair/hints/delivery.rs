@@ -26,7 +26,7 @@ use crate::tables::replica::replica_set::ReplicaSet;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
 use quorate_store::{Batch, Family, FamilyVersion, KeyRange, StoreError, Visit, next_prefix};
@@ -58,7 +58,7 @@ struct CountSchedule {
 /// The minimum pause between two batches to the same replica.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-static DELIVERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static DELIVERED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_hints_delivered_total",
         "Number of hinted rows delivered to their target replicas.",
