@@ -10,8 +10,9 @@ use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
-use parking_lot::Mutex;
 use rustix::fs::{FsWord, OFlags, fstatfs};
+
+use quorate_base::types::PooledBuffer;
 
 /// Alignment in bytes of the offset, length and buffer address of a direct write. It is a multiple
 /// of both the disk block size and the system page size.
@@ -22,43 +23,8 @@ const ALIGNMENT: usize = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 <
 const SUPPORTED_FILE_SYSTEMS: [FsWord; 2] = [0xef53, 0x5846_5342];
 
 /// Maximum bytes per write call. It is large enough to keep a disk busy while this thread waits,
-/// and equals the size of a huge page.
+/// and equals the size of a huge page, so the kernel pins one page instead of 512.
 const WRITE_BYTES_MAX: usize = 2 << 20;
-
-static STAGES: StagePool = StagePool(Mutex::new(Vec::new()));
-
-/// The idle staging buffers. They are never freed, so their number is the largest number of
-/// concurrent direct writes, which is about one per disk.
-struct StagePool(Mutex<Vec<&'static mut [u8]>>);
-
-impl StagePool {
-    /// Calls `write` with an aligned buffer of [`WRITE_BYTES_MAX`] bytes, which still holds the
-    /// data of earlier writes.
-    fn lend<T>(&self, write: impl FnOnce(&mut [u8]) -> T) -> T {
-        let idle = self.0.lock().pop();
-        let stage = idle.unwrap_or_else(allocate_stage);
-        let written = write(stage);
-        self.0.lock().push(stage);
-        written
-    }
-}
-
-/// Allocates a staging buffer, on a huge page if the kernel grants one. The kernel then pins one
-/// page instead of 512, and sends the disk one contiguous request.
-#[expect(unsafe_code, reason = "a huge page halves the kernel's CPU time for a direct write")]
-fn allocate_stage() -> &'static mut [u8] {
-    let memory = vec![0_u8; 2 * WRITE_BYTES_MAX].leak();
-    let start = memory.as_ptr().addr().wrapping_neg() % WRITE_BYTES_MAX;
-    let stage = &mut memory[start..start + WRITE_BYTES_MAX];
-    // The second advice discards any small pages that the allocator has already touched. The buffer
-    // also works if the kernel rejects either advice.
-    for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
-        // SAFETY: the range consists of whole pages that only `stage` refers to. Discarded pages
-        // read as zeros, which they already contain.
-        unsafe { libc::madvise(stage.as_mut_ptr().cast(), stage.len(), advice) };
-    }
-    stage
-}
 
 /// A file that is open for both buffered and direct I/O.
 pub(super) struct DirectFile<'a> {
@@ -79,7 +45,7 @@ impl<'a> DirectFile<'a> {
 
     /// Writes all of `buffers` consecutively, starting at `position`.
     pub(super) fn write_at(&self, position: u64, buffers: &[&[u8]]) -> io::Result<()> {
-        STAGES.lend(|stage| self.write_through(stage, position, buffers))
+        self.write_through(&mut PooledBuffer::take(WRITE_BYTES_MAX), position, buffers)
     }
 
     fn write_through(
@@ -137,7 +103,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::{Just, ProptestConfig, prop_assert, prop_oneof, proptest};
 
-    use super::{ALIGNMENT, DirectFile, Mutex, StagePool, WRITE_BYTES_MAX};
+    use super::{ALIGNMENT, DirectFile, WRITE_BYTES_MAX};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
@@ -164,18 +130,5 @@ mod tests {
                 prop_assert!(read == all);
             }
         }
-    }
-
-    #[test]
-    fn staging_buffers_are_aligned_and_reused_but_never_shared() {
-        let pool = StagePool(Mutex::default());
-        let address = |stage: &mut [u8]| stage.as_ptr().addr();
-
-        let (outer, inner) = pool.lend(|stage| (address(stage), pool.lend(address)));
-
-        assert_ne!(outer, inner);
-        assert_eq!([outer % WRITE_BYTES_MAX, inner % WRITE_BYTES_MAX], [0, 0]);
-        assert_eq!([pool.lend(address), pool.lend(address)], [outer; 2]);
-        assert_eq!(pool.0.lock().len(), 2);
     }
 }

@@ -11,6 +11,7 @@
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::io;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use rustix::process::{getpriority_process, setpriority_process};
@@ -19,8 +20,10 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::async_threads::{BLOCKING_THREADS_MAX, mark_async_thread};
 use super::blocking_pool::{BlockingPool, THREAD_KEEP_ALIVE};
-use super::real::TokioTasks;
+use super::clock::Clock as _;
+use super::real::{OsClock, TokioTasks};
 use super::tasks::{TaskHandle, Tasks};
+use crate::types::PooledBuffer;
 
 /// Increment for the nice value of the bulk threads (sched(7)). A bulk thread that competes with a
 /// busy normal thread still gets a tenth of a core.
@@ -29,6 +32,9 @@ const NICE_INCREMENT: i32 = 10;
 /// Number of tasks that a busy bulk thread polls between two checks of the sockets. Tokio's default
 /// of 61 assumes much shorter tasks.
 const EVENT_INTERVAL: u32 = 8;
+
+/// The time for which a pooled buffer must stay unused before its memory returns to the system.
+const BUFFER_IDLE_TIME: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// The bulk runtime that this thread belongs to, if any.
@@ -110,20 +116,31 @@ impl BulkThreads {
 
     /// Cancels the tasks, and waits at most `timeout` for threads that a disk blocks.
     #[doc(hidden)]
-    pub fn stop(self, timeout: std::time::Duration) {
+    pub fn stop(self, timeout: Duration) {
         self.0.shutdown_timeout(timeout);
     }
 
-    /// Returns a spawner that runs bulk tasks on this runtime and all other tasks on `main`.
+    /// Returns a spawner that runs bulk tasks on this runtime and all other tasks on `main`. Also
+    /// starts the task on `main` that releases the idle buffers of bulk work.
     #[must_use]
     pub fn beside(&self, main: &Handle) -> impl Tasks + use<> {
         let on = |runtime: &Handle| TokioTasks { runtime: runtime.clone() };
+        on(main).spawn("buffer release", Box::pin(release_idle_buffers())).detach();
         DualRuntimeTasks {
             main: on(main),
             bulk: on(self.0.handle()),
             main_pool: BlockingPool::new(main),
             bulk_pool: BlockingPool::new(self.0.handle()),
         }
+    }
+}
+
+/// Shrinks the buffer pool. The task has no timer while the pool is empty.
+async fn release_idle_buffers() {
+    loop {
+        poll_fn(PooledBuffer::poll_idle).await;
+        PooledBuffer::release_unused();
+        OsClock::new().sleep(BUFFER_IDLE_TIME).await;
     }
 }
 
@@ -159,12 +176,11 @@ impl Tasks for DualRuntimeTasks {
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, mpsc};
-    use std::time::Duration;
 
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::env::{Clock, OsClock, blocking};
+    use crate::env::blocking;
 
     fn nice() -> i32 {
         getpriority_process(None).unwrap()

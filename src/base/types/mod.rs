@@ -1,4 +1,5 @@
-//! Basic types shared by all layers: ids, zones, keys, byte counts, backoff, and input parsers.
+//! Basic types shared by all layers: ids, zones, keys, byte counts, buffers, backoff, and input
+//! parsers.
 //!
 //! # Invariants
 //! 1. Ids are never reused. They are 128 random bits from the injected entropy source.
@@ -16,8 +17,10 @@ mod medium;
 mod naming;
 mod network;
 mod plural;
+mod pooled_buffer;
 mod reencoding;
 mod replica_failures;
+mod slab;
 mod sorted;
 mod user_input;
 mod zone;
@@ -33,6 +36,7 @@ pub use medium::Medium;
 pub use naming::{name_of, with_causes};
 pub use network::{Network, ParseNetworkError};
 pub use plural::counted;
+pub use pooled_buffer::PooledBuffer;
 pub use reencoding::ReencodingProgress;
 pub use replica_failures::{FailureCause, ReplicaFailures};
 pub use sorted::{SortSmall, SortedEntry, SortedMap, SortedSet};
