@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use prometheus::IntGauge;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::commit_history::CommitHistory;
@@ -167,6 +168,8 @@ pub(super) struct Committer {
     state: Mutex<State>,
     queue_capacity: Arc<Semaphore>,
     wake: Arc<Notify>,
+    /// The gauge of this committer's node. A caller may run on behalf of another node.
+    queue_gauge: IntGauge,
     pub(super) history: OnceLock<Arc<CommitHistory>>,
 }
 
@@ -179,6 +182,7 @@ impl Committer {
             state: Mutex::new(State::default()),
             queue_capacity: Arc::new(Semaphore::new(limits.queue_count_max.max(1))),
             wake: Arc::default(),
+            queue_gauge: COMMIT_QUEUE.clone(),
             history: OnceLock::new(),
         }
     }
@@ -197,7 +201,13 @@ impl Committer {
 
     /// Returns the error that stopped the committer, if any.
     pub(super) fn stopped(&self) -> Option<StoreError> {
-        self.state.lock().stopped.clone()
+        // Every vote asks, so a running committer answers without its lock.
+        self.queue_capacity.is_closed().then(|| self.state.lock().stopped.clone())?
+    }
+
+    /// Fails all queued and future batches. The group that is being written is not acknowledged.
+    pub(super) fn stop(&self, error: StoreError) {
+        self.fail(Group::default(), error);
     }
 
     /// Returns the number of updates that hold a queue permit and are not yet durable.
@@ -302,7 +312,7 @@ impl Committer {
             state.touched.insert(observed.family, number);
         }
         state.queue.push_back(QueuedBatch { number, batch, reply, _permit: permit });
-        COMMIT_QUEUE.inc();
+        self.queue_gauge.inc();
         let was_running = std::mem::replace(&mut state.running, true);
         drop(state);
         if !was_running {
@@ -349,6 +359,7 @@ impl Committer {
 
     fn finish(&self, group: Group) {
         record_group_metrics(&group);
+        self.count_departures(group.batches.len());
         let mut state = self.state.lock();
         invariant!(
             state.durable < group.through && group.through <= state.enqueued,
@@ -371,8 +382,13 @@ impl Committer {
         let mut state = self.state.lock();
         let (durable, committed) = (state.durable, std::mem::take(&mut state.committed));
         let watchers = state.watchers.extract_if(.., |(number, _)| *number <= durable).collect();
+        let result = state.check_running();
         drop(state);
-        send_results(committed, watchers, &Ok(()));
+        send_results(committed, watchers, &result);
+    }
+
+    fn count_departures(&self, batches: usize) {
+        self.queue_gauge.sub(i64::try_from(batches).unwrap_or(i64::MAX));
     }
 
     /// Returns the number of groups that have failed.
@@ -391,13 +407,21 @@ impl Committer {
             state.failures += 1;
             state.failure = Some(error.clone());
             if !matches!(error, StoreError::Full { .. }) {
-                state.stopped = Some(error.clone());
+                state.stopped.get_or_insert_with(|| error.clone());
                 self.queue_capacity.close();
             }
             std::mem::take(&mut state.watchers)
         };
-        COMMIT_QUEUE.sub(i64::try_from(waiting.len()).unwrap_or(i64::MAX));
+        self.count_departures(waiting.len());
         send_results(waiting, watchers, &Err(error));
+    }
+}
+
+impl Drop for Committer {
+    /// Removes the queued batches from the gauge, which the node's next run in this process inherits.
+    fn drop(&mut self) {
+        let queued = self.state.get_mut().queue.len();
+        self.count_departures(queued);
     }
 }
 
@@ -467,7 +491,7 @@ impl QueuedWriter for Committer {
     }
 
     fn reject_all(&self) {
-        self.fail(Group::default(), StoreError::Stopping);
+        self.stop(StoreError::Stopping);
     }
 }
 
@@ -484,7 +508,6 @@ fn record_group_metrics(group: &Group) {
     let batches = group.batches.len();
     COMMITS.inc_by(u64::try_from(batches).unwrap_or(u64::MAX));
     COMMIT_GROUPS.inc();
-    COMMIT_QUEUE.sub(i64::try_from(batches).unwrap_or(i64::MAX));
 }
 
 fn send_results(

@@ -72,6 +72,11 @@ pub trait Disk: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Makes every later use of the directory's path, and every later change to its open files, fail
+    /// with [`StoreError::Stopped`]. Open files stay readable. This method does not block.
+    #[doc(hidden)]
+    fn stop_writes(&self, _reason: &str) {}
+
     /// Returns the path of this directory, for use in messages.
     fn location(&self) -> std::path::PathBuf {
         "the data directory".into()

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,12 +32,23 @@ const DIRECT_BYTES_MIN: usize = 256 << 10;
 const LOCK_ATTEMPTS: u32 = 10;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// The error with which a directory and its files reject changes, once it is set.
+#[derive(Clone, Default)]
+struct WriteStop(Arc<OnceLock<StoreError>>);
+
+impl WriteStop {
+    fn check(&self) -> Result<(), StoreError> {
+        self.0.get().cloned().map_or(Ok(()), Err)
+    }
+}
+
 /// A [`Disk`] backed by a directory. The directory stays locked until the last handle is dropped.
 pub struct OsDisk {
     path: PathBuf,
     directory: File,
     file_system: Option<FileSystem>,
     activity: Arc<DiskActivity>,
+    stop: WriteStop,
 }
 
 impl OsDisk {
@@ -57,10 +68,13 @@ impl OsDisk {
             .map_err(|error| StoreError::io("write to the data directory", path, &error.into()))?;
         retry_while_locked(|| lock(&directory, path))?;
         let file_system = FileSystem::of(path);
-        Ok(Self { path: path.to_owned(), directory, file_system, activity: Arc::default() })
+        let (activity, stop) = (Arc::default(), WriteStop::default());
+        Ok(Self { path: path.to_owned(), directory, file_system, activity, stop })
     }
 
     fn file_path(&self, name: &str) -> Result<PathBuf, StoreError> {
+        // The path of a stopped directory may now lead to another disk.
+        self.stop.check()?;
         if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\0']) {
             return Err(StoreError::Io {
                 action: "use",
@@ -104,11 +118,13 @@ impl Disk for OsDisk {
             .open(&path)
             .map_err(|error| StoreError::io("open", &path, &error))?;
         page_cache::disable_implicit_io(&file);
-        Ok(Arc::new(OsFile { file, path, activity: Arc::clone(&self.activity) }))
+        let (activity, stop) = (Arc::clone(&self.activity), self.stop.clone());
+        Ok(Arc::new(OsFile { file, path, activity, stop }))
     }
 
     fn list(&self) -> Result<Vec<String>, StoreError> {
         note_disk_call("list");
+        self.stop.check()?;
         self.file_names().map_err(|error| StoreError::io("list", &self.path, &error))
     }
 
@@ -127,7 +143,13 @@ impl Disk for OsDisk {
 
     fn sync_folder(&self) -> Result<(), StoreError> {
         note_disk_call("sync_folder");
+        self.stop.check()?;
         self.directory.sync_all().map_err(|error| stopped(&self.path, &error))
+    }
+
+    fn stop_writes(&self, reason: &str) {
+        let error = || StoreError::Stopped { path: self.path.clone(), reason: reason.to_owned() };
+        self.stop.0.get_or_init(error);
     }
 
     fn longest_wait(&self) -> Duration {
@@ -173,13 +195,14 @@ impl Mounts for OsMounts {
 /// Opens a file for reading only, so that it may be on a read-only mount.
 pub(super) fn open_read_only(path: PathBuf) -> Result<Arc<dyn DiskFile>, StoreError> {
     let file = File::open(&path).map_err(|error| StoreError::io("open", &path, &error))?;
-    Ok(Arc::new(OsFile { file, path, activity: Arc::default() }))
+    Ok(Arc::new(OsFile { file, path, activity: Arc::default(), stop: WriteStop::default() }))
 }
 
 struct OsFile {
     file: File,
     path: PathBuf,
     activity: Arc<DiskActivity>,
+    stop: WriteStop,
 }
 
 impl OsFile {
@@ -220,6 +243,7 @@ impl OsFile {
 
 impl DiskFile for OsFile {
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError> {
+        self.stop.check()?;
         let _operation = self.activity.begin();
         let is_large = buffers.iter().map(|buffer| buffer.len()).sum::<usize>() >= DIRECT_BYTES_MIN;
         let written = match is_large.then(|| DirectFile::reopen(&self.file)).flatten() {
@@ -286,6 +310,7 @@ impl DiskFile for OsFile {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
+        self.stop.check()?;
         let _operation = self.activity.begin();
         self.file.sync_data().map_err(|error| stopped(&self.path, &error))
     }
@@ -306,6 +331,7 @@ impl DiskFile for OsFile {
 
     fn truncate(&self, length: u64) -> Result<(), StoreError> {
         note_disk_call("truncate");
+        self.stop.check()?;
         self.file.set_len(length).map_err(|error| StoreError::io("truncate", &self.path, &error))
     }
 }
@@ -348,13 +374,36 @@ fn lock_error(path: &Path, error: rustix::io::Errno) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use super::{Create, Disk, OsDisk, usable_blocks};
+    use super::{Create, Disk, OsDisk, StoreError, usable_blocks};
 
     #[test]
     fn reserved_blocks_count_as_neither_used_nor_available() {
         // 66 blocks are used and 24 are available, so the disk is 73% full and not 90% full.
         assert_eq!(usable_blocks(252, 186, 24), 90);
         assert_eq!(usable_blocks(100, 40, 40), 100);
+    }
+
+    #[test]
+    fn stopped_directory_rejects_every_change_and_keeps_open_files_readable() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = OsDisk::open(directory.path()).unwrap();
+        let file = disk.open("a", Create::IfMissing).unwrap();
+        file.write_at(0, &[b"old"]).unwrap();
+
+        disk.stop_writes("the disk has vanished");
+
+        for result in [
+            file.write_at(0, &[b"new"]),
+            file.truncate(0),
+            file.sync(),
+            disk.open("b", Create::IfMissing).map(drop),
+            disk.rename("a", "b"),
+            disk.remove("a"),
+            disk.sync_folder(),
+        ] {
+            assert!(matches!(result, Err(StoreError::Stopped { .. })), "{result:?}");
+        }
+        assert_eq!(file.read_new(0, 9).unwrap(), b"old");
     }
 
     #[test]
