@@ -49,7 +49,9 @@ mod segment;
 pub use commit_history::{CommitHistory, CommitId};
 pub use committer::CommitLimits;
 pub use corrupt_reads::CorruptRead;
-pub use descriptors::{max_connections_for_limit, max_peer_connections, raise_descriptor_limit};
+pub use descriptors::{
+    max_connections_for_limit, max_peer_connections, raise_descriptor_limit, share_descriptors,
+};
 pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
 pub use file_system::{FileSystem, SpaceSum};

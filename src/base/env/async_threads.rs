@@ -17,8 +17,9 @@ use super::{bulk_runtime, log, metrics};
 pub const LOCK_WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// The size of each runtime's blocking pool. [`leave_runtime`] needs a free thread, so the size
-/// exceeds the sum of the limits on threads that wait for the metadata store and for its disk.
-pub const BLOCKING_THREADS_MAX: usize = 2_048;
+/// exceeds the threads that hung disks can hold: about 800 for a sole node, and about 250 for each
+/// node of a server with four or more disks. Threads start only on demand.
+pub const BLOCKING_THREADS_MAX: usize = 8_192;
 
 static VIOLATIONS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(

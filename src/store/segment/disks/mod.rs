@@ -57,6 +57,7 @@ use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
 use super::shared_index::{LogGroup, SharedIndex};
 use super::{FragmentKey, SegmentOptions, SegmentStats};
+use crate::descriptors::thread_share;
 use crate::disk::{Disk, DiskSpace, Mounts};
 use crate::error::StoreError;
 use crate::file_system::SpaceSum;
@@ -212,7 +213,7 @@ impl Disks {
             unused: Mutex::default(),
             routes: Mutex::default(),
             reads: Mutex::default(),
-            lookups: Arc::new(Semaphore::new(read::CONCURRENT_LOOKUPS_MAX)),
+            lookups: Arc::new(Semaphore::new(thread_share(read::CONCURRENT_LOOKUPS_MAX))),
             stalled: Mutex::default(),
             stall_signal: Notify::new(),
             metadata_headroom,
@@ -256,6 +257,17 @@ impl Disks {
         match &self.inner.only_log {
             Some(log) => log.stopped(),
             None => self.writable_logs().is_empty().then(|| self.no_usable_disk_error()),
+        }
+    }
+
+    /// Stops all disks as after a failed sync. This method does not block.
+    #[doc(hidden)]
+    pub fn stop(&self, reason: &str) {
+        for log in self.online_logs() {
+            let disk = log.inner.files.disk();
+            disk.stop_writes(reason);
+            let path = disk.location();
+            log.inner.stop(&StoreError::Stopped { path, reason: reason.to_owned() });
         }
     }
 
