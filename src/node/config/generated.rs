@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::Entropy;
+use quorate_base::env::{Entropy, leave_runtime};
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_network::net::ClusterSecret;
 
@@ -285,7 +285,8 @@ impl GeneratedSettings {
         let temporary = directory.join(TEMPORARY_FILE);
         let mut options = fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
-        let written = options.open(&temporary).and_then(|mut file| {
+        let written = leave_runtime(|| {
+            let mut file = options.open(&temporary)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&temporary, &path)?;

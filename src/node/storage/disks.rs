@@ -16,7 +16,7 @@ use quorate_admin::backend::published::{
 };
 use quorate_admin::backend::{normalized_path, worst_disk_gossip_value};
 use quorate_base::env::metrics::gauges;
-use quorate_base::env::{PerNode, log};
+use quorate_base::env::{PerNode, leave_runtime, log};
 use quorate_base::types::ByteCount;
 use quorate_store::{DiskCondition, DiskDetails, DiskDirectories};
 
@@ -47,7 +47,7 @@ static CAPACITY_USAGE: PerNode<IntGaugeVec> = PerNode::new(|| {
 /// Returns the configured disk directories. If an entry of `node.disks` is another path to the data
 /// directory, that entry is also used as the path of the data directory.
 pub(crate) fn disk_directories(configured: &NodeConfig) -> DiskDirectories {
-    let canonical = |directory: &Path| std::fs::canonicalize(directory).ok();
+    let canonical = |directory: &Path| leave_runtime(|| std::fs::canonicalize(directory)).ok();
     let named: Vec<String> = configured.disks.iter().map(|disk| normalized_path(disk)).collect();
     let home = canonical(&configured.data_dir);
     let is_home = |name: &&String| home.is_some() && canonical(Path::new(name)) == home;
