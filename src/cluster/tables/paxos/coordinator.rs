@@ -22,7 +22,7 @@ use crate::tables::replica::mode::{ReplicationMode, era_of};
 use crate::tables::replica::read::check_inline;
 use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
-use quorate_base::env::{PerNode, metrics, probe};
+use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::ScanRange;
 
 use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
@@ -188,10 +188,15 @@ impl Coordinator {
     }
 
     /// Returns the bucket epoch of the local record of a row. Replicas reject rounds from earlier
-    /// epochs. If the returned epoch is too old, their rejections report the newer epoch.
+    /// epochs. If the returned epoch is too old, their rejections report the newer epoch, so a
+    /// failed or hung disk counts as one without the record.
     async fn local_bucket_epoch(&self, row: &RowKey) -> Result<u32, ReplicationError> {
         let stored = row.stored(row.partition(&*self.layout()?));
-        let local = self.replica.rows.fetch(row.table.family(), &stored).await?;
+        let clock = &*self.context.clock;
+        let until = deadline_in(clock, self.timeouts.silent);
+        let fetched =
+            timeout_at(clock, until, self.replica.rows.fetch(row.table.family(), &stored));
+        let local = fetched.await.and_then(|local| local.ok()?);
         let schema = self.replica.schema(row.table)?;
         let version = local.and_then(|local| schema.version_of(record_in(&local)));
         Ok(version.map_or(0, |version| version.ballot().era))

@@ -12,7 +12,7 @@ use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::consensus::{Proposer, VoterConfig, labelled};
-use quorate_base::env::{FutureSet, Monotonic, deadline_in, timeout_at};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::Coordinator;
@@ -198,8 +198,14 @@ impl Coordinator {
         self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());
         if let Some(newer_config) = driver.newer_config {
             // A replica already votes in the newer configuration, so all members know its number.
-            // This node must adopt it, or all its future rounds would be rejected.
-            self.replica.voter_state().follow(newer_config).await?;
+            // This node must adopt it, or all its future rounds would be rejected. The outcome
+            // of this operation stands even if the local disk has failed.
+            let follow = Box::pin(self.replica.voter_state().follow(newer_config));
+            if let Some(Err(error)) =
+                timeout_at(&*self.context.clock, self.deadline(), follow).await
+            {
+                log::debug!(%error, "failed to adopt a newer voter configuration");
+            }
         }
         driver.finish(outcome)
     }

@@ -157,6 +157,10 @@ impl QuorumCoordinator {
         &self,
         vote_request: VoteRequest<'_>,
     ) -> Result<(ReplicaReply, Bytes), HandlerError> {
+        // A rejection tells the proposer that this replica has stored nothing, and a failure does not.
+        if let Some(error) = self.replica.rows.stopped() {
+            return Ok((ReplicaReply::Refused { reason: error.to_string() }, Bytes::new()));
+        }
         let (table, partition) = (vote_request.row.table, vote_request.partition);
         match self.replica.vote(vote_request).await {
             Ok(vote) => {

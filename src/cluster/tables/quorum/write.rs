@@ -353,6 +353,8 @@ impl QuorumCoordinator {
         local_write: LocalWriteRequest<'_>,
     ) -> Result<(Bytes, BoxFuture<'static, WriteResponse<Remark>>), ReplicationError> {
         let LocalWriteRequest { plan, row, .. } = local_write;
+        // The reads that precede the commit could hang on a stopped disk.
+        self.replica.rows.stopped().map_or(Ok(()), Err)?;
         match self.locate(plan.keepers.epoch().0, row) {
             Ok(_) => {}
             Err(ReplicaReply::StaleLayout { version }) => {
@@ -481,14 +483,24 @@ fn versioning_error(result: Result<(), ReplicationError>) -> ReplicationError {
         Err(ReplicationError::Store(StoreError::Full { path })) => {
             ReplicationError::Full(path.display().to_string())
         }
+        // The disk hangs. A write without a version has no effect, so another replica may take over.
+        Err(ReplicationError::Unavailable { reason, .. }) => ReplicationError::Busy(reason),
         Err(error) => error,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_node_specific;
-    use crate::tables::replica::error::ReplicationError;
+    use super::{is_node_specific, versioning_error};
+    use crate::tables::replica::error::{Outcome, ReplicationError};
+
+    #[test]
+    fn hung_disk_lets_another_replica_assign_the_version() {
+        let (outcome, reason) = (Outcome::Unknown, String::new());
+        let timeout = ReplicationError::Unavailable { answered: 0, needed: 1, outcome, reason };
+
+        assert!(is_node_specific(&versioning_error(Err(timeout))));
+    }
 
     #[test]
     fn corrupt_local_row_lets_another_replica_assign_the_version() {
