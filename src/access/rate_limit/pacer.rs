@@ -18,6 +18,7 @@ use http_body::{Frame, SizeHint};
 use quorate_macros::boxed;
 use quorate_network::http::Slot;
 
+use quorate_base::env::NodeSlot;
 use quorate_base::env::timeline::{self, Resource, Wait};
 
 use super::limiter::{Limit, Shared, Tenant};
@@ -53,6 +54,8 @@ pub struct Pacer {
     holders: Vec<Tenant>,
     footprint: Footprint,
     reservation: Option<Reservation>,
+    /// The slot whose gauge counts this transfer, which may be dropped outside the node's tasks.
+    slot: NodeSlot,
 }
 
 impl Pacer {
@@ -74,7 +77,8 @@ impl Pacer {
             state.buffers.take(&holders);
         }
         metrics::PACED_TRANSFERS.inc();
-        Some(Self { shared: Arc::clone(shared), limits, holders, footprint, reservation: None })
+        let (shared, slot) = (Arc::clone(shared), NodeSlot::current());
+        Some(Self { shared, limits, holders, footprint, reservation: None, slot })
     }
 
     /// Waits until `bytes` more bytes may be transferred.
@@ -155,7 +159,7 @@ impl Drop for Pacer {
         if self.footprint == Footprint::Buffer {
             state.buffers.release(&self.holders);
         }
-        metrics::PACED_TRANSFERS.dec();
+        self.slot.enter(|| metrics::PACED_TRANSFERS.dec());
     }
 }
 

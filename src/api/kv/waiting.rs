@@ -25,7 +25,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-use quorate_base::env::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
+use quorate_base::env::{Clock, Monotonic, NodeSlot, UnixMillis, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{Catalog, CatalogError, KvTag, KvTags};
 use quorate_cluster::tables::{Level, Outcome};
@@ -122,11 +122,13 @@ struct Registration<'a> {
     reads: &'a WaitingReads,
     key: Arc<GroupKey>,
     id: u64,
+    /// The slot whose gauge counts this reader, which may be dropped outside the node's tasks.
+    slot: NodeSlot,
 }
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        metrics::WAITERS.dec();
+        self.slot.enter(|| metrics::WAITERS.dec());
         if let Some(group) = self.reads.groups.lock().by_key.get_mut(&self.key)
             && group.readers.remove(&self.id).is_some()
             && group.readers.is_empty()
@@ -274,7 +276,7 @@ impl WaitingReads {
             wake.notify_one();
         }
         metrics::WAITERS.inc();
-        Registration { reads: self, key, id }
+        Registration { reads: self, key, id, slot: NodeSlot::current() }
     }
 
     /// Serves a group until it has no readers.

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec};
 use tikv_jemalloc_ctl::{epoch, stats};
 
-use quorate_base::env::PerNode;
 use quorate_base::env::metrics::{gauge, gauges};
+use quorate_base::env::{NodeSlot, PerNode};
 use quorate_base::ring::Layout;
 use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_registry::Registry;
@@ -23,10 +24,12 @@ static MEMORY: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_memory_bytes",
         "Memory usage in bytes. The kind label is allocated or resident (reported by the \
-         allocator), or memtables or block_cache (used by RocksDB in addition).",
+         allocator), or memtables or block_cache (used by RocksDB in addition). Each disk of a server \
+         reports its share.",
         &["kind"],
     )
 });
+static ALLOCATOR_SHARES: Mutex<AllocatorShares> = Mutex::new(AllocatorShares(BTreeSet::new()));
 static MEMORY_LIMITS: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_memory_limit_bytes",
@@ -198,13 +201,34 @@ pub(crate) fn update_memory_limits(config: &Config) {
     }
 }
 
+/// The nodes among which the allocator's figures are divided, so that their sum counts the process
+/// once.
+struct AllocatorShares(BTreeSet<NodeSlot>);
+
+impl AllocatorShares {
+    /// Adds the current node, and sets the share of every node, because the others may be idle.
+    fn publish(&mut self, kind: &str, bytes: usize) {
+        self.0.insert(NodeSlot::current());
+        let share = (bytes / self.0.len()) as u64;
+        for slot in &self.0 {
+            slot.enter(|| set(&MEMORY.with_label_values(&[kind]), share));
+        }
+    }
+}
+
+/// Leaves the allocator's figures to the other nodes of the process.
+pub(crate) fn stop_reporting_memory() {
+    ALLOCATOR_SHARES.lock().0.remove(&NodeSlot::current());
+}
+
 fn update_memory(meta: &MetaStats) {
     // The allocator caches its statistics until its epoch advances.
     let counted =
         epoch::advance().and_then(|_| Ok((stats::allocated::read()?, stats::resident::read()?)));
     if let Ok((allocated, resident)) = counted {
-        set(&MEMORY.with_label_values(&["allocated"]), allocated as u64);
-        set(&MEMORY.with_label_values(&["resident"]), resident as u64);
+        let mut shares = ALLOCATOR_SHARES.lock();
+        shares.publish("allocated", allocated);
+        shares.publish("resident", resident);
     }
     set(&MEMORY.with_label_values(&["memtables"]), meta.memtable_bytes);
     set(&MEMORY.with_label_values(&["block_cache"]), meta.cache_bytes);
@@ -237,7 +261,7 @@ pub(crate) fn update_resources(
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use super::{ability, count_members_down};
+    use super::{AllocatorShares, MEMORY, NodeSlot, ability, count_members_down};
     use quorate_admin::backend::{NodeAbility, QuorumRequirements, availability};
     use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
     use quorate_base::types::{ClusterId, NodeId, Zone};
@@ -267,6 +291,18 @@ mod tests {
             liveness,
             facts: BTreeMap::from([("disk".to_owned(), disk.to_owned())]),
         }
+    }
+
+    #[test]
+    fn memory_of_all_disks_adds_up_to_that_of_the_process() {
+        let (mut shares, slots) = (AllocatorShares(BTreeSet::new()), [71, 72, 73].map(NodeSlot));
+
+        for slot in slots {
+            slot.enter(|| shares.publish("resident", 600));
+        }
+
+        let reported = slots.map(|it| it.enter(|| MEMORY.with_label_values(&["resident"]).get()));
+        assert_eq!(reported, [200; 3]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OnceCell};
 
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{Clock, deadline_in, log};
+use quorate_base::env::{Clock, NodeSlot, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::Coordinator;
 use quorate_macros::boxed;
@@ -198,7 +198,8 @@ impl WatchHub {
             self.state.activate(topic.feed);
         }
         drop(subscribers);
-        Ok((Watch { hub: Arc::clone(&self.state), id, topics, keys, mailbox }, cells))
+        let (hub, slot) = (Arc::clone(&self.state), NodeSlot::current());
+        Ok((Watch { hub, id, topics, keys, mailbox, slot }, cells))
     }
 
     /// Ends all subscriptions and rejects new ones, so that their requests do not delay a shutdown.
@@ -289,6 +290,8 @@ pub struct Watch {
     topics: Vec<Topic>,
     keys: KeySelector,
     mailbox: Arc<Mailbox>,
+    /// The slot whose gauge counts this watch, which may be dropped outside the node's tasks.
+    slot: NodeSlot,
 }
 
 impl Watch {
@@ -308,7 +311,7 @@ impl Drop for Watch {
     fn drop(&mut self) {
         let mut subscribers = self.hub.subscribers.lock();
         subscribers.count -= 1;
-        metrics::SUBSCRIBERS.dec();
+        self.slot.enter(|| metrics::SUBSCRIBERS.dec());
         for topic in &self.topics {
             if let Some(topic) = subscribers.topics.get_mut(topic) {
                 topic.remove(self.id, &self.keys);
