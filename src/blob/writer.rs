@@ -10,6 +10,7 @@
 //! - *A lane fails early.* With a sloppy quorum, a fallback node takes over, provided that the
 //!   first chunks are still buffered.
 //! - *A replica is slow or silent.* Its lane is abandoned quickly if enough other lanes remain.
+//! - *The gateway lacks CPU time, or a needed replica is busy with other writes.* The write waits.
 //! - *A lane fails later.* The write continues while enough lanes remain. Repair soon informs the
 //!   replica, which then fetches the extent.
 //! - *A replica leaves the partition during the write.* Its seal (its commit of the extent) does
@@ -23,11 +24,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::stream::StreamExt;
 
 use quorate_base::env::mutation::has_bug;
-use quorate_base::types::ExtentId;
+use quorate_base::types::{ExtentId, Regrouper};
 use quorate_cluster::tables::ReplicationError;
 use quorate_macros::boxed;
 
@@ -50,7 +51,7 @@ pub struct BlobWriter {
     /// extent.
     reader: BlobReader,
     params: BlobWriteParams,
-    pending: BytesMut,
+    pending: Regrouper,
     /// The first chunks of the next extent, buffered until it is known whether they fill a stripe.
     first_chunks: Vec<Bytes>,
     /// Whether an extent is erasure-coded even if it does not fill a stripe.
@@ -72,7 +73,7 @@ impl BlobWriter {
             context: Arc::clone(context),
             reader: reader.clone(),
             params,
-            pending: BytesMut::new(),
+            pending: Regrouper::new(CHUNK_BYTES),
             first_chunks: Vec::new(),
             codes_short_extents: false,
             current: None,
@@ -97,23 +98,10 @@ impl BlobWriter {
     /// # Errors
     /// Returns an error if fewer than a quorum of replicas remain.
     #[boxed]
-    pub async fn push(&mut self, mut bytes: Bytes) -> Result<(), BlobError> {
-        while !bytes.is_empty() {
-            if self.pending.is_empty() && bytes.len() >= CHUNK_BYTES {
-                let chunk = bytes.split_to(CHUNK_BYTES);
-                self.push_chunk(chunk).await?;
-                continue;
-            }
-            if self.pending.capacity() == 0 {
-                self.pending.reserve(CHUNK_BYTES);
-            }
-            let wanted = CHUNK_BYTES - self.pending.len();
-            let piece = bytes.split_to(wanted.min(bytes.len()));
-            self.pending.extend_from_slice(&piece);
-            if self.pending.len() == CHUNK_BYTES {
-                let chunk = std::mem::take(&mut self.pending).freeze();
-                self.push_chunk(chunk).await?;
-            }
+    pub async fn push(&mut self, bytes: Bytes) -> Result<(), BlobError> {
+        self.pending.push(bytes);
+        while let Some(chunk) = self.pending.pop() {
+            self.push_chunk(chunk).await?;
         }
         Ok(())
     }
@@ -169,8 +157,7 @@ impl BlobWriter {
     }
 
     async fn seal_all(&mut self) -> Result<(), BlobError> {
-        if !self.pending.is_empty() {
-            let chunk = std::mem::take(&mut self.pending).freeze();
+        if let Some(chunk) = self.pending.flush() {
             self.push_chunk(chunk).await?;
         }
         if !self.first_chunks.is_empty() {

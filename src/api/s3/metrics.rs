@@ -34,6 +34,20 @@ pub(super) static BYTES_IN: PerNode<IntCounter> = PerNode::new(|| {
     )
 });
 
+/// Bytes hashed in the groups of multi-buffer MD5.
+pub(super) static MD5_BYTES: PerNode<IntCounter> = PerNode::new(|| {
+    counter("quorate_s3_md5_bytes_total", "Bytes of request bodies that were hashed in MD5 lanes.")
+});
+
+/// The same bytes, with lanes that were hashed together counted once.
+pub(super) static MD5_PASS_BYTES: PerNode<IntCounter> = PerNode::new(|| {
+    counter(
+        "quorate_s3_md5_pass_bytes_total",
+        "Bytes that one lane processed in all MD5 passes. The ratio of quorate_s3_md5_bytes_total \
+         to this value is the mean number of filled lanes.",
+    )
+});
+
 /// Object bytes sent.
 pub(super) static BYTES_OUT: PerNode<IntCounter> = PerNode::new(|| {
     counter("quorate_s3_bytes_out_total", "Bytes of object data sent in S3 responses.")

@@ -21,7 +21,7 @@ pub use crc32c::Crc32c;
 pub use delta::{DeltaError, apply_delta, encode_delta};
 pub use field::Field;
 pub use format::{Format, FormatError, decode_format, encode_format, payload_of};
-pub use md5::{Md5, SharedMd5};
+pub use md5::{LaneUsage, Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};
 pub use msgpack_scan::{MapField, map_fields};
 pub use murmur::murmur128;

@@ -41,7 +41,9 @@ thread_local! {
     static BULK_RUNTIME: OnceCell<Handle> = const { OnceCell::new() };
 }
 
-pub(super) fn is_bulk_thread() -> bool {
+/// Returns whether the calling thread belongs to a bulk runtime.
+#[must_use]
+pub fn is_bulk_thread() -> bool {
     BULK_RUNTIME.try_with(|runtime| runtime.get().is_some()).unwrap_or(false)
 }
 

@@ -37,7 +37,7 @@ pub use async_threads::{
     mark_async_thread, note_disk_call,
 };
 pub use blocking_pool::THREAD_KEEP_ALIVE;
-pub use bulk_runtime::{BulkThreads, SocketPoller};
+pub use bulk_runtime::{BulkThreads, SocketPoller, is_bulk_thread};
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
 pub use deferred_wake::wake_deferred;

@@ -4,8 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
+use crate::s3::metrics;
 use quorate_base::codec::SharedMd5;
-use quorate_base::env::is_bulk;
+use quorate_base::env::{is_bulk, is_bulk_thread};
 use quorate_catalog::{
     BodyMd5, Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind, VerifiedBody,
 };
@@ -97,6 +98,14 @@ impl Digests {
         if is_bulk(bytes) { Self { md5: SharedMd5::of_bulk(), ..self } } else { self }
     }
 
+    /// Lets the other runnable uploads buffer their data first, if adding `bytes` would otherwise
+    /// leave MD5 lanes empty. The simulation, whose runs share the lanes, has no bulk threads.
+    pub(crate) async fn wait_for_turn(&self, bytes: usize) {
+        if is_bulk_thread() && self.md5.would_leave_lanes_empty(bytes) {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Adds data to all digests.
     pub(crate) fn update(&mut self, bytes: &Bytes) {
         self.md5.update(bytes);
@@ -107,6 +116,10 @@ impl Digests {
 
     /// Returns the final digests.
     pub(crate) fn finish(self) -> VerifiedBody {
+        if let Some(usage) = self.md5.take_lane_usage() {
+            metrics::MD5_BYTES.inc_by(usage.bytes);
+            metrics::MD5_PASS_BYTES.inc_by(usage.pass_bytes);
+        }
         let checksum = |algorithm, raw: &[u8]| Checksum {
             algorithm,
             kind: ChecksumKind::FullObject,

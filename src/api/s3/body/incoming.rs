@@ -17,11 +17,11 @@ use quorate_macros::boxed;
 use super::chunked::{Decoder, Step, TrailerPolicy};
 use super::digests::{self, Digests};
 use super::expectations::BodyExpectations;
-use super::regroup::Regrouper;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::metrics;
 use quorate_access::rate_limit::Pacer;
 use quorate_base::env::{Clock, deadline_in, timeout_at};
+use quorate_base::types::Regrouper;
 use quorate_catalog::{
     BodyError, BodySource, BucketTraffic, Checksum, ChecksumAlgorithm, VerifiedBody,
 };
@@ -75,7 +75,8 @@ pub(crate) struct IncomingBody {
     body: Body,
     framing: Framing,
     declared: BodyExpectations,
-    /// The buffer for whole chunks, if the caller has requested them.
+    /// The buffer for whole chunks, if the caller has requested them. The MD5 hasher then retains
+    /// the stored chunks, and each socket buffer is released while it is in the CPU cache.
     regrouper: Option<Box<Regrouper>>,
     digests: Option<Digests>,
     sha256: Option<(digest::Context, [u8; 32])>,
@@ -294,6 +295,7 @@ impl BodySource for IncomingBody {
             }
         };
         if let (Some(digests), Some(data)) = (&mut self.digests, &data) {
+            digests.wait_for_turn(data.len()).await;
             digests.update(data);
         }
         Ok(data)

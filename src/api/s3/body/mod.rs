@@ -12,7 +12,6 @@ mod chunked;
 mod digests;
 mod expectations;
 mod incoming;
-mod regroup;
 
 pub(crate) use digests::{
     Digests, element_name, header_name, name as algorithm_name, parse as parse_algorithm,

@@ -187,6 +187,7 @@ impl BodySource for CopyBody {
             buffer.map_err(|error: CatalogError| S3Error::from(error).into_body_error())?;
         self.bytes_read += buffer.len() as u64;
         if let Some(digests) = &mut self.digests {
+            digests.wait_for_turn(buffer.len()).await;
             digests.update(&buffer);
         }
         if let Some(pacer) = &mut self.pacer {

@@ -7,8 +7,9 @@
 /// Size of a block, in bytes.
 pub(super) const BLOCK: usize = 64;
 
-/// Number of inputs that are compressed in parallel.
+/// Number of inputs that are compressed in parallel with AVX2, and with AVX-512.
 pub(super) const LANES: usize = 8;
+pub(super) const WIDE_LANES: usize = 16;
 
 /// The four-word state that is carried between blocks.
 pub(super) type State = [u32; 4];
@@ -31,12 +32,12 @@ const SINES: [u32; 64] = [
 
 /// Returns the table of constants through an optimization barrier. The compiler would otherwise add
 /// the constants last, which lengthens the dependency chain between steps.
-fn sines() -> &'static [u32; 64] {
+pub(super) fn sines() -> &'static [u32; 64] {
     std::hint::black_box(&SINES)
 }
 
 /// Returns the index of the block word that `step` uses.
-const fn word_index(step: usize) -> usize {
+pub(super) const fn word_index(step: usize) -> usize {
     [step, 5 * step + 1, 3 * step + 5, 7 * step][step / 16] % 16
 }
 
@@ -56,6 +57,8 @@ macro_rules! steps {
         $step!($b, $c, $d, $a, $round, $first + 3, $four);
     )*};
 }
+#[cfg(target_arch = "x86_64")]
+pub(super) use steps;
 
 /// Compresses `blocks` of one input into its state.
 pub(super) fn compress(state: &mut State, blocks: &[[u8; BLOCK]]) {
@@ -84,10 +87,18 @@ pub(super) fn compress(state: &mut State, blocks: &[[u8; BLOCK]]) {
 }
 
 /// The input blocks of each lane. All lanes must have the same number of blocks.
-pub(super) type LaneInputs<'a> = [&'a [[u8; BLOCK]]; LANES];
+pub(super) type LaneInputs<'a, const N: usize = LANES> = [&'a [[u8; BLOCK]]; N];
 
 /// Function that compresses the blocks of all lanes into their states.
-pub(super) type CompressLanes = fn(&mut [State; LANES], LaneInputs<'_>);
+pub(super) type CompressLanes<const N: usize = LANES> = fn(&mut [State; N], LaneInputs<'_, N>);
+
+/// Returns the compression function for [`WIDE_LANES`] inputs, if this CPU supports one.
+pub(super) fn wide_compressor() -> Option<CompressLanes<WIDE_LANES>> {
+    #[cfg(target_arch = "x86_64")]
+    return super::avx512::compressor();
+    #[cfg(not(target_arch = "x86_64"))]
+    None
+}
 
 /// Returns the SIMD compression function, if this CPU supports one.
 #[cfg(not(target_arch = "x86_64"))]

@@ -1,10 +1,13 @@
 //! MD5 (RFC 1321), which S3 requires for the ETag of every request body.
 
+#[cfg(target_arch = "x86_64")]
+#[expect(unsafe_code, reason = "sixteen lanes hash 10 MiB in 2.1 ms, and eight in 3.7 ms")]
+mod avx512;
 mod compression;
 mod multi_buffer;
 
 use compression::{BLOCK, INITIAL_STATE, State, compress};
-pub use multi_buffer::SharedMd5;
+pub use multi_buffer::{LaneUsage, SharedMd5};
 
 /// Incremental MD5 hasher for a single input.
 #[derive(Clone, Debug)]

@@ -1,18 +1,24 @@
 //! Multi-buffer MD5, which reduces CPU cost by hashing concurrent inputs together in SIMD lanes.
 //!
 //! Input is buffered until the buffer fills or the digest is requested. The thread that then has to
-//! hash also processes the buffered data of up to seven other inputs, in lanes that would otherwise
-//! be idle. No extra thread or timer is needed. Data is hashed immediately if there is only one
-//! input, or if the CPU lacks AVX2.
+//! hash also processes the buffered data of up to seven other inputs, or fifteen with AVX-512, in
+//! lanes that would otherwise be idle. No extra thread or timer is needed. Data is hashed
+//! immediately if there is only one input, or if the CPU lacks AVX2.
+//!
+//! A lock is held only while its thread computes, and never while an input waits for data. An input
+//! that stalls or is dropped therefore delays no other input.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf as _, Bytes};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Md5;
-use super::compression::{BLOCK, CompressLanes, LANES, simd_compressor};
+use super::compression::{
+    BLOCK, CompressLanes, LANES, WIDE_LANES, simd_compressor, wide_compressor,
+};
 
 /// Number of bytes that an input must exceed before it joins a group.
 const GROUP_THRESHOLD_BYTES: u64 = 16 << 10;
@@ -25,7 +31,7 @@ const BUFFERED_PIECES_MAX: usize = 64;
 /// Buffer budget of a group. After an update, an input buffers at most an equal share of it.
 const GROUP_BUDGET_BYTES: usize = 16 << 20;
 
-/// Maximum number of blocks per input in one batch. A batch takes about 0.5 ms, during which other
+/// Maximum number of blocks per input in one batch. A batch takes under 1 ms, during which other
 /// threads cannot hash these inputs.
 const BATCH_BLOCKS: usize = 4096;
 
@@ -38,7 +44,21 @@ static GROUP: HashGroup = HashGroup::new();
 static BULK_GROUP: HashGroup = HashGroup::new();
 
 #[derive(Debug)]
-struct HashGroup(Mutex<VecDeque<Arc<HashInput>>>);
+struct HashGroup {
+    inputs: Mutex<VecDeque<Arc<HashInput>>>,
+    /// The fields of the [`LaneUsage`] that has not been taken yet.
+    bytes: AtomicU64,
+    pass_bytes: AtomicU64,
+}
+
+/// The work of a group. The ratio of the two numbers is the mean number of filled lanes.
+#[derive(Clone, Copy, Debug)]
+pub struct LaneUsage {
+    /// The bytes that were hashed.
+    pub bytes: u64,
+    /// The same bytes, with inputs that were hashed together counted once.
+    pub pass_bytes: u64,
+}
 
 #[derive(Debug, Default)]
 struct HashInput {
@@ -88,7 +108,7 @@ impl SharedMd5 {
         self.length += piece.len() as u64;
         if self.lanes.is_none() && self.length > GROUP_THRESHOLD_BYTES {
             self.lanes = simd_compressor();
-            self.lane_group.0.lock().extend(self.lanes.map(|_| Arc::clone(&self.input)));
+            self.lane_group.inputs.lock().extend(self.lanes.map(|_| Arc::clone(&self.input)));
         }
         if self.lanes.is_none() {
             return self.input.md5.lock().update(piece);
@@ -97,7 +117,7 @@ impl SharedMd5 {
         let share = self.lane_group.share();
         let is_full = || self.input.pending.lock().exceeds(share);
         while is_full() {
-            let md5 = self.input.md5.lock();
+            let md5 = self.lock_for_batch();
             // The previous holder of the lock may have hashed enough.
             if !is_full() || !self.hash_batch(md5) {
                 break;
@@ -109,8 +129,44 @@ impl SharedMd5 {
     /// hash the buffered data.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
-        while self.lanes.is_some() && self.hash_batch(self.input.md5.lock()) {}
+        while self.lanes.is_some() && self.hash_batch(self.lock_for_batch()) {}
         self.input.md5.lock().clone().finish()
+    }
+
+    /// Returns whether appending `bytes` would start a batch for which other inputs have no data yet.
+    /// The caller should then first let the tasks of those inputs run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn would_leave_lanes_empty(&self, bytes: usize) -> bool {
+        let buffered = self.input.pending.lock().bytes;
+        if self.lanes.is_none() || buffered + bytes <= self.lane_group.share() {
+            return false;
+        }
+        let inputs = self.lane_group.inputs.lock();
+        let wanted = inputs.len().min(lanes_max()) - 1;
+        let others = inputs.iter().filter(|input| !Arc::ptr_eq(input, &self.input));
+        others.filter(|input| input.has_data()).take(wanted).count() < wanted
+    }
+
+    /// Returns and resets the usage of this input's group, if the input has joined it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_lane_usage(&self) -> Option<LaneUsage> {
+        self.lanes.map(|_| LaneUsage {
+            bytes: self.lane_group.bytes.swap(0, Ordering::Relaxed),
+            pass_bytes: self.lane_group.pass_bytes.swap(0, Ordering::Relaxed),
+        })
+    }
+
+    /// Locks this input. If a running batch holds the inputs that could fill the lanes, waits for the
+    /// end of that batch first.
+    fn lock_for_batch(&self) -> MutexGuard<'_, Md5> {
+        if self.input.has_data()
+            && let Some(busy) = self.lane_group.missing_input()
+        {
+            drop(busy.md5.lock());
+        }
+        self.input.md5.lock()
     }
 
     /// Hashes one batch of this input and of other inputs. Returns false when this input has no
@@ -135,12 +191,15 @@ impl SharedMd5 {
                 break;
             }
             let blocks = others.iter().chain([&own]).map(Lane::blocks).fold(remaining, Ord::min);
-            match self.lanes.filter(|_| !others.is_empty()) {
-                Some(compressor) => {
-                    hash_together(compressor, others.iter_mut().chain([&mut own]), blocks)
-                }
-                None => own.hash_alone(blocks * BLOCK),
+            let (filled, bytes) = (others.len() + 1, blocks * BLOCK);
+            let lanes = others.iter_mut().chain(std::iter::once(&mut own));
+            match (self.lanes.filter(|_| filled > 1), wide_compressor()) {
+                (Some(_), Some(wide)) if filled > LANES => hash_together(wide, lanes, blocks),
+                (Some(compressor), _) => hash_together(compressor, lanes, blocks),
+                (None, _) => own.hash_alone(bytes),
             }
+            self.lane_group.bytes.fetch_add((filled * bytes) as u64, Ordering::Relaxed);
+            self.lane_group.pass_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             remaining -= blocks;
         }
         true
@@ -150,39 +209,67 @@ impl SharedMd5 {
 impl Drop for SharedMd5 {
     fn drop(&mut self) {
         if self.lanes.is_some() {
-            self.lane_group.0.lock().retain(|input| !Arc::ptr_eq(input, &self.input));
+            self.lane_group.inputs.lock().retain(|input| !Arc::ptr_eq(input, &self.input));
         }
     }
 }
 
 impl HashGroup {
     const fn new() -> Self {
-        Self(Mutex::new(VecDeque::new()))
+        let inputs = Mutex::new(VecDeque::new());
+        Self { inputs, bytes: AtomicU64::new(0), pass_bytes: AtomicU64::new(0) }
     }
 
     /// Returns the buffer limit per input, in bytes. A single input gains nothing from buffering.
     fn share(&self) -> usize {
-        match self.0.lock().len() {
+        match self.inputs.lock().len() {
             0 | 1 => 0,
             inputs => BUFFERED_BYTES_MAX.min(GROUP_BUDGET_BYTES / inputs),
         }
     }
 
+    /// Returns a locked input that has buffered data, if the unlocked ones fill too few lanes.
+    fn missing_input(&self) -> Option<Arc<HashInput>> {
+        let inputs = self.inputs.lock();
+        let (mut unlocked, mut locked) = (0, None);
+        for input in inputs.iter().filter(|input| input.has_data()) {
+            match input.md5.is_locked() {
+                true => locked = Some(input),
+                false => unlocked += 1,
+            }
+            if unlocked == LANES {
+                return None;
+            }
+        }
+        locked.cloned()
+    }
+
     /// Selects other inputs to fill the lanes that `own` does not use. It takes unlocked inputs
     /// that have buffered data, in round-robin order.
     fn select_others(&self, own: &Arc<HashInput>) -> Vec<Arc<HashInput>> {
-        let (mut inputs, mut found) = (self.0.lock(), Vec::new());
+        let (mut inputs, mut found) = (self.inputs.lock(), Vec::new());
         for _ in 0..inputs.len() {
             inputs.rotate_left(1);
             let is_ready = |input: &&Arc<HashInput>| {
-                !Arc::ptr_eq(input, own) && !input.md5.is_locked() && input.pending.lock().bytes > 0
+                !Arc::ptr_eq(input, own) && !input.md5.is_locked() && input.has_data()
             };
             found.extend(inputs.back().filter(is_ready).cloned());
-            if found.len() == LANES - 1 {
+            if found.len() == lanes_max() - 1 {
                 break;
             }
         }
         found
+    }
+}
+
+/// Returns the number of lanes of this CPU, provided that it has any.
+fn lanes_max() -> usize {
+    wide_compressor().map_or(LANES, |_| WIDE_LANES)
+}
+
+impl HashInput {
+    fn has_data(&self) -> bool {
+        self.pending.lock().bytes > 0
     }
 }
 
@@ -253,8 +340,8 @@ impl Drop for Lane<'_> {
 
 /// Hashes the next `blocks` blocks of each input. Unused lanes duplicate an input, and their
 /// results are discarded.
-fn hash_together<'a, 'b: 'a>(
-    compressor: CompressLanes,
+fn hash_together<'a, 'b: 'a, const N: usize>(
+    compressor: CompressLanes<N>,
     lanes: impl Iterator<Item = &'a mut Lane<'b>>,
     blocks: usize,
 ) {
@@ -280,7 +367,7 @@ mod tests {
 
     use super::{
         BUFFERED_BYTES_MAX, BUFFERED_PIECES_MAX, GROUP_BUDGET_BYTES, HashGroup, SharedMd5,
-        simd_compressor,
+        lanes_max, simd_compressor,
     };
 
     fn lane_group() -> &'static HashGroup {
@@ -320,10 +407,10 @@ mod tests {
 
         #[test]
         fn interleaved_inputs_have_correct_digests(
-            steps in vec((0..11_usize, prop_oneof![0..130_usize, 0..150_000_usize], 0..12_u8), 0..80),
+            steps in vec((0..19_usize, prop_oneof![0..130_usize, 0..150_000_usize], 0..12_u8), 0..80),
         ) {
             let (group, noise) = (lane_group(), random_bytes(1));
-            let mut inputs: Vec<HasherPair> = (0..11).map(|_| HasherPair::in_group(group)).collect();
+            let mut inputs: Vec<HasherPair> = (0..19).map(|_| HasherPair::in_group(group)).collect();
 
             for (from, (which, length, ends)) in steps.into_iter().enumerate() {
                 inputs[which].update(&noise.slice(from..from + length));
@@ -337,7 +424,7 @@ mod tests {
             for (shared, plain) in inputs.into_iter().map(HasherPair::digests) {
                 prop_assert_eq!(shared, plain);
             }
-            prop_assert_eq!(group.0.lock().len(), 0);
+            prop_assert_eq!(group.inputs.lock().len(), 0);
         }
     }
 
@@ -379,6 +466,57 @@ mod tests {
         assert!(first.pending() <= BUFFERED_PIECES_MAX);
         (0..5).for_each(|_| first.update(&random_bytes));
         assert!(first.pending() <= BUFFERED_BYTES_MAX);
+    }
+
+    /// Runs sixteen clients in turn, like a runtime. Each uploads bodies of 24 chunks, and sends up
+    /// to `burst` chunks in a turn. Returns the mean number of filled lanes.
+    fn filled_lanes(burst: usize) -> f64 {
+        let (group, chunk) = (lane_group(), random_bytes(5).slice(..256 << 10));
+        let expected = md5::Md5::digest(chunk.repeat(24));
+        // A client has its hasher, the chunks that it has sent, and whether it has just yielded.
+        let mut clients = [(); 16].map(|()| (SharedMd5::in_group(group), 0, false));
+        let (mut finished, mut random) = (0, StdRng::seed_from_u64(6));
+        while finished < 32 {
+            for (md5, sent, has_yielded) in &mut clients {
+                if *sent == 24 {
+                    assert_eq!(md5.digest()[..], expected[..]);
+                    (*md5, *sent, finished) = (SharedMd5::in_group(group), 0, finished + 1);
+                }
+                let end = (*sent + random.random_range(1..=burst)).min(24);
+                while *sent < end && may_continue(md5, has_yielded) {
+                    md5.update(&chunk);
+                    *sent += 1;
+                }
+            }
+        }
+        let usage = clients.iter().find_map(|client| client.0.take_lane_usage());
+        usage.map_or(0.0, |usage| usage.bytes as f64 / usage.pass_bytes as f64)
+    }
+
+    fn may_continue(md5: &SharedMd5, has_yielded: &mut bool) -> bool {
+        *has_yielded = !*has_yielded && md5.would_leave_lanes_empty(256 << 10);
+        !*has_yielded
+    }
+
+    #[test]
+    fn sixteen_uploads_fill_seven_eighths_of_the_lanes() {
+        let least = simd_compressor().map_or(0.0, |_| lanes_max() as f64 * 7.0 / 8.0);
+
+        for burst in [2, 16] {
+            let filled = filled_lanes(burst);
+            println!("bursts of up to {burst} chunks fill {filled:.1} lanes");
+            assert!(filled >= least, "{filled} lanes with bursts of {burst}");
+        }
+    }
+
+    #[test]
+    fn a_lone_input_never_waits_for_others() {
+        let (mut md5, random_bytes) = (SharedMd5::in_group(lane_group()), random_bytes(7));
+
+        for _ in 0..4 {
+            assert!(!md5.would_leave_lanes_empty(random_bytes.len()));
+            md5.update(&random_bytes);
+        }
     }
 
     #[test]

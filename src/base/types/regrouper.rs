@@ -1,14 +1,12 @@
-//! Regrouping of a body into the chunks in which it is stored.
-//!
-//! The MD5 hasher retains the last MiB of its input. If that input consists of the stored chunks,
-//! the hasher shares their memory, and each socket buffer is released while it is in the CPU cache.
+//! Regrouping of a body into the chunks in which it is stored. Only a chunk that spans several
+//! pieces is copied, into a pooled buffer.
 
 use bytes::Bytes;
 
-use quorate_base::types::PooledBuffer;
+use super::pooled_buffer::PooledBuffer;
 
 /// A buffer that turns pieces of any size into chunks of one size.
-pub(super) struct Regrouper {
+pub struct Regrouper {
     chunk_bytes: usize,
     /// The next chunk, once its first bytes have arrived.
     chunk: Option<PooledBuffer>,
@@ -19,17 +17,19 @@ pub(super) struct Regrouper {
 }
 
 impl Regrouper {
-    pub(super) fn new(chunk_bytes: usize) -> Self {
+    /// Creates a buffer for chunks of `chunk_bytes` bytes.
+    #[must_use]
+    pub fn new(chunk_bytes: usize) -> Self {
         Self { chunk_bytes: chunk_bytes.max(1), chunk: None, filled: 0, rest: Bytes::new() }
     }
 
     /// Adds the next piece. Call this only after [`Regrouper::pop`] has returned `None`.
-    pub(super) fn push(&mut self, piece: Bytes) {
+    pub fn push(&mut self, piece: Bytes) {
         self.rest = piece;
     }
 
     /// Returns the next chunk if it is complete.
-    pub(super) fn pop(&mut self) -> Option<Bytes> {
+    pub fn pop(&mut self) -> Option<Bytes> {
         let mut piece = std::mem::take(&mut self.rest);
         if piece.is_empty() {
             return None;
@@ -48,7 +48,7 @@ impl Regrouper {
     }
 
     /// Returns the bytes that have been collected for the next chunk, if there are any.
-    pub(super) fn flush(&mut self) -> Option<Bytes> {
+    pub fn flush(&mut self) -> Option<Bytes> {
         let mut chunk = self.chunk.take()?;
         chunk.truncate(std::mem::take(&mut self.filled));
         Some(chunk.freeze())
