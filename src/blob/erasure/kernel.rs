@@ -12,6 +12,8 @@ use reed_solomon_erasure::{Error, Field, ReedSolomon};
 use quorate_base::env::log;
 use quorate_base::types::Code;
 
+use super::parity::ParityMatrix;
+
 /// The crate's GF(2^8) without its SIMD code: slices are multiplied by the trait's default methods.
 pub(super) struct Portable;
 
@@ -50,7 +52,7 @@ impl Field for Portable {
 
 /// An encoder and decoder for one erasure code.
 pub(super) enum Kernel {
-    Accelerated(ReedSolomon<Accelerated>),
+    Accelerated(ReedSolomon<Accelerated>, Option<ParityMatrix>),
     Portable(ReedSolomon<Portable>),
 }
 
@@ -59,7 +61,9 @@ impl Kernel {
     pub(super) fn new(code: Code) -> Result<Self, Error> {
         let (data, parity) = (code.data(), code.parity());
         if can_run_simd_code() {
-            return ReedSolomon::new(data, parity).map(Self::Accelerated);
+            let coder = ReedSolomon::new(data, parity)?;
+            let matrix = ParityMatrix::of(&coder);
+            return Ok(Self::Accelerated(coder, matrix));
         }
         log::warn!(
             %code,
@@ -70,6 +74,14 @@ impl Kernel {
         ReedSolomon::new(data, parity).map(Self::Portable)
     }
 
+    /// Returns the encoder that needs only one pass over the data, if this CPU can run it.
+    pub(super) const fn one_pass(&self) -> Option<&ParityMatrix> {
+        match self {
+            Self::Accelerated(_, matrix) => matrix.as_ref(),
+            Self::Portable(_) => None,
+        }
+    }
+
     /// Computes `parity` from `data`.
     pub(super) fn encode_sep(
         &self,
@@ -77,7 +89,7 @@ impl Kernel {
         parity: &mut [impl AsRef<[u8]> + AsMut<[u8]>],
     ) -> Result<(), Error> {
         match self {
-            Self::Accelerated(coder) => coder.encode_sep(data, parity),
+            Self::Accelerated(coder, _) => coder.encode_sep(data, parity),
             Self::Portable(coder) => coder.encode_sep(data, parity),
         }
     }
@@ -85,7 +97,7 @@ impl Kernel {
     /// Fills in the missing chunks of a stripe.
     pub(super) fn reconstruct(&self, chunks: &mut [Option<Vec<u8>>]) -> Result<(), Error> {
         match self {
-            Self::Accelerated(coder) => coder.reconstruct(chunks),
+            Self::Accelerated(coder, _) => coder.reconstruct(chunks),
             Self::Portable(coder) => coder.reconstruct(chunks),
         }
     }

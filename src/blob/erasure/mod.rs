@@ -41,6 +41,7 @@
 mod delegation;
 mod kernel;
 mod offline;
+mod parity;
 mod read;
 mod rebuild;
 mod reed_solomon;

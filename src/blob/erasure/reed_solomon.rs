@@ -1,5 +1,5 @@
-//! Reed-Solomon encoding and decoding of chunks. Only this file and `kernel.rs` depend on the
-//! Reed-Solomon crate.
+//! Reed-Solomon encoding and decoding of chunks. Only this file, `kernel.rs` and `parity.rs` depend on
+//! the Reed-Solomon crate.
 //!
 //! The parity computation is part of the stored format. The field is GF(2^8) with the polynomial
 //! 0x11d, and the matrix is a Vandermonde matrix made systematic (Plank and Ding, "Note: Correction
@@ -11,8 +11,7 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use quorate_base::types::{Code, SortedMap};
-use quorate_store::Scratch;
+use quorate_base::types::{Code, PooledBuffer, SortedMap};
 
 use super::kernel::Kernel;
 
@@ -60,19 +59,23 @@ pub(super) fn encode_parity(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Co
             &format!("invalid stripe (chunks: {}, chunk length: {length})", data.len()),
         ));
     }
-    // `encode_sep` overwrites every byte of these buffers.
-    let mut parity: Vec<Scratch> = (0..code.parity()).map(|_| Scratch::new(length)).collect();
+    // Each encoder overwrites every byte of these buffers.
+    let mut parity: Vec<_> = (0..code.parity()).map(|_| PooledBuffer::take(length)).collect();
+    let coder = coder(code)?;
     let is_full = data.len() == code.data() && data.iter().all(|chunk| chunk.len() == length);
-    let encoded = if is_full {
-        coder(code)?.encode_sep(data, &mut parity)
+    let encoded = if let Some(matrix) = coder.one_pass() {
+        matrix.encode(data, &mut parity);
+        Ok(())
+    } else if is_full {
+        coder.encode_sep(data, &mut parity)
     } else {
         let missing = (data.len()..code.data()).map(|_| padded(&[], length));
         let data: Vec<Vec<u8>> =
             data.iter().map(|chunk| padded(chunk, length)).chain(missing).collect();
-        coder(code)?.encode_sep(&data, &mut parity)
+        coder.encode_sep(&data, &mut parity)
     };
     encoded.map_err(|error| coding_error(code, &error))?;
-    Ok(parity.into_iter().map(Bytes::from).collect())
+    Ok(parity.into_iter().map(PooledBuffer::freeze).collect())
 }
 
 /// Reconstructs all chunks of a stripe, with the data chunks first. `lengths` gives the length of
