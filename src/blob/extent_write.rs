@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use quorate_base::codec::{Crc32c, encode_format};
 use quorate_base::consensus::majority;
-use quorate_base::env::{Monotonic, PerNode, deadline_in, metrics, timeout_at};
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::{Code, ExtentId, FailureCause, NodeId, SortedMap, invariant};
 use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
 
@@ -22,6 +22,7 @@ use super::erasure::{StripeEncoder, Stripes, fragment_write_quorum, zone_safe_fr
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRecord, ExtentRef};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
+use super::patience::{patiently, wait_once};
 use super::placement::Placement;
 use super::reserve_lane::ReserveLane;
 use super::stragglers::CHUNK_TIME_MAX;
@@ -256,10 +257,9 @@ impl ExtentWrite {
         &mut self,
         piece: &(dyn Fn(&Lane) -> Option<Piece> + Sync),
     ) -> Result<(), BlobError> {
-        let clock = Arc::clone(&self.context.coordinator.context().clock);
         let mut healthy = Vec::with_capacity(self.lanes.len());
         let mut waiting: VecDeque<Lane> = std::mem::take(&mut self.lanes).into();
-        let mut deadline = None;
+        let mut patience = STALL_MAX;
         while let Some(mut lane) = waiting.pop_front() {
             let Some(piece) = piece(&lane) else {
                 healthy.push(lane);
@@ -269,9 +269,8 @@ impl ExtentWrite {
                 Ok(()) => true,
                 Err(mpsc::error::TrySendError::Closed(_)) => false,
                 Err(mpsc::error::TrySendError::Full(piece)) => {
-                    let until = *deadline.get_or_insert_with(|| deadline_in(&*clock, STALL_MAX));
                     let others: Vec<&Lane> = healthy.iter().chain(&waiting).collect();
-                    self.wait_for(&mut lane, piece, until, &others).await
+                    self.wait_for(&mut lane, piece, &mut patience, &others).await
                 }
             };
             if queued {
@@ -336,11 +335,13 @@ impl ExtentWrite {
 
     /// Waits for capacity in a lane's queue, and returns whether the piece was queued. The wait
     /// counts against the lane only while enough of the `others` have run out of data.
+    ///
+    /// All lanes of one piece share `patience`, so that several hung nodes cause only one stall.
     async fn wait_for(
         &self,
         lane: &mut Lane,
         piece: Piece,
-        until: Monotonic,
+        patience: &mut Duration,
         others: &[&Lane],
     ) -> bool {
         let BlobContext { coordinator, stragglers, .. } = &*self.context;
@@ -353,18 +354,22 @@ impl ExtentWrite {
         let mut sending = std::pin::pin!(lane.queue.send(piece));
         while count(|_| true) < self.counts.needed || !coordinator.transport().is_silent(node) {
             let (start, taken) = (clock.monotonic(), stragglers.chunks_taken(node));
-            let pause = until.min(start + LANE_POLL_INTERVAL);
-            let sent = timeout_at(clock, pause, &mut sending).await;
+            let pause = LANE_POLL_INTERVAL.min(*patience);
+            let (sent, waited) = wait_once(clock, pause, &mut sending).await;
             let taken = stragglers.chunks_taken(node).wrapping_sub(taken);
+            // A node that takes the chunks of other writes is busy. Failing or rewriting this extent
+            // would only add to its load.
+            let is_worth_waiting = taken > 0 && others.len() < self.counts.wanted;
+            *patience = if is_worth_waiting { STALL_MAX } else { patience.saturating_sub(waited) };
             let is_too_slow = count(|other| other.queued() == 0) >= self.counts.pacing
-                && lane.delay.add((start, clock.monotonic()), taken) > grace;
+                && lane.delay.add((start, start + waited), taken) > grace;
             match sent {
                 Some(sent) => return sent.is_ok(),
                 None if is_too_slow => {
                     self.leave_behind(node);
                     return false;
                 }
-                None if pause == until => return false,
+                None if patience.is_zero() => return false,
                 None => {}
             }
         }
@@ -382,13 +387,15 @@ impl ExtentWrite {
         let mut lanes = std::mem::take(&mut self.lanes);
         let mut missed = self.plan.owners.clone();
         let clock = Arc::clone(&self.context.coordinator.context().clock);
-        let (mut seal_count, mut until) = (0, None);
+        let (mut seal_count, mut patience) = (0, None);
         while seal_count < self.counts.wanted {
             if seal_count + lanes.len() < self.counts.needed {
                 lanes.extend(self.resume_reserve().await);
             }
-            let next = match until {
-                Some(until) => timeout_at(&*clock, until, next_outcome(&mut lanes)).await.flatten(),
+            let next = match patience {
+                Some(patience) => {
+                    patiently(&*clock, patience, next_outcome(&mut lanes)).await.flatten()
+                }
                 None => next_outcome(&mut lanes).await,
             };
             let Some((replica, outcome)) = next else { break };
@@ -407,8 +414,7 @@ impl ExtentWrite {
             }
             if (self.counts.needed..self.counts.wanted).contains(&seal_count) {
                 let is_last = seal_count >= self.counts.pacing;
-                let wait = if is_last { self.grace(seal_count) } else { STALL_MAX };
-                until = Some(deadline_in(&*clock, wait));
+                patience = Some(if is_last { self.grace(seal_count) } else { STALL_MAX });
             }
         }
         self.require_enough(seal_count)?;

@@ -21,6 +21,7 @@ use quorate_store::StoreError;
 use super::context::{BlobContext, WriteGuard};
 use super::error::BlobError;
 use super::extent::LOCAL_SLOT;
+use super::patience::patiently;
 use super::stragglers::{LaneDelay, LatePermits};
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
@@ -221,7 +222,8 @@ async fn local_lane(
             check_may_acknowledge(context)?;
             match piece {
                 Piece::Chunk { number, crc, payload } => {
-                    let append = context.segments.append(extent, LOCAL_SLOT, number, crc, payload);
+                    let append =
+                        context.segments.append_checked(extent, LOCAL_SLOT, number, (crc, payload));
                     unless_dropped(outcome, append).await?;
                     context.stragglers.count_chunk(context.local_node());
                 }
@@ -247,10 +249,14 @@ async fn remote_lane(
     mut pieces: mpsc::Receiver<Piece>,
 ) -> Result<(), LaneError> {
     let failed = |error: &dyn std::fmt::Display| LaneError::Failed(error.to_string());
-    let header = encode_message(&BlobRequest::Put { extent }).map_err(|error| failed(&error))?;
+    let transport = context.coordinator.transport();
+    let request = match transport.is_local(node) {
+        true => BlobRequest::PutInMemory { extent },
+        false => BlobRequest::Put { extent },
+    };
+    let header = encode_message(&request).map_err(|error| failed(&error))?;
     let site = context.coordinator.context();
     let deadline = deadline_in(&*site.clock, STALL_MAX);
-    let transport = context.coordinator.transport();
     let mut stream = transport
         .open(node, BLOB_SERVICE, header.into(), deadline)
         .await
@@ -262,10 +268,9 @@ async fn remote_lane(
             }
             Piece::Seal { chunks, record } => (PieceHeader::Seal { chunks }, record, true),
         };
-        // By the end of this timeout, the writer has already abandoned the lane.
+        // This timeout also ends a lane for which the writer waits because the node is busy.
         let sent = stream.sender.send_both(header.encode(), payload);
-        let until = deadline_in(&*site.clock, STALL_MAX * 2);
-        match timeout_at(&*site.clock, until, sent).await {
+        match patiently(&*site.clock, STALL_MAX * 2, sent).await {
             Some(Ok(())) => context.stragglers.count_chunk(node),
             Some(Err(error)) => {
                 // Before a node stops reading, it sends the reason, such as a full disk.
@@ -278,8 +283,7 @@ async fn remote_lane(
         }
         if last {
             stream.sender.finish().await.map_err(|error| failed(&error))?;
-            let deadline = deadline_in(&*site.clock, STALL_MAX * 6);
-            let reply = timeout_at(&*site.clock, deadline, stream.receiver.next()).await;
+            let reply = patiently(&*site.clock, STALL_MAX * 6, stream.receiver.next()).await;
             return match reply {
                 Some(Ok(Some(reply))) => lane_result(&reply),
                 Some(Ok(None)) => {

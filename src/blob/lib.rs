@@ -62,6 +62,7 @@ mod handoff;
 mod hedging;
 mod lane;
 mod media_mover;
+mod patience;
 mod peer_query;
 mod placement;
 mod probe;

@@ -3,10 +3,9 @@
 //! A node that has just died looks fast until the send buffers of its connection are full. A write
 //! can therefore leave a slow replica behind and then find that it needs that replica for its quorum.
 
-use quorate_base::env::{deadline_in, timeout_at};
-
 use super::context::BlobContext;
 use super::lane::{Lane, Piece};
+use super::patience::patiently;
 use super::stragglers::LatePermits;
 use super::wire::STALL_MAX;
 
@@ -44,8 +43,7 @@ impl ReserveLane {
         }
         let clock = context.clock();
         for (piece, _permits) in self.missed {
-            let until = deadline_in(&*clock, STALL_MAX);
-            timeout_at(&*clock, until, self.lane.queue.send(piece)).await?.ok()?;
+            patiently(&*clock, STALL_MAX, self.lane.queue.send(piece)).await?.ok()?;
         }
         Some(self.lane)
     }

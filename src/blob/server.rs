@@ -20,6 +20,15 @@ use super::registrar::ExtentRegistrar;
 use super::small_body::store_small_body;
 use super::wire::{BlobReply, BlobRequest, PROBE_EXTENTS_MAX, PieceHeader};
 
+/// The way in which the chunks of a write arrive.
+#[derive(Clone, Copy)]
+enum ChunkPath {
+    /// The chunks are copies, so their checksums must be verified.
+    Network,
+    /// The chunks are the buffers from which the sender computed their checksums.
+    Memory,
+}
+
 /// The component that serves extent reads, writes and queries from peers.
 pub struct BlobServer {
     context: Arc<BlobContext>,
@@ -84,6 +93,7 @@ impl BlobServer {
                 BlobReply::Probed { states: states.ok_or_else(stopping)? }
             }
             BlobRequest::Put { .. }
+            | BlobRequest::PutInMemory { .. }
             | BlobRequest::Get { .. }
             | BlobRequest::Fragment { .. }
             | BlobRequest::Decode(_) => {
@@ -105,7 +115,10 @@ impl BlobServer {
         let request =
             decode_message(&header).map_err(|error| HandlerError::Refused(error.to_string()))?;
         match request {
-            BlobRequest::Put { extent } => self.serve_put(extent, stream).await,
+            BlobRequest::Put { extent } => self.serve_put(extent, ChunkPath::Network, stream).await,
+            BlobRequest::PutInMemory { extent } => {
+                self.serve_put(extent, ChunkPath::Memory, stream).await
+            }
             BlobRequest::Get { extent, first, last, room: credit, routing } => {
                 self.serve_get((extent, routing), (first, last), credit, stream).await
             }
@@ -129,12 +142,13 @@ impl BlobServer {
     async fn serve_put(
         &self,
         extent: ExtentId,
+        path: ChunkPath,
         mut stream: BulkStream,
     ) -> Result<(), HandlerError> {
         let failed = |reason: String| HandlerError::Failed(reason);
         let received = match exclude_other_writers(&self.context, extent).await {
             Ok(_write_guard) => {
-                let received = self.receive_pieces(extent, &mut stream).await;
+                let received = self.receive_pieces(extent, path, &mut stream).await;
                 received.inspect_err(|_| self.context.segments.abandon(extent, LOCAL_SLOT))
             }
             Err(error) => Err(error),
@@ -148,6 +162,7 @@ impl BlobServer {
     async fn receive_pieces(
         &self,
         extent: ExtentId,
+        path: ChunkPath,
         stream: &mut BulkStream,
     ) -> Result<(), LaneError> {
         let broken = |error: quorate_network::net::PeerError| LaneError::Failed(error.to_string());
@@ -158,7 +173,15 @@ impl BlobServer {
             check_may_acknowledge(&self.context)?;
             match PieceHeader::decode(&header) {
                 Some(PieceHeader::Chunk { number, crc }) if payload.len() <= CHUNK_BYTES => {
-                    self.context.segments.append(extent, LOCAL_SLOT, number, crc, payload).await?;
+                    let disks = &self.context.segments;
+                    match path {
+                        ChunkPath::Network => {
+                            disks.append(extent, LOCAL_SLOT, number, crc, payload).await?
+                        }
+                        ChunkPath::Memory => {
+                            disks.append_checked(extent, LOCAL_SLOT, number, (crc, payload)).await?
+                        }
+                    }
                 }
                 Some(PieceHeader::Seal { chunks }) => {
                     return Ok(self

@@ -25,6 +25,9 @@ pub(super) const PROBE_EXTENTS_MAX: usize = 512;
 pub(crate) enum BlobRequest {
     /// Writes an extent. Its chunks and then its seal follow on the stream.
     Put { extent: ExtentId },
+    /// Behaves like `Put`, for a stream that passes its chunks in memory. Only a node in the same
+    /// process receives this request, so no earlier release does.
+    PutInMemory { extent: ExtentId },
     /// Reads chunks `first` to `last` (inclusive) of an extent with the routing key `routing`. The
     /// server may send the chunks numbered below `room` immediately, and must wait for a
     /// [`ChunkCredit`] message before it sends the others.

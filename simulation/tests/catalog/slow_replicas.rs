@@ -1,9 +1,12 @@
 //! Tests that one slow, lagging, hung or dying replica neither delays nor fails large requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use quorate_base::env::Tasks as _;
 use quorate_base::types::{ByteCount, Key};
+use quorate_blob::STALL_MAX;
 use quorate_catalog::ListObjects;
 use quorate_cluster::tables::{Level, OperatorCommand};
 use quorate_registry::BucketRecord;
@@ -11,6 +14,7 @@ use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::network::LinkQuality;
 use quorate_simulation::world::World;
 use quorate_store::Family;
+use tokio::sync::oneshot;
 
 use super::{TestCluster, assert_object_size, put, with_cluster, with_options};
 
@@ -197,6 +201,35 @@ fn coded_put_leaves_a_slow_node_behind() {
         harness.throttle(&[3], 40);
         harness.sleep(20).await;
         assert_eq!(harness.extents_on(3), 2);
+    });
+}
+
+#[test]
+fn coded_puts_wait_while_no_node_gets_the_cpu() {
+    with_options(with_gateway(4, "2+2"), 9, |harness| async move {
+        let bucket = harness.bucket(Level::All).await;
+        harness.throttle(&[5], 20);
+        let upload = |name: &'static str| {
+            let (node, bucket) = (harness.node(5), Arc::clone(&bucket));
+            let (sender, receiver) = oneshot::channel();
+            let task = async move { drop(sender.send(put(&node, &bucket, name, BYTES).await)) };
+            // The upload runs in a task of the gateway, so that it pauses with the gateway.
+            harness.tasks.lock()[&World::node_id(5)].spawn("upload", Box::pin(task)).detach();
+            receiver
+        };
+        let uploads = ["a", "b", "c", "d"].map(upload);
+
+        harness.sleep(1).await;
+        harness.tasks.lock().values().for_each(|tasks| tasks.pause());
+        harness.world().time().sleep(STALL_MAX + Duration::from_secs(1)).await;
+        harness.tasks.lock().values().for_each(|tasks| tasks.resume());
+
+        for receipt in join_all(uploads).await {
+            receipt.unwrap().unwrap();
+        }
+        harness.sleep(2).await;
+        // An extent that lost a fragment would have been written again as replicas.
+        assert_eq!([1, 2, 3, 4].map(|node| harness.extents_on(node)), [4; 4]);
     });
 }
 

@@ -218,6 +218,17 @@ impl SegmentLog {
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
         check_chunk(key, chunk, crc, &payload)?;
+        self.queue_chunk(key, chunk, (crc, payload)).await
+    }
+
+    /// Behaves like [`SegmentLog::append`], but does not compute the checksum again.
+    pub(super) async fn queue_chunk(
+        &self,
+        key: FragmentKey,
+        chunk: u32,
+        (crc, payload): CheckedChunk,
+    ) -> Result<(), StoreError> {
+        check_limits(key, chunk, &payload)?;
         let _wait = timeline::wait(Resource::DiskWrite(self.disk()));
         let permit = self.inner.queue_capacity(payload.len()).await?;
         let action = Action::Chunk { number: chunk, crc, payload };
@@ -489,12 +500,7 @@ impl QueuedWriter for WriteQueue {
     }
 }
 
-fn check_chunk(
-    key: FragmentKey,
-    chunk: u32,
-    crc: Crc32c,
-    payload: &Bytes,
-) -> Result<(), StoreError> {
+fn check_limits(key: FragmentKey, chunk: u32, payload: &Bytes) -> Result<(), StoreError> {
     if payload.len() > PAYLOAD_BYTES_MAX || chunk >= CHUNKS_MAX {
         let reason = format!(
             "chunk {chunk} ({} bytes) exceeds the limit on chunk number or size",
@@ -502,6 +508,16 @@ fn check_chunk(
         );
         return Err(rejection_error("append", key, reason));
     }
+    Ok(())
+}
+
+fn check_chunk(
+    key: FragmentKey,
+    chunk: u32,
+    crc: Crc32c,
+    payload: &Bytes,
+) -> Result<(), StoreError> {
+    check_limits(key, chunk, payload)?;
     if !crc.matches(payload) {
         return Err(StoreError::Damaged {
             path: std::path::PathBuf::from(format!("extent {}", key.extent)),

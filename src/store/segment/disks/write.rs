@@ -10,7 +10,7 @@ use futures_util::future::select;
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::Batch;
-use crate::segment::{FragmentKey, SegmentLog, rejection_error, saturating_u64};
+use crate::segment::{CheckedChunk, FragmentKey, SegmentLog, rejection_error, saturating_u64};
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{DiskId, ExtentId, Medium};
 
@@ -62,12 +62,43 @@ impl Disks {
         crc: Crc32c,
         payload: Bytes,
     ) -> Result<(), StoreError> {
+        match self.log_for_chunk(FragmentKey { extent, fragment }, payload.len()).await? {
+            Some(log) => log.append(extent, fragment, chunk, crc, payload).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Behaves like [`Disks::append`] for a chunk whose checksum this process has computed from the
+    /// same memory, so that computing it again could detect nothing.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Disks::append`], except for a checksum mismatch.
+    #[doc(hidden)]
+    pub async fn append_checked(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        number: u32,
+        chunk: CheckedChunk,
+    ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
+        match self.log_for_chunk(key, chunk.1.len()).await? {
+            Some(log) => log.queue_chunk(key, number, chunk).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the log for a chunk of `bytes` bytes, or `None` if the chunk is to be discarded.
+    async fn log_for_chunk(
+        &self,
+        key: FragmentKey,
+        bytes: usize,
+    ) -> Result<Option<SegmentLog>, StoreError> {
         match self.route(key).await? {
-            Route::Rejected(_) => Ok(()),
+            Route::Rejected(_) => Ok(None),
             route => {
-                self.inner.limit.add(saturating_u64(payload.len()));
-                self.log_of(key, route)?.append(extent, fragment, chunk, crc, payload).await
+                self.inner.limit.add(saturating_u64(bytes));
+                self.log_of(key, route).map(Some)
             }
         }
     }
