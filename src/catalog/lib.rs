@@ -46,7 +46,7 @@ mod versions;
 mod write_hook;
 
 pub use body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
-pub use body::limiter::STREAMED_BODY_KIB;
+pub use body::limiter::{STREAMED_BODY_KIB, SharedBodies};
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
 pub use changes::delivery_state::{DeliveryState, ReplicationStatus};
 pub use changes::outbox_state::{OverflowPolicy, SubscriptionBacklog, TargetBacklog};

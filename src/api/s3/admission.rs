@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use quorate_base::env::Clock;
 use quorate_catalog::STREAMED_BODY_KIB;
-use quorate_network::http::admission::{Permit, PermitPool};
+use quorate_network::http::admission::{Permit, PermitPool, PoolExhausted};
 use quorate_network::http::{Slot, Slots};
 use quorate_registry::OwnerId;
 
@@ -18,6 +19,9 @@ const REQUESTS_PER_FORM: usize = 8;
 const DOCUMENTS_BYTES_MAX: usize = 64 << 20;
 /// Size up to which a document does not count towards [`DOCUMENTS_BYTES_MAX`].
 const DOCUMENT_BYTES_FREE: usize = 64 << 10;
+
+/// The name of the units of body memory in error messages.
+const BODY_UNITS: &str = "KiB of uploads";
 
 /// Maximum number of event listeners on one node.
 const LISTENERS_MAX: usize = 512;
@@ -34,7 +38,23 @@ pub(crate) struct Admission {
 /// The permits for one upload: a request slot and, unless the body is small, its memory.
 pub(crate) struct BodyPermit {
     _request: Permit<OwnerId>,
-    _memory: Option<Permit<OwnerId>>,
+    memory: Option<Permit<OwnerId>>,
+}
+
+impl BodyPermit {
+    /// Returns whether the upload must call [`BodyPermit::wait_for_memory`] before it starts.
+    pub(crate) fn is_queued(&self) -> bool {
+        self.memory.as_ref().is_some_and(Permit::is_queued)
+    }
+
+    /// Waits until earlier uploads of the caller have released enough memory.
+    ///
+    /// # Errors
+    /// Returns `SlowDown` if those uploads do not finish.
+    pub(crate) async fn wait_for_memory(&self, clock: &dyn Clock) -> Result<(), S3Error> {
+        let Some(memory) = &self.memory else { return Ok(()) };
+        memory.wait_for_turn(clock).await.map_err(|error| slow_down(&error, BODY_UNITS))
+    }
 }
 
 impl Admission {
@@ -80,15 +100,21 @@ impl Admission {
         acquire(&self.listeners, caller, 1, "event listeners")
     }
 
-    /// Admits an upload by `caller` that reserves `kib` KiB of memory.
+    /// Admits an upload by `caller` that reserves `kib` KiB of memory, or queues for them. The pool
+    /// `shared` replaces this node's own, if the nodes of a server have one.
     ///
     /// # Errors
     /// Returns `SlowDown` if the caller has too many uploads in progress.
-    pub(crate) fn admit_body(&self, caller: &Caller, kib: usize) -> Result<BodyPermit, S3Error> {
-        let memory = (kib > 0)
-            .then(|| acquire(&self.body_kib, caller, kib, "KiB of uploads"))
-            .transpose()?;
-        Ok(BodyPermit { _memory: memory, _request: acquire(&self.uploads, caller, 1, "uploads")? })
+    pub(crate) fn admit_body(
+        &self,
+        caller: &Caller,
+        kib: usize,
+        shared: Option<&Arc<PermitPool<OwnerId>>>,
+    ) -> Result<BodyPermit, S3Error> {
+        let _request = acquire(&self.uploads, caller, 1, "uploads")?;
+        let pool = shared.unwrap_or(&self.body_kib);
+        let memory = (kib > 0).then(|| pool.enqueue(caller.writer(), kib)).transpose();
+        Ok(BodyPermit { _request, memory: memory.map_err(|error| slow_down(&error, BODY_UNITS))? })
     }
 
     /// Reserves memory for a document of `length` bytes, capped at the read limit `length_max`. A
@@ -119,15 +145,16 @@ fn acquire(
     units: usize,
     resource: &str,
 ) -> Result<Permit<OwnerId>, S3Error> {
-    pool.try_acquire(caller.writer(), units).map_err(|error| {
-        let (scope, usage) = match error.is_caller_limit {
-            true => ("for this credential", error.caller_usage),
-            false => ("on this node", error.total_usage),
-        };
-        let message =
-            format!("Too many {resource} are in progress {scope} ({usage}). Retry later.");
-        S3Error::with(Code::SlowDown, message)
-    })
+    pool.try_acquire(caller.writer(), units).map_err(|error| slow_down(&error, resource))
+}
+
+fn slow_down(error: &PoolExhausted, resource: &str) -> S3Error {
+    let (scope, usage) = match error.is_caller_limit {
+        true => ("for this credential", error.caller_usage),
+        false => ("on this node", error.total_usage),
+    };
+    let message = format!("Too many {resource} are in progress {scope} ({usage}). Retry later.");
+    S3Error::with(Code::SlowDown, message)
 }
 
 /// Returns the part of a resource that one caller may use. A quarter is left to the others, so a
@@ -193,25 +220,23 @@ mod tests {
     #[test]
     fn one_credential_cannot_use_every_body_slot() {
         let admission = Admission::new(8, 4);
-        let mut slow: Vec<_> = (0..3)
-            .map(|_| admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).unwrap())
-            .collect();
+        let take = |caller: Caller| admission.admit_body(&caller, STREAMED_BODY_KIB, None).unwrap();
+        let mut slow: Vec<_> = (0..3).map(|_| take(caller("slow"))).collect();
 
-        assert!(admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).is_err());
-        assert!(
-            admission.admit_body(&caller("other"), STREAMED_BODY_KIB).is_ok()
-                && admission.admit_body(&Caller::Anonymous, STREAMED_BODY_KIB).is_ok()
-        );
+        let fourth = take(caller("slow"));
+
+        assert!(fourth.is_queued());
+        assert!(!take(caller("other")).is_queued() && !take(Caller::Anonymous).is_queued());
         slow.pop();
-        assert!(admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).is_ok());
+        assert!(!fourth.is_queued());
     }
 
     #[test]
     fn small_bodies_count_as_uploads_but_not_as_large_bodies() {
         let admission = Admission::new(8, 4);
-        let take = |owner, kib| admission.admit_body(&caller(owner), kib);
+        let take = |owner, kib| admission.admit_body(&caller(owner), kib, None);
         let _large: Vec<_> = (0..3).map(|_| take("many", STREAMED_BODY_KIB).unwrap()).collect();
-        assert!(take("many", 1).is_err());
+        assert!(take("many", 1).unwrap().is_queued());
 
         let _small: Vec<_> = (0..3).map(|_| take("many", 0).unwrap()).collect();
 

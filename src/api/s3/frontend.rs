@@ -298,6 +298,9 @@ impl S3Frontend {
 
     async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, S3Error> {
         let Admitted { operation, call, payload, expectations, form, .. } = admitted;
+        if let Some(permit) = call.permit.as_ref().filter(|permit| permit.is_queued()) {
+            boxed_future(|| permit.wait_for_memory(&*self.shared.clock)).await?;
+        }
         // A document stays in memory until the operation has finished.
         let may_be_buffered =
             operation.body_kind() != BodyKind::Bytes && !http_body::Body::is_end_stream(&body);
@@ -483,9 +486,8 @@ impl S3Frontend {
         // regardless of its size, and the size of a copy is not known yet.
         let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));
         let kib = shared.catalog.body_kib(length);
-        let permit = transfers_data
-            .then(|| shared.admission.admit_body(&caller, kib).map(Arc::new))
-            .transpose()?;
+        let admit = || shared.admission.admit_body(&caller, kib, shared.catalog.shared_body_kib());
+        let permit = transfers_data.then(admit).transpose()?.map(Arc::new);
         let (shared, ids) = (shared.clone(), ids.clone());
         let call = Call { shared, request, caller, peer, access, ids, permit, catalog: None };
         let call = call.with_write_context(&operation, peer);

@@ -1,13 +1,17 @@
 //! The limits on the request bodies that a node holds in memory and sends to replicas.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use quorate_base::env::{Clock, deadline_in, timeout_at};
+use quorate_network::http::admission::{Permit, PermitPool, PoolExhausted};
+use quorate_registry::OwnerId;
 
 use crate::body::is_small_body;
 use crate::error::CatalogError;
+use crate::service::Catalog;
 
 /// The memory of a streamed body in KiB: its queued chunks and its read buffers.
 pub const STREAMED_BODY_KIB: usize = 2 << 10;
@@ -20,9 +24,46 @@ const SEND_UNITS_PER_BODY_MAX: u32 = 4;
 /// The longest wait for those units, after which the upload is rejected.
 const SEND_WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// The memory budget of request bodies, which the nodes of a server share. Clones share it too.
+#[derive(Clone)]
+pub struct SharedBodies {
+    /// The reserved KiB of all bodies.
+    total: Arc<PermitPool<()>>,
+    /// The reserved KiB of each S3 credential, which must leave a quarter to the others.
+    by_caller: Arc<PermitPool<OwnerId>>,
+}
+
+impl SharedBodies {
+    /// Creates a budget with the memory of `bodies_max` streamed bodies.
+    #[must_use]
+    pub fn new(bodies_max: usize) -> Self {
+        let kib = |bodies: usize| bodies.saturating_mul(STREAMED_BODY_KIB);
+        Self {
+            total: PermitPool::new(usize::MAX, kib(bodies_max)),
+            by_caller: PermitPool::new(kib(bodies_max - bodies_max / 4), usize::MAX),
+        }
+    }
+}
+
+impl Catalog {
+    /// Replaces this node's own budget for request bodies. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn share_bodies(&self, shared: &SharedBodies) {
+        self.bodies.shared.get_or_init(|| shared.clone());
+    }
+
+    /// Returns the reserved KiB of each credential on this server, if its nodes share a budget.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_body_kib(&self) -> Option<&Arc<PermitPool<OwnerId>>> {
+        self.bodies.shared.get().map(|shared| &shared.by_caller)
+    }
+}
+
 /// The limits on the request bodies of one node.
 pub(crate) struct BodyLimiter {
-    memory_kib: Semaphore,
+    own: SharedBodies,
+    shared: OnceLock<SharedBodies>,
     sending: Semaphore,
     /// The size in bytes of the largest body that is buffered instead of streamed.
     buffered_max: u64,
@@ -31,8 +72,12 @@ pub(crate) struct BodyLimiter {
 impl BodyLimiter {
     /// Creates a limiter with the memory of `bodies_max` streamed bodies.
     pub(crate) fn new(bodies_max: usize, buffered_max: u64) -> Self {
-        let kib = bodies_max.saturating_mul(STREAMED_BODY_KIB).min(Semaphore::MAX_PERMITS);
-        Self { memory_kib: Semaphore::new(kib), sending: Semaphore::new(SEND_UNITS), buffered_max }
+        let (own, sending) = (SharedBodies::new(bodies_max), Semaphore::new(SEND_UNITS));
+        Self { own, shared: OnceLock::new(), sending, buffered_max }
+    }
+
+    fn memory_kib(&self) -> &Arc<PermitPool<()>> {
+        &self.shared.get().unwrap_or(&self.own).total
     }
 
     /// Returns the memory that a body of the declared `length` reserves. A buffered body counts
@@ -47,19 +92,23 @@ impl BodyLimiter {
     }
 
     /// Reserves the memory of a streamed body, or returns [`CatalogError::SlowDown`].
-    pub(crate) fn try_acquire(&self) -> Result<SemaphorePermit<'_>, CatalogError> {
-        self.try_acquire_for(None)
+    pub(crate) fn try_acquire(&self) -> Result<Permit<()>, CatalogError> {
+        self.memory_kib().try_acquire((), STREAMED_BODY_KIB).map_err(exhausted)
     }
 
-    /// Reserves the memory of a body of the declared `length`, or returns [`CatalogError::SlowDown`].
-    pub(crate) fn try_acquire_for(
+    /// Reserves the memory of a body of the declared `length`. Waits while other bodies finish, and
+    /// otherwise returns [`CatalogError::SlowDown`].
+    pub(crate) async fn acquire(
         &self,
+        clock: &dyn Clock,
         length: Option<u64>,
-    ) -> Result<SemaphorePermit<'_>, CatalogError> {
-        let kib = u32::try_from(self.kib_of(length)).unwrap_or(u32::MAX);
-        self.memory_kib.try_acquire_many(kib).map_err(|_| CatalogError::SlowDown {
-            reason: "concurrent request bodies use all of limits.body_bytes".to_owned(),
-        })
+    ) -> Result<Option<Permit<()>>, CatalogError> {
+        let kib @ 1.. = self.kib_of(length) else { return Ok(None) };
+        let permit = self.memory_kib().enqueue((), kib).map_err(exhausted)?;
+        if permit.is_queued() {
+            Box::pin(permit.wait_for_turn(clock)).await.map_err(exhausted)?;
+        }
+        Ok(Some(permit))
     }
 
     /// Waits for a turn to send a buffered body. Thousands of slow uploads can end together, and a
@@ -82,21 +131,27 @@ impl BodyLimiter {
     }
 }
 
+fn exhausted(_usage: PoolExhausted) -> CatalogError {
+    let reason = "concurrent request bodies use all of limits.body_bytes".to_owned();
+    CatalogError::SlowDown { reason }
+}
+
 #[cfg(test)]
 mod tests {
+    use futures_util::future::join_all;
+
     use super::BodyLimiter;
+    use quorate_base::env::OsClock;
 
-    #[test]
-    fn only_a_buffered_body_reserves_memory_in_proportion_to_its_length() {
-        let limiter = BodyLimiter::new(2, 100_000);
-        let admitted = |length| {
-            let permits: Vec<_> = (0..100).map(|_| limiter.try_acquire_for(length)).collect();
-            permits.iter().flatten().count()
-        };
+    #[tokio::test(start_paused = true)]
+    async fn only_a_buffered_body_reserves_memory_in_proportion_to_its_length() {
+        let (limiter, clock) = (BodyLimiter::new(2, 100_000), OsClock::new());
 
-        assert_eq!(
-            [Some(65_536), Some(70_000), Some(100_001), None].map(admitted),
-            [100, 29, 2, 2]
-        );
+        for (length, count) in
+            [(Some(65_536), 100), (Some(70_000), 29), (Some(100_001), 2), (None, 2)]
+        {
+            let permits = join_all((0..100).map(|_| limiter.acquire(&clock, length))).await;
+            assert_eq!(permits.iter().flatten().count(), count);
+        }
     }
 }

@@ -168,7 +168,8 @@ impl Catalog {
         encryption: Option<Box<Encryption>>,
         small_bodies: SmallBodies,
     ) -> Result<StoredBody, CatalogError> {
-        let _body_permit = self.bodies.try_acquire_for(body.length())?;
+        let clock = &*self.coordinator.context().clock;
+        let _body_permit = self.bodies.acquire(clock, body.length()).await?;
         let attached_max = self.limits.attached_max.as_usize();
         let declared_length =
             body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
@@ -209,7 +210,7 @@ impl Catalog {
             let location = BodyLocation::Inline { crc: Crc32c::of(&data), length };
             return body_cipher.stored((location, data), size as u64, compression, verified);
         }
-        let _turn = self.bodies.wait_to_send(&*self.coordinator.context().clock, size).await?;
+        let _turn = self.bodies.wait_to_send(clock, size).await?;
         let extent = self.blobs.put_small(params, data).await?;
         let location = BodyLocation::Extents(vec![extent]);
         body_cipher.stored((location, Bytes::new()), size as u64, compression, verified)

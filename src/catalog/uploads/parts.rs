@@ -244,7 +244,8 @@ impl<'a> Uploads<'a> {
         open: &UploadSummary,
         body: &mut dyn BodySource,
     ) -> Result<UncommittedPart, CatalogError> {
-        let _body_permit = self.catalog.bodies.try_acquire()?;
+        let clock = &*self.catalog.coordinator.context().clock;
+        let _body_permit = self.catalog.bodies.acquire(clock, None).await?;
         // Another node may timestamp the version, which must not appear older than its parts.
         self.catalog.coordinator.context().check_clock()?;
         let started_at = self.catalog.coordinator.context().start_time();

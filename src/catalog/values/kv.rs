@@ -3,8 +3,9 @@
 //! A bucket's [`KvMode`] is fixed at creation. [`siblings`](super::siblings) implements buckets with
 //! siblings, and [`registers`](super::registers) implements buckets with one value per key.
 
+use std::marker::PhantomData;
+
 use bytes::Bytes;
-use tokio::sync::SemaphorePermit;
 
 use crate::error::CatalogError;
 use quorate_base::causality::{CausalContext, Dot, Stamp};
@@ -12,6 +13,7 @@ use quorate_base::codec::Crc32c;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{ByteCount, Key};
 use quorate_cluster::tables::{Level, ServiceLevel};
+use quorate_network::http::admission::Permit;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
 use quorate_store::next_prefix;
@@ -140,7 +142,8 @@ pub struct KvPage {
 /// A permit for one request body in flight. Dropping it releases the permit.
 #[derive(Debug)]
 pub struct KvBodyPermit<'a> {
-    _permit: SemaphorePermit<'a>,
+    _permit: Permit<()>,
+    _store: PhantomData<&'a ()>,
 }
 
 /// Returns the scope that binds a causal context to its bucket and key.
@@ -269,7 +272,7 @@ impl<'a> KvStore<'a> {
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if no permit is available.
     pub fn reserve_body(self) -> Result<KvBodyPermit<'a>, CatalogError> {
-        Ok(KvBodyPermit { _permit: self.catalog.bodies.try_acquire()? })
+        Ok(KvBodyPermit { _permit: self.catalog.bodies.try_acquire()?, _store: PhantomData })
     }
 }
 

@@ -2,14 +2,27 @@
 //!
 //! A [`PermitPool`] limits how much of a shared resource, such as upload slots or buffer memory, is
 //! in use. It enforces one limit per caller and one for all callers together, so a slow caller
-//! cannot starve the others. A request that would exceed a limit is rejected immediately.
+//! cannot starve the others. A request that would exceed a limit is either rejected immediately, or
+//! waits in a bounded queue for as long as other requests finish.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use quorate_base::env::{Clock, deadline_in, timeout_at};
 use quorate_base::types::invariant;
+
+/// Maximum number of queued permits in one pool.
+const QUEUED_MAX: usize = 256;
+/// The interval at which a queued request checks that some permit has been released. Otherwise, slow
+/// clients hold the pool, and waiting is futile.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(4);
+/// The number of those intervals after which a queued request is rejected in any case.
+const INTERVALS_MAX: usize = 5;
 
 /// A pool of resource units that are accounted by caller. `K` identifies a caller.
 pub struct PermitPool<K> {
@@ -23,13 +36,39 @@ struct Usage<K> {
     /// Units by caller. A caller that holds no permit has no entry.
     by_caller: BTreeMap<K, usize>,
     total: usize,
+    /// The permits that have no units yet, oldest first.
+    queue: VecDeque<Queued<K>>,
+    /// The number of permits that have released their units.
+    releases: u64,
 }
 
-/// A reservation of units in a [`PermitPool`]. Dropping the permit releases them.
+struct Queued<K> {
+    caller: K,
+    units: usize,
+    /// The signal of the permit, which also identifies it.
+    turn: Arc<Notify>,
+}
+
+impl<K: Ord> Usage<K> {
+    fn add(&mut self, caller: K, units: usize) {
+        *self.by_caller.entry(caller).or_default() += units;
+        self.total += units;
+    }
+
+    fn position_of(&self, turn: Option<&Arc<Notify>>) -> Option<usize> {
+        let turn = turn?;
+        self.queue.iter().position(|queued| Arc::ptr_eq(&queued.turn, turn))
+    }
+}
+
+/// A reservation of units in a [`PermitPool`], or a place in its queue. Dropping the permit releases
+/// either.
 pub struct Permit<K: Ord> {
     pool: Arc<PermitPool<K>>,
     caller: K,
     units: usize,
+    /// The signal that the units were granted, if the permit had to queue.
+    turn: Option<Arc<Notify>>,
 }
 
 /// The usage of a [`PermitPool`] at the time when it rejected a request.
@@ -48,7 +87,8 @@ impl<K: Ord + Clone> PermitPool<K> {
     /// `total_max` units in total.
     pub fn new(per_caller_max: usize, total_max: usize) -> Arc<Self> {
         let (per_caller_max, total_max) = (per_caller_max.into(), total_max.into());
-        let in_use = Mutex::new(Usage { by_caller: BTreeMap::new(), total: 0 });
+        let (by_caller, queue) = (BTreeMap::new(), VecDeque::new());
+        let in_use = Mutex::new(Usage { by_caller, total: 0, queue, releases: 0 });
         Arc::new(Self { per_caller_max, total_max, in_use })
     }
 
@@ -67,22 +107,109 @@ impl<K: Ord + Clone> PermitPool<K> {
         caller: K,
         units: usize,
     ) -> Result<Permit<K>, PoolExhausted> {
-        let Usage { by_caller, total } = &mut *self.in_use.lock();
-        let (caller_usage, total_usage) =
-            (by_caller.get(&caller).copied().unwrap_or_default(), *total);
-        let is_caller_limit = caller_usage + units > self.per_caller_max.load(Ordering::Relaxed);
-        if is_caller_limit || total_usage + units > self.total_max.load(Ordering::Relaxed) {
-            return Err(PoolExhausted { caller_usage, total_usage, is_caller_limit });
+        let mut usage = self.in_use.lock();
+        self.check(&usage, &caller, units)?;
+        usage.add(caller.clone(), units);
+        Ok(Permit { pool: Arc::clone(self), caller, units, turn: None })
+    }
+
+    /// Reserves `units` for `caller`, or else a place in the queue. The caller must await
+    /// [`Permit::wait_for_turn`] before it uses the units.
+    ///
+    /// # Errors
+    /// Returns an error if the units are unavailable and the queue is full.
+    pub fn enqueue(self: &Arc<Self>, caller: K, units: usize) -> Result<Permit<K>, PoolExhausted> {
+        let mut usage = self.in_use.lock();
+        let available = self.check(&usage, &caller, units);
+        if usage.queue.is_empty() && available.is_ok() {
+            usage.add(caller.clone(), units);
+            return Ok(Permit { pool: Arc::clone(self), caller, units, turn: None });
         }
-        by_caller.insert(caller.clone(), caller_usage + units);
-        *total += units;
-        Ok(Permit { pool: Arc::clone(self), caller, units })
+        let turn = Arc::new(Notify::new());
+        usage.queue.push_back(Queued { caller: caller.clone(), units, turn: Arc::clone(&turn) });
+        self.grant(&mut usage);
+        if usage.queue.len() > QUEUED_MAX {
+            usage.queue.pop_back();
+            return Err(self.usage_for(&usage, &caller, units));
+        }
+        Ok(Permit { pool: Arc::clone(self), caller, units, turn: Some(turn) })
+    }
+}
+
+impl<K: Ord> PermitPool<K> {
+    fn usage_for(&self, usage: &Usage<K>, caller: &K, units: usize) -> PoolExhausted {
+        let caller_usage = usage.by_caller.get(caller).copied().unwrap_or_default();
+        let is_caller_limit = caller_usage + units > self.per_caller_max.load(Ordering::Relaxed);
+        PoolExhausted { caller_usage, total_usage: usage.total, is_caller_limit }
+    }
+
+    fn check(&self, usage: &Usage<K>, caller: &K, units: usize) -> Result<(), PoolExhausted> {
+        let found = self.usage_for(usage, caller, units);
+        let is_over_total = usage.total + units > self.total_max.load(Ordering::Relaxed);
+        if found.is_caller_limit || is_over_total { Err(found) } else { Ok(()) }
+    }
+
+    /// Grants units in the order of the queue. A caller at its own limit does not delay the others.
+    fn grant(&self, usage: &mut Usage<K>) {
+        let mut at = 0;
+        while let Some(next) = usage.queue.get(at) {
+            match self.check(usage, &next.caller, next.units) {
+                Err(found) if !found.is_caller_limit => return,
+                Ok(()) if usage.queue.range(..at).all(|it| it.caller != next.caller) => {
+                    let Some(granted) = usage.queue.remove(at) else { return };
+                    usage.add(granted.caller, granted.units);
+                    granted.turn.notify_one();
+                }
+                _ => at += 1,
+            }
+        }
+    }
+}
+
+impl<K: Ord> Permit<K> {
+    /// Returns whether the permit is still waiting for its units.
+    #[must_use]
+    pub fn is_queued(&self) -> bool {
+        self.turn.is_some() && self.pool.in_use.lock().position_of(self.turn.as_ref()).is_some()
+    }
+
+    /// Waits until the permit has its units.
+    ///
+    /// # Errors
+    /// Returns an error if the pool makes no progress, or if the wait has become too long.
+    pub async fn wait_for_turn(&self, clock: &dyn Clock) -> Result<(), PoolExhausted> {
+        let Some(turn) = &self.turn else { return Ok(()) };
+        let mut seen = None;
+        for _ in 0..INTERVALS_MAX {
+            let releases = Some(self.pool.in_use.lock().releases);
+            if !self.is_queued() || std::mem::replace(&mut seen, releases) == releases {
+                break;
+            }
+            timeout_at(clock, deadline_in(clock, PROGRESS_INTERVAL), turn.notified()).await;
+        }
+        let usage = self.pool.in_use.lock();
+        match usage.position_of(Some(turn)) {
+            Some(_) => Err(self.pool.usage_for(&usage, &self.caller, self.units)),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<K: Ord> std::fmt::Debug for Permit<K> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Permit").field("units", &self.units).finish_non_exhaustive()
     }
 }
 
 impl<K: Ord> Drop for Permit<K> {
     fn drop(&mut self) {
-        let Usage { by_caller, total } = &mut *self.pool.in_use.lock();
+        let mut usage = self.pool.in_use.lock();
+        if let Some(at) = usage.position_of(self.turn.as_ref()) {
+            usage.queue.remove(at);
+            return self.pool.grant(&mut usage);
+        }
+        let Usage { by_caller, total, releases, .. } = &mut *usage;
+        *releases += 1;
         invariant!(*total >= self.units, "a permit releases more units than are in use");
         *total = total.saturating_sub(self.units);
         if let Some(usage) = by_caller.get_mut(&self.caller) {
@@ -91,12 +218,59 @@ impl<K: Ord> Drop for Permit<K> {
                 by_caller.remove(&self.caller);
             }
         }
+        self.pool.grant(&mut usage);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::PermitPool;
+    use futures_util::future::join;
+
+    use super::{PROGRESS_INTERVAL, Permit, PermitPool, QUEUED_MAX};
+    use quorate_base::env::{Clock as _, OsClock};
+
+    #[test]
+    fn queued_permits_are_granted_in_order_but_a_caller_at_its_limit_delays_no_other() {
+        let pool = PermitPool::new(3, 5);
+        let [held, large, small, other, late] = [("a", 2), ("a", 2), ("a", 1), ("b", 3), ("c", 1)]
+            .map(|(caller, units)| pool.enqueue(caller, units).unwrap());
+        assert_eq!(
+            [&large, &small, &other, &late].map(Permit::is_queued),
+            [true, true, false, true]
+        );
+
+        drop(held);
+        assert_eq!([&large, &small, &late].map(Permit::is_queued), [false, true, true]);
+        drop((small, other));
+
+        assert!(!late.is_queued());
+        assert_eq!(pool.in_use.lock().total, 3);
+    }
+
+    #[test]
+    fn a_full_queue_rejects_only_requests_that_would_wait() {
+        let pool = PermitPool::new(1, 2);
+
+        let _permits: Vec<_> = (0..=QUEUED_MAX).map(|_| pool.enqueue("a", 1).unwrap()).collect();
+
+        assert!(pool.enqueue("a", 1).unwrap_err().is_caller_limit);
+        assert!(!pool.enqueue("b", 1).unwrap().is_queued());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queued_request_waits_only_while_others_finish() {
+        let (pool, clock) = (PermitPool::new(1, 1), OsClock::new());
+        let [first, second, third, waiting] = [(); 4].map(|()| pool.enqueue((), 1).unwrap());
+        assert!(waiting.wait_for_turn(&clock).await.is_err());
+        let finish = async {
+            for permit in [first, second, third] {
+                clock.sleep(PROGRESS_INTERVAL * 3 / 4).await;
+                drop(permit);
+            }
+        };
+
+        assert!(join(waiting.wait_for_turn(&clock), finish).await.0.is_ok());
+    }
 
     #[test]
     fn a_rejection_reports_the_exceeded_limit_and_the_usage() {
