@@ -49,7 +49,8 @@ pub fn share_descriptors(nodes: usize) {
     NODES.store(u64::try_from(nodes).unwrap_or(u64::MAX).max(1), Ordering::Relaxed);
 }
 
-fn nodes() -> u64 {
+/// Returns the number of nodes in this process.
+pub(super) fn nodes() -> u64 {
     NODES.load(Ordering::Relaxed)
 }
 

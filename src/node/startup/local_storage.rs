@@ -85,5 +85,5 @@ async fn open_segments(
         entropy: Arc::clone(&environment.entropy),
         segment_size: Box::new(move |total| sizes::segment_size(configured, total)),
     };
-    Ok(Disks::open(parts).await?)
+    Ok(Disks::open_within(parts, sizes::body_memory(settings.limits.bodies_max)).await?)
 }

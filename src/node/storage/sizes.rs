@@ -51,6 +51,11 @@ pub(crate) fn max_concurrent_bodies(config: &Config) -> usize {
     (config.limits.body_bytes.as_usize() / (STREAMED_BODY_KIB << 10)).max(1)
 }
 
+/// Returns the memory of `bodies` streamed uploads.
+pub(crate) const fn body_memory(bodies: usize) -> ByteCount {
+    ByteCount((bodies as u64).saturating_mul((STREAMED_BODY_KIB as u64) << 10))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{segment_size, write_buffers};

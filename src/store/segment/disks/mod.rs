@@ -57,7 +57,7 @@ use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
 use super::shared_index::{LogGroup, SharedIndex};
 use super::{FragmentKey, SegmentOptions, SegmentStats};
-use crate::descriptors::thread_share;
+use crate::descriptors::{nodes, thread_share};
 use crate::disk::{Disk, DiskSpace, Mounts};
 use crate::error::StoreError;
 use crate::file_system::SpaceSum;
@@ -69,6 +69,9 @@ use quorate_base::types::{ByteCount, DiskId, Medium, SortedMap};
 use roster::{Entry, Role};
 use slot::{Fault, Slot};
 use write::Route;
+
+/// The smallest write queue of a disk. Half of it holds a full run of deferred chunks.
+const QUEUE_BYTES_MIN: ByteCount = ByteCount::mib(4);
 
 /// The directories in which a node is configured to store extents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -163,10 +166,24 @@ impl Disks {
     /// hold the same disk.
     #[boxed]
     pub async fn open(dependencies: DisksDependencies) -> Result<Self, StoreError> {
+        Self::open_within(dependencies, ByteCount(u64::MAX)).await
+    }
+
+    /// Behaves like [`Disks::open`]. The nodes of this process that have a single disk divide
+    /// `queue_budget` among their write queues, so a hung disk holds only its own share.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Disks::open`].
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn open_within(
+        dependencies: DisksDependencies,
+        queue_budget: ByteCount,
+    ) -> Result<Self, StoreError> {
         let dependencies = Arc::new(dependencies);
         let roster = roster::read(&*dependencies.meta)?;
         if roster.is_empty() && dependencies.folders.others().next().is_none() {
-            return Self::open_single(dependencies).await;
+            return Self::open_single(dependencies, queue_budget).await;
         }
         let Discovery { disks, unused } = discovery::discover(&dependencies, roster).await?;
         let logs = dependencies.folders.others().count() + 1;
@@ -187,11 +204,17 @@ impl Disks {
         Ok(disks)
     }
 
-    async fn open_single(dependencies: Arc<DisksDependencies>) -> Result<Self, StoreError> {
+    async fn open_single(
+        dependencies: Arc<DisksDependencies>,
+        queue_budget: ByteCount,
+    ) -> Result<Self, StoreError> {
+        let options = SegmentOptions::new(dependencies.home_id);
+        let share =
+            ByteCount(queue_budget.0 / nodes()).clamp(QUEUE_BYTES_MIN, options.queue_bytes_max);
+        let options = SegmentOptions { queue_bytes_max: share, ..options };
         let log_group = LogGroup::new(&dependencies.meta, dependencies.home_id, 1);
-        let log = dependencies
-            .open_log(dependencies.home_id, Arc::clone(&dependencies.home), &log_group)
-            .await?;
+        let log =
+            dependencies.open_log(options, Arc::clone(&dependencies.home), &log_group).await?;
         let entry = Entry { directory: dependencies.folders.home.clone(), role: Role::InUse };
         let slot = Slot { log: Some(log.clone()), ..Slot::closed(dependencies.home_id, entry) };
         let metadata_headroom = Arc::clone(&log.inner.headroom);
@@ -465,11 +488,13 @@ impl DisksDependencies {
         }
         match found {
             Err(reason) => slot.fault = Some(Fault::Missing(reason)),
-            Ok(directory) => match self.open_log(id, directory, log_group).await {
-                Ok(log) => slot.log = Some(log),
-                Err(error) if id == self.home_id => return Err(error),
-                Err(error) => slot.fault = Some(Fault::Failed(error.to_string())),
-            },
+            Ok(directory) => {
+                match self.open_log(SegmentOptions::new(id), directory, log_group).await {
+                    Ok(log) => slot.log = Some(log),
+                    Err(error) if id == self.home_id => return Err(error),
+                    Err(error) => slot.fault = Some(Fault::Failed(error.to_string())),
+                }
+            }
         }
         if let Some(Fault::Missing(reason) | Fault::Failed(reason)) = &slot.fault {
             let directory = &slot.entry.directory;
@@ -480,18 +505,18 @@ impl DisksDependencies {
 
     async fn open_log(
         &self,
-        id: DiskId,
+        options: SegmentOptions,
         directory: Arc<dyn Disk>,
         log_group: &LogGroup,
     ) -> Result<SegmentLog, StoreError> {
         let measured = Arc::clone(&directory);
         let space = blocking(&self.tasks, move || measured.space()).await;
         let segment_size = (self.segment_size)(space.ok_or(StoreError::Stopping)??.total);
-        let options = SegmentOptions { segment_size, ..SegmentOptions::new(id) };
+        let options = SegmentOptions { segment_size, ..options };
         let (meta, tasks) = (Arc::clone(&self.meta), Arc::clone(&self.tasks));
         let (log, report) =
             SegmentLog::open_in_group(directory, meta, tasks, options, log_group.clone()).await?;
-        log::info!(disk = %id, ?report, "recovered the segment log");
+        log::info!(disk = %options.disk, ?report, "recovered the segment log");
         Ok(log)
     }
 }
