@@ -104,6 +104,20 @@ impl Default for QuicLimits {
     }
 }
 
+/// The way in which a node takes its UDP port.
+///
+/// A killed process keeps its sockets while one of its threads waits for a hung disk. Linux lets two
+/// UDP sockets share an address if both have `SO_REUSEADDR`, and delivers to the newer one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortClaim {
+    /// The port must be free, and no other socket can take it.
+    Exclusive,
+    /// The port must be free, but a successor can take it over.
+    First,
+    /// The port may still be held by a dead predecessor, which was not `Exclusive`.
+    Successor,
+}
+
 /// Requested socket buffer size. The kernel may grant less. The kernel's default size causes packet
 /// loss.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
@@ -143,7 +157,7 @@ impl ConnectionConfigs {
 
 /// Binds the endpoint to `listen`.
 pub(super) fn open(
-    listen: SocketAddr,
+    (listen, claim): (SocketAddr, PortClaim),
     identity: &PeerIdentity,
     limits: &QuicLimits,
     entropy: Arc<dyn Entropy>,
@@ -167,13 +181,13 @@ pub(super) fn open(
         ConnectionPurpose::ALL.into_iter().map(configs_for).collect::<Result<_, NetError>>()?,
     );
     let failed = |source| NetError::Listen { address: listen, source };
-    let socket = bind(listen).map_err(failed)?;
+    let socket = bind(listen, claim).map_err(failed)?;
     let config = endpoint_config(identity, entropy)?;
     let endpoint = Endpoint::new(config, Some(server), socket, Arc::new(QuinnRuntime(tasks)));
     Ok(BoundEndpoint { endpoint: endpoint.map_err(failed)?, configs })
 }
 
-fn bind(listen: SocketAddr) -> io::Result<std::net::UdpSocket> {
+fn bind(listen: SocketAddr, claim: PortClaim) -> io::Result<std::net::UdpSocket> {
     let socket = Socket::new(Domain::for_address(listen), Type::DGRAM, Some(Protocol::UDP))?;
     // Smaller buffers than requested are acceptable.
     drop(socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES));
@@ -182,7 +196,9 @@ fn bind(listen: SocketAddr) -> io::Result<std::net::UdpSocket> {
         // Make `[::]` accept IPv4 regardless of `net.ipv6.bindv6only`.
         socket.set_only_v6(false)?;
     }
+    socket.set_reuse_address(claim == PortClaim::Successor)?;
     socket.bind(&listen.into())?;
+    socket.set_reuse_address(claim != PortClaim::Exclusive)?;
     Ok(socket.into())
 }
 
@@ -300,4 +316,25 @@ fn client_config(
     let mut config = ClientConfig::new(Arc::new(crypto));
     config.transport_config(transport);
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PortClaim, bind};
+
+    #[test]
+    fn only_a_successor_takes_over_a_port_and_then_receives_its_packets() {
+        let any = "127.0.0.1:0".parse().unwrap();
+        let (first, exclusive) =
+            (bind(any, PortClaim::First).unwrap(), bind(any, PortClaim::Exclusive).unwrap());
+        let address = first.local_addr().unwrap();
+
+        assert!(bind(address, PortClaim::First).is_err());
+        assert!(bind(exclusive.local_addr().unwrap(), PortClaim::Successor).is_err());
+        let successor = bind(address, PortClaim::Successor).unwrap();
+        successor.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
+        exclusive.send_to(b"ping", address).unwrap();
+
+        assert_eq!(successor.recv(&mut [0; 8]).unwrap(), 4);
+    }
 }

@@ -48,6 +48,13 @@ static BATCHED_MESSAGES: PerNode<IntCounter> = PerNode::new(|| {
     )
 });
 
+static LOCAL_MESSAGES: PerNode<IntCounter> = PerNode::new(|| {
+    metrics::counter(
+        "quorate_peer_local_messages_total",
+        "Number of requests and bulk transfers passed in memory to other nodes of this server.",
+    )
+});
+
 static CONNECTIONS: PerNode<IntGaugeVec> = PerNode::new(|| {
     metrics::gauges(
         "quorate_peer_connections",
@@ -132,6 +139,10 @@ pub(super) fn record_call(
 pub(super) fn record_batch(messages: usize) {
     BATCHES.inc();
     BATCHED_MESSAGES.inc_by(messages as u64);
+}
+
+pub(super) fn record_local_request() {
+    LOCAL_MESSAGES.inc();
 }
 
 pub(super) fn record_sent(bytes: usize) {

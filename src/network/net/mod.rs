@@ -1,5 +1,6 @@
 //! Peer transport: request/response RPC and bulk transfers between nodes over QUIC. Large writes
-//! use a separate TCP connection when one is available.
+//! use a separate TCP connection when one is available. The nodes of one server talk in memory
+//! (`local/`).
 //!
 //! # Invariants
 //! 1. Both ends of a connection have proved that they know the cluster secret. A peer's node id is
@@ -53,6 +54,7 @@ mod connection;
 mod connection_manager;
 mod lane_writer;
 mod large_call;
+mod local;
 mod peer;
 mod pending_calls;
 mod quic;
@@ -68,13 +70,14 @@ mod protocol_violation_tests;
 
 pub use bulk::PIECE_BYTES_MAX;
 pub use connection_manager::GossipPacket;
-pub use endpoint::QuicLimits;
+pub use endpoint::{PortClaim, QuicLimits};
 pub use error::NetError;
 pub use identity::PeerIdentity;
 pub use large_call::{
     LARGE_CALL_BYTES_MAX, LargeCallResponder, LargeCallServer, call_in_bulk, call_large,
     inline_response,
 };
+pub use local::{LocalNetwork, LocalNode, LocalTransport, refuse_requests};
 pub use quic::{QuicConfig, QuicTransport};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, WeakSecret};
 pub use silence::{SILENCE_POLL_INTERVAL, SilenceDetector};

@@ -16,7 +16,7 @@ use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{
     ConnectionManager, GossipPacket, PeerTable, WarningLimiter, canonical_address,
 };
-use super::endpoint::{ConnectionClass, QuicLimits, open};
+use super::endpoint::{ConnectionClass, PortClaim, QuicLimits, open};
 use super::error::NetError;
 use super::frame::{FRAME_BYTES_MAX, FrameKind};
 use super::identity::PeerIdentity;
@@ -40,7 +40,7 @@ const GOSSIP_QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of concurrent incoming handshakes. Further connections are refused.
 const HANDSHAKES_MAX: usize = 64;
 /// Placeholder in errors for a node whose id is not known yet.
-const UNKNOWN_NODE: NodeId = NodeId::from_bytes([0; 16]);
+pub(super) const UNKNOWN_NODE: NodeId = NodeId::from_bytes([0; 16]);
 
 /// Configuration of the QUIC transport.
 #[derive(Clone, Debug)]
@@ -75,9 +75,24 @@ impl QuicTransport {
         tasks: Arc<dyn Tasks>,
         metadata: Arc<dyn FrameMetadata>,
     ) -> Result<Arc<Self>, NetError> {
-        let ids = entropy.fork("connection ids");
-        let endpoint =
-            open(config.listen, &config.identity, &config.limits, ids, Arc::clone(&tasks))?;
+        Self::bind_with(PortClaim::Exclusive, config, clock, entropy, tasks, metadata)
+    }
+
+    /// Works like [`Self::bind`], but takes the port as `claim` says.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Self::bind`].
+    #[doc(hidden)]
+    pub fn bind_with(
+        claim: PortClaim,
+        config: QuicConfig,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+        tasks: Arc<dyn Tasks>,
+        metadata: Arc<dyn FrameMetadata>,
+    ) -> Result<Arc<Self>, NetError> {
+        let (port, ids) = ((config.listen, claim), entropy.fork("connection ids"));
+        let endpoint = open(port, &config.identity, &config.limits, ids, Arc::clone(&tasks))?;
         let (gossip, inbox) = mpsc::channel(GOSSIP_QUEUE_CAPACITY);
         let manager = Arc::new(ConnectionManager {
             node: config.identity.node(),
@@ -195,11 +210,7 @@ impl QuicTransport {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        if let Some(length) = oversized_length(&request) {
-            let reason =
-                format!("request of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes");
-            return Err(PeerError::Unreachable { peer, reason });
-        }
+        check_request(peer, &request)?;
         let length = request.body.len() + request.attachment.len();
         if length <= LANE_BYTES_MAX {
             let entry = self.manager.find_peer(peer).filter(|_| peer != self.manager.node);
@@ -229,14 +240,8 @@ impl QuicTransport {
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
+        check_header(peer, &header)?;
         let message = Message { body: header, attachment: Bytes::new() };
-        let length = message.body.len();
-        if length > SMALL_BYTES_MAX {
-            let reason = format!(
-                "transfer header of {length} bytes exceeds the limit of {SMALL_BYTES_MAX} bytes"
-            );
-            return Err(PeerError::Unreachable { peer, reason });
-        }
         let resource = Resource::Peer(peer, service.0);
         let _wait = timeline::wait(resource);
         let link = self.link(peer, class_for_permit(permit.as_ref()), deadline).await?;
@@ -250,6 +255,24 @@ impl QuicTransport {
             None => Err(PeerError::TimedOut { peer }),
         }
     }
+}
+
+/// Fails if `request` does not fit in a frame.
+pub(super) fn check_request(peer: NodeId, request: &Message) -> Result<(), PeerError> {
+    let Some(length) = oversized_length(request) else { return Ok(()) };
+    let reason = format!("request of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes");
+    Err(PeerError::Unreachable { peer, reason })
+}
+
+/// Fails if `header` is too long to open a transfer.
+pub(super) fn check_header(peer: NodeId, header: &[u8]) -> Result<(), PeerError> {
+    let length = header.len();
+    if length <= SMALL_BYTES_MAX {
+        return Ok(());
+    }
+    let reason =
+        format!("transfer header of {length} bytes exceeds the limit of {SMALL_BYTES_MAX} bytes");
+    Err(PeerError::Unreachable { peer, reason })
 }
 
 const fn class_for_permit(permit: Option<&OwnedSemaphorePermit>) -> ConnectionClass {

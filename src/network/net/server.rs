@@ -271,11 +271,23 @@ fn admit(
 async fn serve_request(link: &PeerConnection, request: AdmittedRequest, responder: Responder<'_>) {
     let AdmittedRequest { header, message, context, handler, permit } = request;
     let call = async { handler.call(context, header.service, message).await };
-    let result = AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|_| {
-        Err(HandlerError::Failed("internal error; see the log of that node".to_owned()))
-    });
+    let result = checked_response(AssertUnwindSafe(call).catch_unwind().await);
     send_response(link, &header, result, responder).await;
     drop(permit);
+}
+
+/// Turns a handler's panic, or a response that does not fit in a frame, into a failure.
+pub(super) fn checked_response(
+    outcome: std::thread::Result<Result<Message, HandlerError>>,
+) -> Result<Message, HandlerError> {
+    let panicked = |_| HandlerError::Failed("internal error; see the log of that node".to_owned());
+    let response = outcome.map_err(panicked)??;
+    match oversized_length(&response) {
+        None => Ok(response),
+        Some(length) => Err(HandlerError::Failed(format!(
+            "response of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes"
+        ))),
+    }
 }
 
 pub(super) fn request_context(link: &PeerConnection, header: &Header) -> RequestContext {
@@ -300,15 +312,7 @@ async fn send_response(
     responder: Responder<'_>,
 ) {
     let (kind, message) = match result {
-        Ok(message) => match oversized_length(&message) {
-            None => (FrameKind::Response, message),
-            Some(length) => {
-                let reason = format!(
-                    "response of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes"
-                );
-                (FrameKind::Failed, reason.into_bytes().into())
-            }
-        },
+        Ok(message) => (FrameKind::Response, message),
         Err(HandlerError::Refused(reason)) => (FrameKind::Rejected, error_payload(&reason)),
         Err(HandlerError::Failed(reason)) => (FrameKind::Failed, error_payload(&reason)),
     };

@@ -1,0 +1,208 @@
+//! The serving side of an attached node, which admits the requests of its siblings and runs them.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+use tokio::sync::{mpsc, oneshot};
+
+use quorate_base::env::{Clock, Tasks, deadline_in, is_bulk, timeline};
+use quorate_base::types::NodeId;
+
+use super::pipe::{self, unshared};
+use crate::net::connection_manager::GossipPacket;
+use crate::net::endpoint::{ConnectionClass, QuicLimits};
+use crate::net::metrics;
+use crate::net::server::checked_response;
+use crate::net::transport::{
+    BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext, ServiceId,
+};
+
+/// The maximum size of the requests and abandoned streams that wait for one node, in bytes.
+pub(super) const WAITING_BYTES_MAX: usize = 128 << 20;
+/// The size up to which a request is exempt from [`WAITING_BYTES_MAX`], so that votes and reads pass
+/// a backlog of writes.
+const EXEMPT_BYTES_MAX: usize = 4 << 10;
+
+/// The identity and the injected dependencies of a node that attaches to its server.
+pub struct LocalNode {
+    /// The node's ID.
+    pub id: NodeId,
+    /// The clock to which the node's deadlines refer.
+    pub clock: Arc<dyn Clock>,
+    /// The spawner on which the node's handlers run.
+    pub tasks: Arc<dyn Tasks>,
+    /// The source and sink of the metadata that accompanies each message.
+    pub metadata: Arc<dyn FrameMetadata>,
+    /// The limits of which each sibling adds one `calls_per_peer` and one `bulk_per_peer`.
+    pub limits: QuicLimits,
+}
+
+/// The stage of a node's life, which only advances.
+pub(super) enum Stage {
+    Starting,
+    Serving(Arc<dyn Handler>),
+    Stopped,
+}
+
+/// An amount of work in progress.
+#[derive(Default)]
+pub(super) struct Load(Arc<AtomicUsize>);
+
+/// A part of a [`Load`], which ends when it is dropped.
+pub(super) struct Share(Arc<AtomicUsize>, usize);
+
+impl Load {
+    /// Adds `amount`, unless the total would exceed `limit`.
+    pub(super) fn add(&self, amount: usize, limit: usize) -> Option<Share> {
+        let before = self.0.fetch_add(amount, Ordering::Relaxed);
+        let share = Share(Arc::clone(&self.0), amount);
+        (before + amount <= limit).then_some(share)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
+
+/// The equivalent of a request's frame header.
+pub(super) struct Envelope {
+    pub(super) from: NodeId,
+    pub(super) service: ServiceId,
+    /// The time until the caller's deadline. Each node's clock has its own origin.
+    pub(super) timeout: Duration,
+    pub(super) metadata: (u64, u64),
+    /// The number of siblings that share the limits of the called node.
+    pub(super) callers: usize,
+}
+
+/// The result of a handler, and the frame metadata of its node.
+pub(super) type Reply = (Result<Message, HandlerError>, (u64, u64));
+
+/// An attached node, as its siblings see it.
+pub(super) struct Sibling {
+    pub(super) node: LocalNode,
+    pub(super) stage: RwLock<Stage>,
+    pub(super) gossip: OnceLock<mpsc::Sender<GossipPacket>>,
+    pub(super) waiting_bytes: Load,
+    calls: Load,
+    streams: Load,
+}
+
+impl Sibling {
+    pub(super) fn new(node: LocalNode) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            stage: RwLock::new(Stage::Starting),
+            gossip: OnceLock::new(),
+            waiting_bytes: Load::default(),
+            calls: Load::default(),
+            streams: Load::default(),
+        })
+    }
+
+    pub(super) fn is_serving(&self) -> bool {
+        matches!(*self.stage.read(), Stage::Serving(_))
+    }
+
+    /// Starts the handler of a request. The receiver fails if the handler is cancelled.
+    pub(super) fn start_call(
+        self: Arc<Self>,
+        envelope: Envelope,
+        request: Message,
+    ) -> Result<oneshot::Receiver<Reply>, PeerError> {
+        let (handler, context) = self.accept(&envelope)?;
+        let length = request.body.len() + request.attachment.len();
+        let limit = self.node.limits.calls_per_peer.saturating_mul(envelope.callers);
+        let call = self.calls.add(1, limit).ok_or_else(|| self.busy())?;
+        let bytes = match length {
+            0..=EXEMPT_BYTES_MAX => None,
+            _ => {
+                Some(self.waiting_bytes.add(length, WAITING_BYTES_MAX).ok_or_else(|| self.busy())?)
+            }
+        };
+        let request = Message { attachment: unshared(request.attachment), ..request };
+        let ((reply, response), callee) = (oneshot::channel(), Arc::clone(&self));
+        let serve = async move {
+            callee.observe(&envelope);
+            let handling = async { handler.call(context, envelope.service, request).await };
+            let result = checked_response(AssertUnwindSafe(handling).catch_unwind().await);
+            drop((call, bytes));
+            // The send fails only if the caller has stopped waiting.
+            drop(reply.send((result, callee.node.metadata.outgoing())));
+        };
+        self.spawn(class_of(Some(length as u64)), "local request", Box::pin(serve));
+        Ok(response)
+    }
+
+    /// Starts the handler of a transfer of `bytes` bytes, and returns the caller's end of it.
+    pub(super) fn start_stream(
+        self: Arc<Self>,
+        envelope: Envelope,
+        header: Bytes,
+        bytes: Option<u64>,
+    ) -> Result<BulkStream, PeerError> {
+        let (handler, context) = self.accept(&envelope)?;
+        let limit = self.node.limits.bulk_per_peer.saturating_mul(envelope.callers);
+        let share = self.streams.add(1, limit).ok_or_else(|| self.busy())?;
+        let (opened, accepted, outcome) = pipe::connect(envelope.from, &self);
+        let callee = Arc::clone(&self);
+        let serve = async move {
+            callee.observe(&envelope);
+            let result = handler.bulk(context, envelope.service, header, accepted).await;
+            drop(share);
+            outcome.report(result);
+        };
+        self.spawn(class_of(bytes), "local stream", Box::pin(serve));
+        Ok(opened)
+    }
+
+    fn accept(&self, envelope: &Envelope) -> Result<(Arc<dyn Handler>, RequestContext), PeerError> {
+        let handler = match &*self.stage.read() {
+            Stage::Serving(handler) => Arc::clone(handler),
+            Stage::Starting | Stage::Stopped => return Err(not_running(self.node.id)),
+        };
+        let deadline = deadline_in(&*self.node.clock, envelope.timeout);
+        Ok((handler, RequestContext { peer: envelope.from, deadline }))
+    }
+
+    fn observe(&self, envelope: &Envelope) {
+        let (layout_version, hybrid_time) = envelope.metadata;
+        self.node.metadata.incoming(envelope.from, layout_version, hybrid_time);
+    }
+
+    fn busy(&self) -> PeerError {
+        metrics::record_rejection("busy");
+        PeerError::Refused { peer: self.node.id, reason: "busy".to_owned() }
+    }
+
+    /// Spawns a handler. It does not inherit the caller's timeline, which names the caller's disks.
+    fn spawn(&self, class: ConnectionClass, name: &'static str, task: BoxFuture<'static, ()>) {
+        metrics::record_local_request();
+        timeline::sync_scope(None, || class.spawn(&*self.node.tasks, name, task));
+    }
+}
+
+fn class_of(bytes: Option<u64>) -> ConnectionClass {
+    if is_bulk(bytes) { ConnectionClass::Bulk } else { ConnectionClass::Control }
+}
+
+/// Returns the error for a sibling that has not started or has stopped.
+pub(super) fn not_running(peer: NodeId) -> PeerError {
+    PeerError::Unreachable { peer, reason: "it is not running".to_owned() }
+}
+
+/// Returns the error that the caller of a failed handler receives.
+pub(super) fn peer_error(peer: NodeId, error: HandlerError) -> PeerError {
+    match error {
+        HandlerError::Refused(reason) => PeerError::Refused { peer, reason },
+        HandlerError::Failed(reason) => PeerError::Failed { peer, reason },
+    }
+}
