@@ -10,30 +10,32 @@
 //!   has seen, and periodically contacts those that gossip no longer lists.
 //! - *A machine was cloned after the node's first start.* The clone sees its original as a duplicate
 //!   and stops. The original is then reported as up again, despite its lower boot counter.
+//! - *A running node gets a new address.* Its chitchat ID cannot change, so it publishes the address
+//!   as a fact. Earlier releases ignore that fact, and use the connections that the node opens.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::pin::pin;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use anyhow::Context;
-use bytes::Bytes;
-use chitchat::transport::{Socket, Transport as ChitchatTransport};
 use chitchat::{
-    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable,
-    FailureDetectorConfig, NodeState, Serializable, spawn_chitchat,
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState,
+    spawn_chitchat,
 };
+use futures_util::future::select;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 
 use quorate_macros::boxed;
 
 use super::gossip::{Gossip, Liveness, PeerState};
-use super::gossip_admission::{INCARNATION_BYTES_MAX, admit, digest_bytes};
-use quorate_base::env::{Clock, PerNode, TaskHandle, Tasks, log, metrics};
+use super::gossip_admission::{INCARNATION_BYTES_MAX, digest_bytes};
+use super::gossip_socket::{GossipSocket, GossipTransport, MovedAddresses};
+use super::local_gossip::GossipHub;
+use quorate_base::env::{Clock, NodeSlot, PerNode, TaskHandle, Tasks, log, metrics};
 use quorate_base::types::{NodeId, with_causes};
-use quorate_network::net::{GossipPacket, QuicTransport, Transport};
+use quorate_network::net::{LocalNetwork, QuicTransport, Transport};
 
 static INCARNATIONS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
@@ -42,6 +44,8 @@ static INCARNATIONS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     )
 });
 
+/// The fact with the address of a node that has moved since it joined gossip.
+const MOVED_TO: &str = "moved_to";
 /// The interval between attempts to contact a node that gossip no longer lists.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of addresses retained for contacting nodes that gossip no longer lists.
@@ -100,22 +104,33 @@ pub enum GossipError {
 /// Gossip over QUIC. Dropping this value stops gossip on this node.
 pub struct ChitchatGossip {
     shared: Arc<Shared>,
-    _tasks: [TaskHandle; 2],
-    handle: Arc<ChitchatHandle>,
+    /// The task that owns chitchat and the transport, or `None` once this node has withdrawn.
+    task: Mutex<Option<TaskHandle>>,
 }
 
 struct Shared {
-    config: GossipConfig,
-    transport: Arc<QuicTransport>,
+    node: NodeId,
+    interval: Duration,
     /// Published facts that have not been passed to chitchat yet. They wait here because chitchat's
     /// lock is async.
     unpublished: Mutex<BTreeMap<String, String>>,
     published: Notify,
     peers: Mutex<Vec<PeerState>>,
     duplicate: Mutex<Option<SocketAddr>>,
+    moved: MovedAddresses,
+    running: OnceLock<Weak<Running>>,
     changes: watch::Sender<u64>,
     /// The reason why gossip terminated, or `None` while it runs.
     ended: watch::Sender<Option<String>>,
+}
+
+/// chitchat's own task, which is cancelled when this value is dropped.
+struct Running(ChitchatHandle);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 impl ChitchatGossip {
@@ -132,46 +147,63 @@ impl ChitchatGossip {
         clock: Arc<dyn Clock>,
         tasks: Arc<dyn Tasks>,
     ) -> Result<Arc<Self>, GossipError> {
-        let inbox = transport.take_gossip().ok_or(GossipError::Taken)?;
-        let gossip_transport = GossipTransport {
-            transport: Arc::clone(&transport),
-            inbox: Mutex::new(Some(inbox)),
-            state: Arc::default(),
-            cluster_id: config.cluster_id.clone(),
+        let shared = Shared::new(&config);
+        let socket = shared.socket(&transport, &config, LocalNetwork::default())?;
+        let running = shared.launch(socket, &config).await?;
+        let task =
+            tasks.spawn("gossip", Box::pin(run(Arc::clone(&shared), running, transport, clock)));
+        Ok(Arc::new(Self { shared, task: Mutex::new(Some(task)) }))
+    }
+
+    /// Prepares gossip for a node of the server `hub`. It neither sends nor sets a timer until the
+    /// hub knows of another server, or until a message arrives.
+    ///
+    /// # Errors
+    /// Returns [`GossipError::Taken`] if gossip is already running on the transport.
+    #[doc(hidden)]
+    pub fn start_dormant(
+        hub: &GossipHub,
+        transport: Arc<QuicTransport>,
+        mut config: GossipConfig,
+        clock: Arc<dyn Clock>,
+        tasks: &dyn Tasks,
+    ) -> Result<Arc<Self>, GossipError> {
+        let shared = Shared::new(&config);
+        let mut socket = shared.socket(&transport, &config, hub.network().clone())?;
+        let (hub, own) = (hub.clone(), Arc::clone(&shared));
+        let wake = async move {
+            // The sender's next round repeats the message that ends the wait.
+            select(pin!(hub.await_other_server()), pin!(socket.inbox.recv())).await;
+            hub.note_other_server();
+            config.advertise = hub.address_of(config.node).unwrap_or(config.advertise);
+            let siblings = hub.network().addresses();
+            config.seeds.extend(siblings.iter().map(ToString::to_string));
+            match own.launch(socket, &config).await {
+                Ok(running) => {
+                    // A round contacts only one seed, and other servers must soon see all nodes.
+                    let others = siblings.into_iter().filter(|it| *it != config.advertise);
+                    others.for_each(|sibling| drop(running.0.gossip(sibling)));
+                    run(own, running, transport, clock).await;
+                }
+                Err(error) => drop(own.ended.send_replace(Some(error.to_string()))),
+            }
         };
-        let handle = spawn_chitchat(chitchat_config(&config), Vec::new(), &gossip_transport)
-            .await
-            .map_err(|source| GossipError::Start { reason: source.to_string() })?;
-        gossip_transport.state.get_or_init(|| handle.chitchat());
-        let own = PeerState {
-            node: config.node,
-            boot: config.boot,
-            peer_address: config.advertise,
-            liveness: Liveness::Up,
-            facts: BTreeMap::new(),
-        };
-        let shared = Arc::new(Shared {
-            config,
-            transport,
-            unpublished: Mutex::new(BTreeMap::new()),
-            published: Notify::new(),
-            peers: Mutex::new(vec![own]),
-            duplicate: Mutex::default(),
-            changes: watch::channel(0).0,
-            ended: watch::channel(None).0,
-        });
-        let handle = Arc::new(handle);
-        let driver = drive(Arc::clone(&shared), Arc::clone(&handle), clock);
-        let driver = tasks.spawn("gossip", Box::pin(driver));
-        let end = report_termination(Arc::clone(&shared), handle.termination_watcher());
-        let watcher = tasks.spawn("gossip's end", Box::pin(end));
-        Ok(Arc::new(Self { shared, _tasks: [driver, watcher], handle }))
+        let task = tasks.spawn("gossip", Box::pin(wake));
+        Ok(Arc::new(Self { shared, task: Mutex::new(Some(task)) }))
     }
 
     /// Starts a gossip round with the node at `address`, which need not be known yet.
     pub fn contact(&self, address: SocketAddr) {
-        // This fails only if gossip has terminated, in which case the node stops.
-        drop(self.handle.gossip(address));
+        if let Some(running) = self.shared.running.get().and_then(Weak::upgrade) {
+            // This fails only if gossip has terminated, in which case the node stops.
+            drop(running.0.gossip(address));
+        }
+    }
+
+    /// Tells the peers that this node is now reached at `address`.
+    #[doc(hidden)]
+    pub fn advertise(&self, address: SocketAddr) {
+        self.publish(MOVED_TO, address.to_string());
     }
 
     /// Returns a receiver for the reason why gossip terminated. Once it is set, the node can no
@@ -200,7 +232,12 @@ impl Gossip for ChitchatGossip {
     }
 
     fn round_interval(&self) -> Duration {
-        self.shared.config.interval
+        self.shared.interval
+    }
+
+    fn withdraw(&self) {
+        let task = self.task.lock().take();
+        drop(task);
     }
 
     fn duplicate(&self) -> Option<SocketAddr> {
@@ -209,12 +246,6 @@ impl Gossip for ChitchatGossip {
 
     fn changes(&self) -> watch::Receiver<u64> {
         self.shared.changes.subscribe()
-    }
-}
-
-impl Drop for ChitchatGossip {
-    fn drop(&mut self) {
-        self.handle.abort();
     }
 }
 
@@ -242,9 +273,33 @@ fn chitchat_config(config: &GossipConfig) -> ChitchatConfig {
     }
 }
 
+/// Maintains chitchat until it terminates, and then publishes the reason.
+async fn run(
+    shared: Arc<Shared>,
+    running: Arc<Running>,
+    transport: Arc<QuicTransport>,
+    clock: Arc<dyn Clock>,
+) {
+    let report = async {
+        let reason = match running.0.termination_watcher().await {
+            Ok(()) => "gossip was shut down".to_owned(),
+            Err(error) => with_causes(error.as_ref()),
+        };
+        // Log at debug level, because gossip also terminates during a normal shutdown.
+        log::debug!(%reason, "gossip terminated");
+        shared.ended.send_replace(Some(reason));
+    };
+    select(pin!(report), pin!(drive(&shared, &running.0, &transport, &*clock))).await;
+}
+
 /// Runs the gossip maintenance loop, which passes facts to chitchat, refreshes the peer list, and
 /// contacts nodes that are no longer listed.
-async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn Clock>) {
+async fn drive(
+    shared: &Shared,
+    handle: &ChitchatHandle,
+    transport: &QuicTransport,
+    clock: &dyn Clock,
+) {
     let chitchat = handle.chitchat();
     let mut unlisted = UnlistedPeers::default();
     let mut duplicates = DuplicateNodeIds::default();
@@ -260,12 +315,15 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
             let incarnations = chitchat.node_states().len();
             warn_near_capacity(chitchat.node_states().keys(), &mut was_near_capacity);
             INCARNATIONS.set(i64::try_from(incarnations).unwrap_or(i64::MAX));
-            let peers = listed.update(&chitchat).then(|| list_peers(&chitchat, shared.config.node));
+            let peers = listed.update(&chitchat).then(|| list_peers(&chitchat, shared.node));
+            if peers.is_some() {
+                *shared.moved.lock() = moved_addresses(&chitchat);
+            }
             (peers, duplicate_address(&chitchat))
         };
         *shared.duplicate.lock() = duplicate_address;
         if let Some(peers) = peers {
-            shared.replace(peers);
+            shared.replace(peers, transport);
         }
         if clock.monotonic() >= next_reconnect {
             next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
@@ -282,9 +340,8 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
                 drop(handle.gossip(address));
             }
         }
-        let pause = clock.sleep(shared.config.interval / 2);
-        let published = std::pin::pin!(shared.published.notified());
-        futures_util::future::select(published, pause).await;
+        let pause = clock.sleep(shared.interval / 2);
+        select(pin!(shared.published.notified()), pause).await;
     }
 }
 
@@ -331,17 +388,6 @@ fn warn_near_capacity<'a>(
         );
     }
     *was_near_capacity = is_near_capacity;
-}
-
-/// Waits for gossip to terminate and publishes the reason.
-async fn report_termination(shared: Arc<Shared>, end: impl Future<Output = anyhow::Result<()>>) {
-    let reason = match end.await {
-        Ok(()) => "gossip was shut down".to_owned(),
-        Err(error) => with_causes(error.as_ref()),
-    };
-    // Log at debug level, because gossip also terminates during a normal shutdown.
-    log::debug!(%reason, "gossip terminated");
-    shared.ended.send_replace(Some(reason));
 }
 
 /// The last addresses of all peers seen so far. After a long network partition, no other node may
@@ -402,15 +448,81 @@ fn duplicate_address(chitchat: &Chitchat) -> Option<SocketAddr> {
         .find(|address| *address != own.gossip_advertise_addr)
 }
 
+fn moved_to(state: &NodeState) -> Option<SocketAddr> {
+    state.get(MOVED_TO)?.parse().ok()
+}
+
+fn moved_addresses(chitchat: &Chitchat) -> BTreeMap<SocketAddr, SocketAddr> {
+    let moved =
+        |id: &ChitchatId| Some((id.gossip_advertise_addr, moved_to(chitchat.node_state(id)?)?));
+    chitchat.live_nodes().filter_map(moved).collect()
+}
+
 impl Shared {
-    fn replace(&self, peers: Vec<PeerState>) {
+    fn new(config: &GossipConfig) -> Arc<Self> {
+        let own = PeerState {
+            node: config.node,
+            boot: config.boot,
+            peer_address: config.advertise,
+            liveness: Liveness::Up,
+            facts: BTreeMap::new(),
+        };
+        Arc::new(Self {
+            node: config.node,
+            interval: config.interval,
+            unpublished: Mutex::default(),
+            published: Notify::new(),
+            peers: Mutex::new(vec![own]),
+            duplicate: Mutex::default(),
+            moved: MovedAddresses::default(),
+            running: OnceLock::new(),
+            changes: watch::channel(0).0,
+            ended: watch::channel(None).0,
+        })
+    }
+
+    fn socket(
+        &self,
+        transport: &Arc<QuicTransport>,
+        config: &GossipConfig,
+        siblings: LocalNetwork,
+    ) -> Result<GossipSocket, GossipError> {
+        Ok(GossipSocket {
+            node: self.node,
+            cluster_id: config.cluster_id.clone(),
+            state: Arc::default(),
+            transport: Arc::clone(transport),
+            inbox: transport.take_gossip().ok_or(GossipError::Taken)?,
+            siblings,
+            moved: Arc::clone(&self.moved),
+            slot: NodeSlot::current(),
+        })
+    }
+
+    async fn launch(
+        &self,
+        socket: GossipSocket,
+        config: &GossipConfig,
+    ) -> Result<Arc<Running>, GossipError> {
+        let state = Arc::clone(&socket.state);
+        let transport = GossipTransport(Mutex::new(Some(socket)));
+        let handle = spawn_chitchat(chitchat_config(config), Vec::new(), &transport)
+            .await
+            .map_err(|source| GossipError::Start { reason: source.to_string() })?;
+        state.get_or_init(|| handle.chitchat());
+        let running = Arc::new(Running(handle));
+        self.running.get_or_init(|| Arc::downgrade(&running));
+        Ok(running)
+    }
+
+    fn replace(&self, peers: Vec<PeerState>, transport: &QuicTransport) {
         if *self.peers.lock() == peers {
             return;
         }
         // Register the down nodes first, so that a live node wins if it has reused an address.
         for liveness in [Liveness::Down, Liveness::Up] {
             for peer in peers.iter().filter(|peer| peer.liveness == liveness) {
-                self.transport.learn(peer.node, peer.peer_address);
+                transport.learn(peer.node, peer.peer_address);
             }
         }
         let before = std::mem::replace(&mut *self.peers.lock(), peers.clone());
@@ -460,73 +572,10 @@ fn peer_state(id: &ChitchatId, state: &NodeState, liveness: Liveness) -> Option<
     Some(PeerState {
         node: id.node_id.parse().ok()?,
         boot: u32::try_from(id.generation_id).ok()?,
-        peer_address: id.gossip_advertise_addr,
+        peer_address: moved_to(state).unwrap_or(id.gossip_advertise_addr),
         liveness,
         facts,
     })
-}
-
-/// chitchat's state, which exists only after chitchat has opened its socket.
-type LateState = Arc<OnceLock<Arc<tokio::sync::Mutex<Chitchat>>>>;
-
-/// The adapter that sends chitchat's messages over the peer transport.
-struct GossipTransport {
-    state: LateState,
-    transport: Arc<QuicTransport>,
-    inbox: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
-    cluster_id: String,
-}
-
-#[boxed]
-impl ChitchatTransport for GossipTransport {
-    async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
-        let cluster_id = self.cluster_id.clone();
-        Ok(Box::new(GossipSocket {
-            state: Arc::clone(&self.state),
-            transport: Arc::clone(&self.transport),
-            inbox,
-            cluster_id,
-        }))
-    }
-}
-
-struct GossipSocket {
-    state: LateState,
-    transport: Arc<QuicTransport>,
-    inbox: mpsc::Receiver<GossipPacket>,
-    cluster_id: String,
-}
-
-#[boxed]
-impl Socket for GossipSocket {
-    async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        self.transport.send_gossip(to, Bytes::from(message.serialize_to_vec()));
-        Ok(())
-    }
-
-    async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
-        loop {
-            let packet = self.inbox.recv().await.context("peer transport stopped")?;
-            // The next round makes up for a message that is dropped here.
-            let Some(state) = self.state.get() else { continue };
-            let admitted = admit(&*state.lock().await, &packet.message);
-            let mut bytes = admitted.as_deref().unwrap_or(&packet.message[..]);
-            match ChitchatMessage::deserialize(&mut bytes) {
-                // The cluster name is derived from the cluster secret, so it differs between nodes
-                // during a rotation of that secret. The TLS handshake has already proven that the
-                // sender shares a secret with this node.
-                Ok(ChitchatMessage::Syn { digest, .. }) => {
-                    let cluster_id = self.cluster_id.clone();
-                    return Ok((packet.address, ChitchatMessage::Syn { cluster_id, digest }));
-                }
-                Ok(message) => return Ok((packet.address, message)),
-                Err(error) => {
-                    log::warn!(peer = %packet.peer, %error, "failed to decode a gossip message");
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

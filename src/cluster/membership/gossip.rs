@@ -55,6 +55,10 @@ pub trait Gossip: Send + Sync + 'static {
         super::chitchat_gossip::GossipConfig::INTERVAL
     }
 
+    /// Stops the heartbeats for good, so that peers see this node as down. The node keeps its view.
+    #[doc(hidden)]
+    fn withdraw(&self) {}
+
     /// Returns a counter that increments whenever a node appears, disappears or changes a fact.
     fn changes(&self) -> watch::Receiver<u64>;
 }

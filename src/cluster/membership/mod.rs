@@ -25,11 +25,13 @@ pub mod facts;
 mod features;
 mod gossip;
 mod gossip_admission;
+mod gossip_socket;
 mod identity;
 mod incarnations;
 mod layout_delta;
 mod layout_holder;
 mod layout_sync;
+mod local_gossip;
 mod messages;
 mod peer_checks;
 mod rebuild_approval;
@@ -39,6 +41,9 @@ mod testimony;
 mod time_agreement;
 mod timekeeping;
 mod witness;
+
+#[cfg(test)]
+mod local_gossip_tests;
 
 pub use address_book::{AddressBook, LivenessMarkerStore, PeerRecord};
 pub use bootstrap::{
@@ -58,6 +63,7 @@ pub use incarnations::{DataDirectoryState, IncarnationRecord, StartupState};
 pub use layout_delta::LAYOUT_BYTES_MAX;
 pub(crate) use layout_holder::{ActivationGuard, LayoutPreparer};
 pub use layout_holder::{LAYOUT_KEY, LayoutHolder};
+pub use local_gossip::{GossipHub, LocalGossip};
 pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
 pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,
