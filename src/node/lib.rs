@@ -31,6 +31,8 @@ mod trace;
 mod vault;
 mod workers;
 
+pub use cluster::join::PeerLinks;
+pub use cluster::siblings::Siblings;
 pub use monitoring::server_metrics;
 pub use process::reloader::Reloader;
 pub use process::signals::StopSignals;

@@ -69,6 +69,7 @@ pub(super) struct Peering {
     /// The addresses whose routes determine `detected`, in order of preference.
     destinations: Vec<SocketAddr>,
     detected: IpAddr,
+    has_seeds: bool,
     /// The seeds that the URLs of other servers add to `cluster.peers`.
     listed: Vec<HostPort>,
     /// Further disks of the servers that the seeds name, in case their first disks have failed.
@@ -108,9 +109,10 @@ impl Peering {
             let ports = SPARE_DISKS.into_iter().filter_map(|disk| peer_port(seed.port, disk).ok());
             spare.extend(ports.map(|port| HostPort { host: seed.host.clone(), port }));
         }
+        let has_seeds = !seeds.is_empty();
         let (listed, expect) =
             (seeds.split_off(config.cluster.peers.len()), u32::try_from(expect)?);
-        Ok(Self { configured, destinations, detected, listed, spare, expect })
+        Ok(Self { configured, destinations, detected, has_seeds, listed, spare, expect })
     }
 
     /// Returns the hosts and ports that a node dials besides `cluster.peers`. A member needs no
@@ -126,10 +128,15 @@ impl Peering {
     }
 
     /// Detects the address again if the machine has lost it. Returns whether it has changed.
+    /// Without a network, a server with seeds keeps its address, because a node does not start with
+    /// a loopback address and remote seeds.
     pub(super) fn follow_address(&mut self) -> bool {
         let before = self.detected;
         if !self.destinations.is_empty() && (before.is_loopback() || !is_local(before)) {
-            self.detected = detect(&self.destinations);
+            let found = detect(&self.destinations);
+            if !found.is_loopback() || !self.has_seeds {
+                self.detected = found;
+            }
         }
         self.detected != before
     }

@@ -8,14 +8,16 @@
 //!    off separately, and one slow lookup does not delay another.
 //! 2. Discovery does not wait for the node to be ready, so an unready node still finds its peers
 //!    and is found by them.
+//! 3. A node that knows only its siblings sets no timer.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, pending, select};
 use prometheus::{IntCounterVec, IntGauge};
 use tokio::sync::mpsc;
 
@@ -30,6 +32,8 @@ use crate::start::Node;
 
 /// Interval between checks for missing members. It is also the first retry delay.
 const TICK: Duration = Duration::from_millis(200);
+/// Interval between updates of the metric of secret mismatches, while no lookup is needed.
+const MISMATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest retry delay while the node cannot serve some partitions.
 const URGENT_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The longest retry delay while a member is missing and all partitions are served.
@@ -89,23 +93,24 @@ impl Seed {
 #[derive(Clone)]
 pub(crate) struct Discovery {
     node: Arc<Node>,
-    gossip: Arc<ChitchatGossip>,
+    gossip: Option<Arc<ChitchatGossip>>,
     /// The address of the peer port. Its address family determines which peer addresses are
     /// reachable.
     listen: SocketAddr,
 }
 
 impl Discovery {
-    /// Starts the task, and returns the readiness state that it maintains.
-    pub(crate) fn start(
+    /// Starts the task, and returns the readiness state that it maintains. `hosts` has the entries
+    /// of `cluster.peers` that are not siblings.
+    pub(super) fn start(
         config: &Config,
         node: &Arc<Node>,
-        gossip: &Arc<ChitchatGossip>,
+        hosts: Vec<HostPort>,
+        gossip: Option<Arc<ChitchatGossip>>,
     ) -> Arc<PeerReadiness> {
-        let hosts = config.cluster.peers.clone();
-        let readiness = Arc::new(PeerReadiness::new(&hosts, node.environment().clock.monotonic()));
-        let discovery =
-            Self { node: Arc::clone(node), gossip: Arc::clone(gossip), listen: config.peer.listen };
+        let now = node.environment().clock.monotonic();
+        let readiness = Arc::new(PeerReadiness::new(&config.cluster.peers, now));
+        let discovery = Self { node: Arc::clone(node), gossip, listen: config.peer.listen };
         node.environment()
             .tasks
             .spawn("peer discovery", discovery.run(hosts, Arc::clone(&readiness)).boxed())
@@ -125,22 +130,24 @@ impl Discovery {
         let (finished, mut results) = mpsc::channel::<(usize, Vec<SocketAddr>)>(LOOKUPS_MAX);
         let (clock, mut changes) =
             (&self.node.environment().clock, self.node.membership.gossip().changes());
-        let (mut up, mut visibility, mut version) = (BTreeSet::new(), Visibility::default(), None);
-        changes.mark_changed();
+        let mut versions = self.node.membership.holder().versions();
+        let (mut up, mut visibility) = (BTreeSet::new(), Visibility::default());
+        let (mut has_changed, mut has_remote_peer) = (true, false);
         loop {
             while let Ok((index, addresses)) = results.try_recv() {
                 seeds[index].addresses = addresses;
                 seeds[index].is_in_progress = false;
             }
-            let layout = self.node.membership.holder().current();
-            let layout_version = layout.as_ref().map(|layout| layout.version());
-            if changes.has_changed().unwrap_or(false) || layout_version != version {
-                changes.mark_unchanged();
-                let mut peers = self.node.peers();
+            if has_changed {
+                let (layout, mut peers) =
+                    (self.node.membership.holder().current(), self.node.peers());
+                let members = layout.iter().flat_map(|it| it.members()).map(|it| it.node);
+                let mut known = members.chain(peers.iter().map(|peer| peer.node));
+                has_remote_peer = known.any(|node| self.node.is_remote(node));
                 peers.retain(|peer| peer.liveness == Liveness::Up);
                 let nodes: BTreeSet<NodeId> = peers.iter().map(|peer| peer.node).collect();
                 up = peers.iter().map(|peer| peer.peer_address).collect();
-                (visibility, version) = (Visibility::of(layout.as_deref(), &nodes), layout_version);
+                visibility = Visibility::of(layout.as_deref(), &nodes);
             }
             readiness.observe(visibility, clock.monotonic());
             let mismatches = self.node.coordinator.transport().secret_mismatches().len();
@@ -150,7 +157,18 @@ impl Discovery {
             } else {
                 self.start_attempts(&mut seeds, &up, visibility, &finished);
             }
-            clock.sleep(TICK).await;
+            let pause = match (seeds.is_empty(), visibility.is_complete()) {
+                (false, false) => clock.sleep(TICK),
+                (true, _) if !has_remote_peer => pending().boxed(),
+                _ => clock.sleep(MISMATCH_INTERVAL),
+            };
+            let (gossip, layout) = (pin!(changes.changed()), pin!(versions.changed()));
+            let event = select(gossip, layout).map(|event| event.factor_first().0);
+            has_changed = match select(event, pause).await {
+                Either::Left((Err(_), _)) => return,
+                Either::Left(_) => true,
+                Either::Right(_) => false,
+            };
         }
     }
 
@@ -205,8 +223,10 @@ impl Discovery {
         let (coordinator, clock) = (&self.node.coordinator, &*self.node.environment().clock);
         let peer =
             coordinator.transport().identify(address, deadline_in(clock, DIAL_TIMEOUT)).await;
-        if peer.is_ok_and(|peer| peer != coordinator.context().node) {
-            self.gossip.contact(address);
+        if let Some(gossip) = &self.gossip
+            && peer.is_ok_and(|peer| self.node.is_remote(peer))
+        {
+            gossip.contact(address);
         }
     }
 }

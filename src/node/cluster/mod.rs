@@ -2,9 +2,11 @@
 
 pub(crate) mod addresses;
 pub(crate) mod discovery;
+pub(crate) mod join;
 pub(crate) mod peer_readiness;
 pub(crate) mod peers;
 pub(crate) mod quorum;
 pub(crate) mod rebuild;
 pub(crate) mod rpc_dispatcher;
+pub(crate) mod siblings;
 pub(crate) mod upgrade;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, pending, select};
 
 use quorate_admin::admin_api::DiskState;
 use quorate_admin::backend::published::{is_draining, published_disk_state};
@@ -18,8 +18,8 @@ use quorate_network::net::Transport;
 
 use quorate_admin::backend::is_idle;
 
-/// Maximum age of a snapshot when gossip reports no change. Round-trip times change independently
-/// of gossip.
+/// Maximum age of a snapshot when gossip reports no change. The round-trip times to other servers
+/// change independently of gossip.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 struct PeerSnapshot {
@@ -62,11 +62,17 @@ impl GossipPeerView {
         let mut changes = gossip.changes();
         let follow = async move {
             loop {
-                follower.snapshot.store(Arc::new(take_snapshot(&*gossip, &*transport)));
+                let snapshot = take_snapshot(&*gossip, &*transport);
+                // The snapshot always includes this node.
+                let is_alone =
+                    snapshot.len() == 1 || snapshot.keys().all(|it| transport.is_local(*it));
+                let refresh = match is_alone {
+                    true => pending().boxed(),
+                    false => clock.sleep(REFRESH_INTERVAL),
+                };
+                follower.snapshot.store(Arc::new(snapshot));
                 let changed = std::pin::pin!(changes.changed());
-                if let Either::Left((Err(_), _)) =
-                    select(changed, clock.sleep(REFRESH_INTERVAL)).await
-                {
+                if let Either::Left((Err(_), _)) = select(changed, refresh).await {
                     return;
                 }
             }

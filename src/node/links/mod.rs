@@ -2,7 +2,8 @@
 //!
 //! Gossip relays heartbeats, so two nodes that cannot reach each other still see each other as up.
 //! The monitor compares that view with the transport's connections and packet counters. It sends no
-//! request over a working link, and publishes only faults through gossip.
+//! request over a working link, and publishes only faults through gossip. The links between the nodes
+//! of one server cannot fail, so the monitor rests while no other peer is up.
 
 pub(crate) mod history;
 mod matrix;
@@ -69,11 +70,18 @@ impl Node {
                 let peers = node.live_peers();
                 join(node.observe_links(&peers), node.probe_bulk_ports(&peers, *round)).await;
                 node.publish_links();
-                Some(NextStep::after(ROUND_INTERVAL))
+                let next = NextStep::after(ROUND_INTERVAL);
+                let has_links = peers.iter().any(|peer| node.is_remote(peer.node));
+                Some(if has_links { next } else { next.unless_idle() })
             }
             .boxed()
         };
         Worker::new("links", NextStep::after(ROUND_INTERVAL), (Arc::downgrade(self), 0), step)
+    }
+
+    /// Returns whether `node` is reached over the network.
+    pub(crate) fn is_remote(&self, node: NodeId) -> bool {
+        node != self.coordinator.context().node && !self.coordinator.transport().is_local(node)
     }
 
     /// Returns the other nodes that are up, sorted by ID.
@@ -120,7 +128,7 @@ impl Node {
             let link = histories.entry(peer.node).or_default();
             // Each node begins after its own ID, so that the nodes do not probe one peer together.
             let order = (link.tcp_probed_in, peer.node < me, peer.node);
-            if !peer.facts.contains_key(BULK_TCP) {
+            if !peer.facts.contains_key(BULK_TCP) || !self.is_remote(peer.node) {
                 link.tcp_failures = 0;
             } else if link.tcp_failures > 0 {
                 failing.push(order);

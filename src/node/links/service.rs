@@ -80,6 +80,9 @@ impl Node {
 
     /// Returns whether `peer` responds. A rejection by a busy or older peer also proves the link.
     pub(super) async fn reaches(&self, peer: NodeId) -> bool {
+        if self.coordinator.transport().is_local(peer) {
+            return true;
+        }
         let (ping, clock) = (Message::default(), &*self.environment().clock);
         let deadline = deadline_in(clock, TEST_TIMEOUT);
         let response = self.coordinator.transport().call(peer, LINK_SERVICE, ping, deadline).await;
