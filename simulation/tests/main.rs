@@ -27,6 +27,7 @@ mod network;
 mod operator;
 mod packing;
 mod reencoding;
+mod release;
 mod repair;
 mod site_backups;
 mod site_data;

@@ -21,6 +21,7 @@ mod metadata_backups;
 mod monitoring;
 mod ports;
 mod process;
+mod release;
 mod serve;
 mod services;
 mod start;

@@ -57,6 +57,8 @@ struct State {
     directory_sync_failures: u64,
     /// Whether file descriptors are available for opening files.
     can_open: bool,
+    /// The reason why every change is rejected during this boot, if it is.
+    stopped: Option<String>,
     dead: bool,
 }
 
@@ -82,6 +84,7 @@ impl SimDisk {
             sync_failures: 0,
             directory_sync_failures: 0,
             can_open: true,
+            stopped: None,
             dead: false,
         };
         Self { state: Arc::new(Mutex::new(state)), power, device: Device::default() }
@@ -117,8 +120,13 @@ impl SimDisk {
     #[must_use]
     pub fn kill(&self, power: Power) -> Self {
         let mut old = self.state.lock();
-        let state =
-            State { sync_failures: 0, directory_sync_failures: 0, can_open: true, ..old.clone() };
+        let state = State {
+            sync_failures: 0,
+            directory_sync_failures: 0,
+            can_open: true,
+            stopped: None,
+            ..old.clone()
+        };
         old.dead = true;
         Self { state: Arc::new(Mutex::new(state)), power, device: self.device.clone() }
     }
@@ -281,6 +289,9 @@ impl SimDisk {
 
     fn step(&self, state: &State, name: &'static str) -> Result<Step, StoreError> {
         self.check_alive(state)?;
+        if let Some(reason) = state.stopped.clone() {
+            return Err(StoreError::Stopped { path: simulated_path(), reason });
+        }
         match self.power.step(name) {
             Step::Off => Err(power_off_error()),
             step => Ok(step),
@@ -385,6 +396,10 @@ impl Disk for SimDisk {
         state.names_unsynced.clear();
         state.names_synced = state.names.clone();
         Ok(())
+    }
+
+    fn stop_writes(&self, reason: &str) {
+        self.state.lock().stopped = Some(reason.to_owned());
     }
 
     fn space(&self) -> Result<DiskSpace, StoreError> {

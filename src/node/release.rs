@@ -1,0 +1,71 @@
+//! The end of a node in a process that continues to run other nodes.
+//!
+//! # Invariants
+//! 1. Once its tasks are cancelled and [`Node::release`] has been called, nothing in a node refers
+//!    back to it. Dropping the last outside reference then frees its stores and its sockets.
+//! 2. No method blocks, because the node's disk may hang.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use quorate_admin::admin_api::DiskState;
+use quorate_cluster::membership::facts;
+use quorate_macros::boxed;
+use quorate_network::net::{BulkStream, Handler, HandlerError, Message, RequestContext, ServiceId};
+use quorate_store::StoreError;
+
+use super::monitoring::metrics;
+use super::start::Node;
+
+impl Node {
+    /// Stops serving peers. The transport otherwise keeps all components alive, because they refer
+    /// to the transport and its handler refers to them. Call this in the node's slot.
+    #[doc(hidden)]
+    pub fn release(&self) {
+        self.coordinator.transport().serve(Arc::new(ReleasedHandler));
+        metrics::stop_reporting_memory();
+    }
+
+    /// Stops all writes to the node's directory as after a failed sync. The node can still
+    /// coordinate requests through the other replicas.
+    #[doc(hidden)]
+    pub fn abandon_disk(&self, reason: &str) {
+        let environment = self.environment();
+        let (path, rows) = (environment.disk.location(), self.coordinator.replica().rows());
+        drop((rows, StoreError::Stopped { path, reason: reason.to_owned() }));
+        self.blobs.segments().stop(reason);
+        // Probes, checkpoints and the identity file bypass both queues.
+        environment.disk.stop_writes(reason);
+        self.membership.gossip().publish(facts::DISK, DiskState::Stopped.name().to_owned());
+    }
+}
+
+/// The handler of a released node, which rejects every request.
+struct ReleasedHandler;
+
+fn rejection() -> HandlerError {
+    HandlerError::Refused("the node has stopped".to_owned())
+}
+
+#[boxed]
+impl Handler for ReleasedHandler {
+    async fn call(
+        &self,
+        _context: RequestContext,
+        _service: ServiceId,
+        _request: Message,
+    ) -> Result<Message, HandlerError> {
+        Err(rejection())
+    }
+
+    async fn bulk(
+        &self,
+        _context: RequestContext,
+        _service: ServiceId,
+        _header: Bytes,
+        _stream: BulkStream,
+    ) -> Result<(), HandlerError> {
+        Err(rejection())
+    }
+}
