@@ -226,6 +226,11 @@ impl MetaStore for MemMeta {
         Ok(())
     }
 
+    fn stop_writes(&self, reason: &str) {
+        let error = StoreError::Stopped { path: "meta".into(), reason: reason.to_owned() };
+        self.fail_writes(Some(error));
+    }
+
     /// Drops the rows immediately and counts no cost, as if a compaction happened to run.
     fn expire_rows(&self, rule: Arc<dyn RowExpiry>) -> Result<(), StoreError> {
         let mut state = self.state.write();

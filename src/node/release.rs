@@ -33,9 +33,10 @@ impl Node {
     pub fn abandon_disk(&self, reason: &str) {
         let environment = self.environment();
         let (path, rows) = (environment.disk.location(), self.coordinator.replica().rows());
-        drop((rows, StoreError::Stopped { path, reason: reason.to_owned() }));
+        rows.stop(StoreError::Stopped { path, reason: reason.to_owned() });
         self.blobs.segments().stop(reason);
         // Probes, checkpoints and the identity file bypass both queues.
+        environment.meta.stop_writes(reason);
         environment.disk.stop_writes(reason);
         self.membership.gossip().publish(facts::DISK, DiskState::Stopped.name().to_owned());
     }
