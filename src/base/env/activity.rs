@@ -12,6 +12,8 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub struct Activity {
     count: AtomicU64,
+    /// The number of events that show that the cluster has clients.
+    requests: AtomicU64,
     /// Whether a task may be waiting. It keeps the lock of `waiters` off the path of a busy node.
     is_awaited: AtomicBool,
     waiters: Notify,
@@ -24,6 +26,16 @@ impl Activity {
         if self.is_awaited.load(Ordering::SeqCst) && self.is_awaited.swap(false, Ordering::SeqCst) {
             self.waiters.notify_waiters();
         }
+    }
+
+    /// Records an event that shows that the cluster has clients.
+    pub fn note_request(&self) {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        self.note();
+    }
+
+    pub(super) fn requests(&self) -> u64 {
+        self.requests.load(Ordering::Relaxed)
     }
 
     /// Returns the number of events so far.

@@ -13,7 +13,7 @@ use quorate_macros::boxed;
 use crate::membership::{ClusterClock, ConfirmedTime, PeerClocks, TimeFault};
 use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{Clock, Entropy, Tasks, UnixMillis, deadline_in, log};
+use quorate_base::env::{Activity, Clock, Entropy, Idleness, Tasks, UnixMillis, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_network::net::FrameMetadata;
 
@@ -49,6 +49,7 @@ pub struct NodeContext {
     /// The cluster clock's readings of the peers' clocks.
     pub clocks: Arc<PeerClocks>,
     time: Arc<ClusterClock>,
+    idleness: Arc<Idleness>,
     hybrid: Mutex<HybridClock>,
     /// The highest write fence on this node, or `None` until the fences are loaded.
     highest_fence: Mutex<Option<HybridTime>>,
@@ -98,6 +99,7 @@ impl NodeContext {
         Arc::new(Self {
             node,
             boot,
+            idleness: Arc::new(Idleness::new(Arc::clone(&clock))),
             clock,
             entropy,
             tasks,
@@ -190,6 +192,18 @@ impl NodeContext {
         *highest = Some(fence).max(*highest);
     }
 
+    /// Returns the signal that everything which creates background work must give.
+    #[doc(hidden)]
+    pub fn activity(&self) -> &Arc<Activity> {
+        self.idleness.activity()
+    }
+
+    /// Returns the judgment of whether this node is idle.
+    #[doc(hidden)]
+    pub const fn idleness(&self) -> &Arc<Idleness> {
+        &self.idleness
+    }
+
     /// Returns the cluster clock.
     #[doc(hidden)]
     pub const fn time(&self) -> &Arc<ClusterClock> {
@@ -258,6 +272,8 @@ impl NodeContext {
             if self.clock.monotonic() >= deadline {
                 return Err(time_error(TimeFault::Unconfirmed));
             }
+            // An idle node compares the clocks less often.
+            self.activity().note();
             self.clock.sleep(TIME_CHECK_INTERVAL).await;
         }
         match self.time.confirmed() {
