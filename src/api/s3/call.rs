@@ -80,7 +80,6 @@ pub(crate) struct Call {
     /// The IDs that the response reports.
     pub(crate) ids: Arc<RequestIds>,
     /// The upload permit, which is held until the response is complete.
-    #[expect(dead_code, reason = "the permit is held only to be released on drop")]
     pub(crate) permit: Option<Arc<BodyPermit>>,
     /// The catalog with the request's write context, if the request needs one.
     pub(crate) catalog: Option<Arc<Catalog>>,
