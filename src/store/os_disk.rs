@@ -341,8 +341,23 @@ fn stopped(path: &Path, error: &std::io::Error) -> StoreError {
 }
 
 fn lock(directory: &File, path: &Path) -> Result<(), StoreError> {
-    rustix::fs::flock(directory, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|error| lock_error(path, error))
+    let is_inherited = || INHERITED.lock().iter().any(|root| path.starts_with(root));
+    match rustix::fs::flock(directory, FlockOperation::NonBlockingLockExclusive) {
+        Err(rustix::io::Errno::WOULDBLOCK) if is_inherited() => Ok(()),
+        locked => locked.map_err(|error| lock_error(path, error)),
+    }
+}
+
+/// The data directories whose locks a killed process still holds.
+static INHERITED: parking_lot::Mutex<Vec<PathBuf>> = parking_lot::Mutex::new(Vec::new());
+
+/// Lets this process open `root` and its subdirectories although they are locked. The caller must
+/// know that the holder can no longer write there. RocksDB's lock still excludes other processes.
+pub fn inherit_directory_locks(root: &Path) {
+    let mut inherited = INHERITED.lock();
+    if !inherited.iter().any(|it| it == root) {
+        inherited.push(root.to_owned());
+    }
 }
 
 /// Retries `attempt` while it fails to take a lock, because a stopping process needs a moment to
