@@ -250,7 +250,7 @@ fn released_node_is_freed_and_its_disk_opens_again() {
         let transport = peer.coordinator.transport();
         let response = transport.call(id, MEMBERSHIP_SERVICE, Vec::new().into(), deadline).await;
         let Err(PeerError::Refused { reason, .. }) = response else { panic!("{response:?}") };
-        assert_eq!(reason, "the node has stopped");
+        assert_eq!(reason, "the node has stopped serving");
         drop(node);
         site.cluster.start(id);
         deployment.time.sleep(Duration::from_secs(30)).await;

@@ -5,14 +5,9 @@
 //!    back to it. Dropping the last outside reference then frees its stores and its sockets.
 //! 2. No method blocks, because the node's disk may hang.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-
 use quorate_admin::admin_api::DiskState;
 use quorate_cluster::membership::facts;
-use quorate_macros::boxed;
-use quorate_network::net::{BulkStream, Handler, HandlerError, Message, RequestContext, ServiceId};
+use quorate_network::net::refuse_requests;
 use quorate_store::StoreError;
 
 use super::monitoring::metrics;
@@ -23,7 +18,7 @@ impl Node {
     /// to the transport and its handler refers to them. Call this in the node's slot.
     #[doc(hidden)]
     pub fn release(&self) {
-        self.coordinator.transport().serve(Arc::new(ReleasedHandler));
+        refuse_requests(&**self.coordinator.transport());
         metrics::stop_reporting_memory();
     }
 
@@ -39,34 +34,5 @@ impl Node {
         environment.meta.stop_writes(reason);
         environment.disk.stop_writes(reason);
         self.membership.gossip().publish(facts::DISK, DiskState::Stopped.name().to_owned());
-    }
-}
-
-/// The handler of a released node, which rejects every request.
-struct ReleasedHandler;
-
-fn rejection() -> HandlerError {
-    HandlerError::Refused("the node has stopped".to_owned())
-}
-
-#[boxed]
-impl Handler for ReleasedHandler {
-    async fn call(
-        &self,
-        _context: RequestContext,
-        _service: ServiceId,
-        _request: Message,
-    ) -> Result<Message, HandlerError> {
-        Err(rejection())
-    }
-
-    async fn bulk(
-        &self,
-        _context: RequestContext,
-        _service: ServiceId,
-        _header: Bytes,
-        _stream: BulkStream,
-    ) -> Result<(), HandlerError> {
-        Err(rejection())
     }
 }
