@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::descriptors::thread_share;
 use quorate_base::env::{is_async_thread, leave_runtime};
 
 const READS_MAX: usize = 128;
@@ -47,7 +48,7 @@ impl InlineReads {
 
     fn acquire(&self) -> Option<Permit<'_>> {
         let mut state = self.state.lock();
-        while state.running >= READS_MAX {
+        while state.running >= thread_share(READS_MAX) {
             if state.is_stalled {
                 return None;
             }

@@ -28,9 +28,12 @@ mod inline_reads;
 mod offline_meta;
 mod os_disk;
 mod page_cache;
+mod read_batches;
 mod rocks;
 mod rocks_messages;
 mod rocks_options;
+mod rocks_reclaim;
+mod rocks_shared;
 mod rocks_stats;
 mod rocks_tuner;
 mod row_changes;
@@ -63,6 +66,7 @@ pub use offline_meta::{OfflineMeta, RowPage};
 pub use os_disk::{OsDisk, OsMounts};
 pub use rocks::RocksMeta;
 pub use rocks_options::{InlineStorage, MetaOptions};
+pub use rocks_shared::SharedRocks;
 pub use row_expiry::RowExpiry;
 pub use rows::{FamilyVersion, RowUpdate, Rows};
 pub use scan_cache::{ScanCache, ScanSummary};
@@ -78,6 +82,8 @@ pub use segment::{FoundChunks, OfflineSegments};
 
 #[cfg(test)]
 mod rocks_options_tests;
+#[cfg(test)]
+mod rocks_reclaim_tests;
 #[cfg(test)]
 mod rows_tests;
 mod test_support;

@@ -309,7 +309,7 @@ pub type FamilyVisitor<'a> = dyn FnMut(Family, &[u8], &[u8]) -> Visit + 'a;
 pub struct MetaStats {
     /// Bytes in memtables.
     pub memtable_bytes: u64,
-    /// Bytes in the block cache.
+    /// Bytes in the block cache. Stores that share a cache each report an equal part.
     pub cache_bytes: u64,
     /// Bytes in SST files and blob files on disk.
     pub disk_bytes: u64,
@@ -412,6 +412,10 @@ pub trait MetaStore: Send + Sync + 'static {
     /// Returns [`StoreError::Stopped`] after a failed sync.
     fn sync(&self) -> Result<(), StoreError>;
 
+    /// Makes every later write and sync fail with [`StoreError::Stopped`]. This method does not block.
+    #[doc(hidden)]
+    fn stop_writes(&self, _reason: &str) {}
+
     /// Allows the store to drop the rows that `rule` selects, until the next call replaces the rule.
     /// The default implementation deletes them without row locks, so it can lose a concurrent write.
     ///
@@ -468,6 +472,35 @@ pub trait MetaStore: Send + Sync + 'static {
     /// Adapts the storage engine to its data and its disk. Call this method every few seconds.
     #[doc(hidden)]
     fn tune(&self) {}
+
+    /// Returns whether recent reads that missed the cache did not have to wait for a drive.
+    #[doc(hidden)]
+    fn has_fast_reads(&self) -> bool {
+        false
+    }
+
+    /// Returns a count that grows with each written row, if the store needs
+    /// [`MetaStore::reclaim`]. This method does not block.
+    #[doc(hidden)]
+    fn rows_written(&self) -> Option<u64> {
+        None
+    }
+
+    /// Estimates the bytes of deleted rows that [`MetaStore::reclaim`] would free.
+    #[doc(hidden)]
+    fn reclaimable_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Frees some of the space of deleted rows, and returns whether another call may free more. It
+    /// ends the batching of flushes, so call it only while few rows are being written.
+    ///
+    /// # Errors
+    /// Returns the errors of [`MetaStore::write`].
+    #[doc(hidden)]
+    fn reclaim(&self) -> Result<bool, StoreError> {
+        Ok(false)
+    }
 
     /// Updates the gauges that are specific to this storage engine.
     fn update_metrics(&self) {}

@@ -35,10 +35,12 @@ use super::meta::{
 };
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
+use super::read_batches::ReadTimer;
 use super::rocks_messages::{is_corruption, is_disk_full, is_lock_conflict, is_wal_failure};
 use super::rocks_options::{
     InlineStorage, MetaOptions, database_options, family_options, recovery_buffer,
 };
+use super::rocks_shared::{SharedRocks, StoreShare};
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::rocks_tuner::Tuner;
 use super::row_changes::{RowChange, net_changes};
@@ -57,7 +59,7 @@ const REBUILD_ADVICE: &str = "Keep this node's directories, because 'quorate sal
 pub struct RocksMeta {
     pub(super) database: DB,
     path: PathBuf,
-    cache: Cache,
+    share: StoreShare,
     pub(super) buffers: WriteBufferManager,
     pub(super) tuner: Mutex<Tuner>,
     /// Disk space in bytes for a flush of the initial write buffers plus a WAL of the same size.
@@ -65,7 +67,10 @@ pub struct RocksMeta {
     markers: WalMarkers,
     /// The options of a read that must not access the disk.
     memory_only: ReadOptions,
+    /// The options of a read that must not add blocks to the cache.
+    uncached: ReadOptions,
     inline_reads: InlineReads,
+    read_timer: ReadTimer,
     expiry: ExpiryFilter,
     /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
     /// earlier runs are already in SST files and do not depend on the WAL.
@@ -95,6 +100,21 @@ impl RocksMeta {
         options: MetaOptions,
         inline: InlineStorage,
     ) -> Result<Self, StoreError> {
+        Self::open_shared(path, options, inline, &SharedRocks::new(options.block_cache))
+    }
+
+    /// Behaves like [`RocksMeta::open_with`], but uses the block cache of `shared` and ignores
+    /// [`MetaOptions::block_cache`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`RocksMeta::open`].
+    #[doc(hidden)]
+    pub fn open_shared(
+        path: &Path,
+        options: MetaOptions,
+        inline: InlineStorage,
+        shared: &SharedRocks,
+    ) -> Result<Self, StoreError> {
         std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
         // Cargo reads these flags from .cargo/config.toml, but not when it installs from a URL.
         if cfg!(all(target_arch = "x86_64", not(target_feature = "sse4.2"))) {
@@ -103,29 +123,39 @@ impl RocksMeta {
                  rebuild with RUSTFLAGS='-C target-cpu=x86-64-v2 -C target-feature=+pclmulqdq'"
             );
         }
-        let cache = Cache::new_lru_cache(options.block_cache.as_usize());
+        let share = shared.join().map_err(|error| open_error(path, &error))?;
         let buffers =
             WriteBufferManager::new_write_buffer_manager(options.write_buffers.as_usize(), false);
         let tuner = Tuner::new(path, options.write_buffers.0, inline);
         // Recovery may need the space. The file exists only if the buffers of the last run grew.
         drop(tuner.reserve(0));
         let expiry = &ExpiryFilter::default();
-        let opener =
-            DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline, expiry };
+        let opener = DatabaseOpener {
+            path,
+            cache: share.cache(),
+            buffers: &buffers,
+            options,
+            inline,
+            expiry,
+        };
         let database = retry_while_locked(|| opener.database())?;
         let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
         let mut memory_only = ReadOptions::default();
         memory_only.set_read_tier(ReadTier::BlockCache);
+        let mut uncached = ReadOptions::default();
+        uncached.fill_cache(false);
         Ok(Self {
             database,
             path: path.to_owned(),
-            cache,
+            share,
             buffers,
             tuner: Mutex::new(tuner),
             working_room: options.write_buffers.0.saturating_mul(2),
             markers,
             memory_only,
+            uncached,
             inline_reads: InlineReads::default(),
+            read_timer: ReadTimer::default(),
             expiry: expiry.clone(),
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
@@ -141,7 +171,7 @@ impl RocksMeta {
         self
     }
 
-    fn family(&self, family: Family) -> Result<&ColumnFamily, StoreError> {
+    pub(super) fn family(&self, family: Family) -> Result<&ColumnFamily, StoreError> {
         self.database.cf_handle(family.name()).ok_or_else(|| StoreError::Damaged {
             path: self.path.clone(),
             reason: format!("column family '{}' is missing", family.name()),
@@ -165,7 +195,7 @@ impl RocksMeta {
         }
     }
 
-    fn write_error(&self, reason: String) -> StoreError {
+    pub(super) fn write_error(&self, reason: String) -> StoreError {
         let path = self.path.clone();
         // RocksDB recovers from a full disk automatically, but it treats an exceeded quota as a
         // disk failure.
@@ -221,6 +251,11 @@ impl RocksMeta {
         rows.status().map_err(|error| self.read_error(&error, CorruptRead::of_range(family, range)))
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let space = rustix::fs::statvfs(&self.path).ok()?;
+        Some(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
     fn rows_estimated(&self, family: Family) -> u64 {
         self.int_property(family, properties::ESTIMATE_NUM_KEYS)
     }
@@ -235,14 +270,17 @@ impl MetaStore for RocksMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let failed =
             |error: rocksdb::Error| self.read_error(&error, CorruptRead::of_row(family, key));
-        let family = self.family(family)?;
+        let handle = self.family(family)?;
         if is_async_thread()
-            && let Ok(value) = self.database.get_cf_opt(family, key, &self.memory_only)
+            && let Ok(value) = self.database.get_cf_opt(handle, key, &self.memory_only)
         {
             return Ok(value.map(Bytes::from));
         }
-        let read = || self.database.get_cf(family, key).map_err(failed);
-        Ok(self.read_disk(read)?.map(Bytes::from))
+        let read = || match family != Family::Inline || self.share.admits_body() {
+            true => self.database.get_cf(handle, key),
+            false => self.database.get_cf_opt(handle, key, &self.uncached),
+        };
+        Ok(self.read_disk(|| self.read_timer.measure(read).map_err(failed))?.map(Bytes::from))
     }
 
     fn first_key(
@@ -288,9 +326,8 @@ impl MetaStore for RocksMeta {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError> {
         let mut options = bounded_read_options(range);
-        // The garbage collection queue is scanned repeatedly and would evict blocks that clients
-        // read.
-        options.fill_cache(family != Family::Unrefs);
+        // Bodies and the garbage collection queue would evict the records that clients read.
+        options.fill_cache(!matches!(family, Family::Inline | Family::Unrefs));
         self.read_disk(|| {
             let rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
             self.visit_rows(rows, family, range, visit)
@@ -379,6 +416,10 @@ impl MetaStore for RocksMeta {
         Ok(())
     }
 
+    fn stop_writes(&self, reason: &str) {
+        self.stopped.lock().get_or_insert_with(|| reason.to_owned());
+    }
+
     fn approximate_bytes(&self, family: Family, range: &KeyRange) -> u64 {
         // An open range ends above every stored key, because no key starts with this many 0xff bytes.
         let end = range.end.as_deref().unwrap_or(&[0xff; 32]);
@@ -414,17 +455,38 @@ impl MetaStore for RocksMeta {
     }
 
     fn tune(&self) {
-        if let (Ok(()), Ok(space)) = (self.check_running(), rustix::fs::statvfs(&self.path)) {
-            self.tuner.lock().adjust(self, space.f_bavail.saturating_mul(space.f_frsize));
+        if let (Ok(()), Some(free)) = (self.check_running(), self.free_bytes()) {
+            self.tuner.lock().adjust(self, free);
         }
+    }
+
+    fn has_fast_reads(&self) -> bool {
+        self.read_timer.is_fast()
+    }
+
+    fn rows_written(&self) -> Option<u64> {
+        Some(self.database.latest_sequence_number())
+    }
+
+    fn reclaimable_bytes(&self) -> u64 {
+        self.due_bytes()
+    }
+
+    fn reclaim(&self) -> Result<bool, StoreError> {
+        note_disk_call("reclaim rows");
+        self.check_running()?;
+        let has_progressed = self.reclaim_step(self.free_bytes().unwrap_or(0))?;
+        // The buffers and the collection of blob files follow the sizes that have just changed.
+        self.tune();
+        Ok(has_progressed)
     }
 
     fn figures(&self) -> MetaStats {
         let sum = |property| sum_property(&self.database, property);
-        // RocksDB writes to its info log while it holds the mutex that these properties need.
+        // RocksDB can wait for the disk while it holds the mutex that these properties need.
         leave_runtime(|| MetaStats {
             memtable_bytes: u64::try_from(self.buffers.get_usage()).unwrap_or(u64::MAX),
-            cache_bytes: u64::try_from(self.cache.get_usage()).unwrap_or(u64::MAX),
+            cache_bytes: self.share.cache_bytes(),
             disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE.as_str()) + sum(BLOB_BYTES),
             rows_estimated: Family::ALL
                 .map(|family| (family.name(), self.rows_estimated(family)))

@@ -5,14 +5,16 @@
 //!   other options opens unchanged.
 //! - Indexes, filters and cached blobs are charged to the block cache, so its size bounds their
 //!   memory regardless of the number of rows.
+//! - No timer of RocksDB accesses the disk, so a store without writes lets its disk rest.
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode,
-    MergeOperands, Options, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, InfoLogger,
+    LogLevel, MergeOperands, Options, WriteBufferManager,
 };
 
 use super::descriptors::table_files_max;
 use super::meta::{Family, decode_sum, encode_sum};
+use quorate_base::env::{NodeSlot, log};
 use quorate_base::types::ByteCount;
 
 /// Cores for each background thread. RocksDB gives a quarter of those threads to flushes and the
@@ -48,9 +50,6 @@ const BUFFER_BYTES_PER_FILTER_BYTE: u16 = 512;
 const METADATA_BLOCK: usize = 4 << 10;
 /// Window size in rows. A file is compacted if half of the rows in any such window are deletions.
 const DELETION_WINDOW_ROWS: usize = 2_048;
-/// Number of RocksDB info log files to retain.
-const INFO_LOG_FILES_MAX: usize = 3;
-const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 /// Size in bytes of the smallest body in a blob file. A smaller body shares an SST block with its
 /// neighbours, and its key is a large part of what a compaction rewrites.
 const BLOB_BYTES_MIN: u64 = 1 << 10;
@@ -102,14 +101,28 @@ pub(super) fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMod
     options.set_max_open_files(i32::try_from(table_files_max()).unwrap_or(i32::MAX));
     // Otherwise, a read from the cache can delete obsolete files on an async thread.
     options.set_avoid_unnecessary_blocking_io(true);
-    options.set_keep_log_file_num(INFO_LOG_FILES_MAX);
-    options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
+    options.set_info_logger(logger());
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
     options.set_max_manifest_file_size(16 << 20);
     options
 }
 
+/// Returns a logger that passes RocksDB's warnings and errors to the node's log. RocksDB's own log
+/// file is flushed by one timer thread for all stores, which a hung disk would block.
+fn logger() -> InfoLogger {
+    let slot = NodeSlot::current();
+    InfoLogger::new_callback_logger(LogLevel::Warn, move |level, text| {
+        slot.enter(|| match level {
+            LogLevel::Error | LogLevel::Fatal => log::warn!(text, "RocksDB reported an error"),
+            LogLevel::Warn => log::info!(text, "RocksDB reported a warning"),
+            LogLevel::Debug | LogLevel::Info | LogLevel::Header => {}
+        });
+    })
+}
+
 /// Returns the number of flush and compaction threads. RocksDB stalls writes if they fall behind.
-fn background_jobs() -> i32 {
+pub(super) fn background_jobs() -> i32 {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = i32::try_from(cores / CORES_PER_BACKGROUND_JOB).unwrap_or(i32::MAX);
     jobs.clamp(BACKGROUND_JOBS_MIN, BACKGROUND_JOBS_MAX)
@@ -158,6 +171,9 @@ pub(super) fn family_options(
     family.set_block_based_table_factory(&blocks);
     family.set_compression_type(DBCompressionType::Lz4);
     family.set_level_compaction_dynamic_level_bytes(true);
+    // By default, RocksDB compacts files after 30 days, even on a disk that is at rest.
+    family.set_ttl(0);
+    family.set_periodic_compaction_seconds(0);
     // The write buffer manager limits the total, and one busy column family may use nearly all of
     // it.
     family.set_write_buffer_size(options.write_buffers.as_usize());

@@ -7,11 +7,12 @@ use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions};
 
 use super::descriptors::table_files_max;
+use super::rocks_shared::MISSES_PER_ADMISSION;
 use super::rocks_stats::EngineStats;
 use super::rocks_tuner::{RESERVE_FILE, SKIPPED_ENTRIES_MAX};
 use super::{
     Batch, Cached, Durability, Family, InlineStorage, KeyRange, MetaOptions, MetaStore, RocksMeta,
-    StoreError, Visit,
+    SharedRocks, StoreError, Visit,
 };
 use quorate_base::types::ByteCount;
 
@@ -25,12 +26,12 @@ fn inline_table(meta: &RocksMeta) -> &ColumnFamily {
     meta.database.cf_handle(Family::Inline.name()).unwrap()
 }
 
-fn key(number: u32) -> Vec<u8> {
+pub(super) fn key(number: u32) -> Vec<u8> {
     number.to_be_bytes().to_vec()
 }
 
 /// Returns an incompressible body.
-fn body(number: u32, length: usize) -> Bytes {
+pub(super) fn body(number: u32, length: usize) -> Bytes {
     let word = |index: u32| twox_hash::XxHash64::oneshot(number.into(), &index.to_le_bytes());
     (0..).flat_map(|index| word(index).to_le_bytes()).take(length).collect()
 }
@@ -62,7 +63,7 @@ fn compact(meta: &RocksMeta) {
 }
 
 /// Returns the files whose names contain `part`, oldest first.
-fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
+pub(super) fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).unwrap().map(Result::unwrap);
     let matching = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part));
     let mut paths: Vec<PathBuf> = matching.map(|entry| entry.path()).collect();
@@ -110,9 +111,76 @@ fn block_cache_bounds_the_memory_for_rows_and_blobs() {
 
         let used = meta.figures().cache_bytes;
         assert!((3 << 18..=5 << 18).contains(&used), "{inline:?}: {used}");
+        assert_readable(&meta, (0..MISSES_PER_ADMISSION).map(|_| 599));
         let last = meta.get_cached(Family::Inline, &key(599)).unwrap();
         assert!(last == Cached::Known(Some(body(599, BODY_BYTES))), "{inline:?}");
     }
+}
+
+#[test]
+fn bodies_do_not_evict_records() {
+    const OBJECTS: u32 = 4_000;
+    let directory = tempfile::tempdir().unwrap();
+    let options = MetaOptions { block_cache: ByteCount::mib(2), ..MetaOptions::default() };
+    let meta = RocksMeta::open(directory.path(), options).unwrap();
+    let mut records = Batch::new();
+    (0..OBJECTS).for_each(|number| records.put(Family::Objects, key(number), body(number, 250)));
+    meta.write(&[records], Durability::Derived).unwrap();
+    meta.database.flush_cf(meta.family(Family::Objects).unwrap()).unwrap();
+    put(&meta, 0..OBJECTS, BODY_BYTES);
+
+    // The records fill half of the cache, and the bodies are eight times as large as the cache.
+    let record_misses = [0, 1].map(|pass| {
+        let misses = (0..OBJECTS).filter(|index| {
+            let hash = twox_hash::XxHash64::oneshot(pass, &key(*index));
+            let number = u32::try_from(hash % u64::from(OBJECTS)).unwrap();
+            let cached = meta.get_cached(Family::Objects, &key(number)).unwrap();
+            meta.get(Family::Objects, &key(number)).unwrap();
+            meta.get(Family::Inline, &key(number)).unwrap();
+            cached == Cached::Unknown
+        });
+        misses.count()
+    });
+
+    assert!(record_misses[0] > 200 && record_misses[1] < 40, "{record_misses:?}");
+}
+
+#[test]
+fn stores_share_their_cache_and_have_their_own_threads_and_buffers() {
+    let shared = SharedRocks::new(ByteCount::mib(8));
+    let directories = [(); 4].map(|()| tempfile::tempdir().unwrap());
+    let stores = directories.each_ref().map(|directory| {
+        let (options, inline) = (MetaOptions::default(), InlineStorage::Tables);
+        RocksMeta::open_shared(directory.path(), options, inline, &shared).unwrap()
+    });
+    put(&stores[0], 0..512, BODY_BYTES);
+    assert_readable(&stores[0], 0..512);
+    let mut batch = Batch::new();
+    batch.put(Family::Inline, key(0), body(0, 2 << 20));
+    stores[1].write(&[batch], Durability::Derived).unwrap();
+
+    let stats = stores.each_ref().map(MetaStore::figures);
+
+    assert_eq!(stats.iter().map(|it| it.cache_bytes).sum::<u64>() >> 20, 2);
+    assert_eq!(stats.each_ref().map(|it| it.cache_bytes >> 19), [1; 4]);
+    assert_eq!([1, 2].map(|index| stats[index].memtable_bytes >= 2 << 20), [true, false]);
+    let threads = std::fs::read_dir("/proc/self/task").unwrap().flatten();
+    let names = threads.filter_map(|it| std::fs::read_to_string(it.path().join("comm")).ok());
+    assert!(names.filter(|name| name.starts_with("rocksdb:high")).count() >= stores.len());
+}
+
+#[test]
+fn no_timer_writes_to_an_idle_store() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path(), InlineStorage::Tables));
+
+    let options = std::fs::read_to_string(files(directory.path(), "OPTIONS").pop().unwrap());
+
+    let (options, families) = (options.unwrap(), Family::ALL.len());
+    assert!(files(directory.path(), "LOG").is_empty());
+    assert!(options.contains(" stats_dump_period_sec=0\n"));
+    assert!(options.matches(" ttl=0\n").count() >= families);
+    assert!(options.matches(" periodic_compaction_seconds=0\n").count() >= families);
 }
 
 #[test]

@@ -26,7 +26,8 @@ static OPEN_FILES_MAX: PerNode<IntGauge> = PerNode::new(|| {
     gauge(
         "quorate_store_open_files_max",
         "Number of files that the metadata store may keep open, which is an eighth of the open \
-         file limit. Reads are slower if the store has more files.",
+         file limit, divided among the disks of a server. Reads are slower if the store has more \
+         files.",
     )
 });
 static PENDING_COMPACTION: PerNode<IntGauge> = PerNode::new(|| {

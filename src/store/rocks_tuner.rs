@@ -156,11 +156,18 @@ impl Tuner {
         let should_collect = percent >= threshold;
         if should_collect != self.is_collecting_blobs {
             self.is_collecting_blobs = should_collect;
-            let cutoff = if should_collect { "0.25" } else { "0" };
-            let options = [("blob_garbage_collection_age_cutoff", cutoff)];
-            set_options(database, Family::Inline, &options);
+            set_blob_cutoff(database, self.blob_cutoff());
         }
     }
+
+    pub(super) const fn blob_cutoff(&self) -> &'static str {
+        if self.is_collecting_blobs { "0.25" } else { "0" }
+    }
+}
+
+/// Sets the oldest fraction of the blob files whose live bodies a compaction rewrites.
+pub(super) fn set_blob_cutoff(database: &DB, cutoff: &str) {
+    set_options(database, Family::Inline, &[("blob_garbage_collection_age_cutoff", cutoff)]);
 }
 
 /// Returns whether the memtable of `family` has many entries that reads must step over.

@@ -4,15 +4,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use futures_util::future::Either;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use quorate_macros::boxed;
 
 use super::commit_history::CommitHistory;
 use super::committer::{CommitLimits, CommitWait, Committer, ObservedRow};
+use super::descriptors::thread_share;
 use super::driver;
 use super::error::StoreError;
 use super::meta::{Batch, Cached, Family, KeyRange, MetaStore};
+use super::read_batches::ReadBatches;
 use super::scan_cache::ScanCache;
 use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{TaskHandle, Tasks, blocking};
@@ -28,6 +31,7 @@ struct Inner {
     tasks: Arc<dyn Tasks>,
     /// The permits for reads on blocking threads.
     reads: Arc<Semaphore>,
+    batches: ReadBatches,
     _task: TaskHandle,
 }
 
@@ -57,8 +61,9 @@ impl Rows {
     pub fn start(meta: Arc<dyn MetaStore>, tasks: Arc<dyn Tasks>, limits: CommitLimits) -> Self {
         let committer = Arc::new(Committer::new(meta, limits));
         let task = driver::start("row committer", &committer, Arc::clone(&tasks));
-        let reads = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
-        Self { inner: Arc::new(Inner { committer, tasks, reads, _task: task }) }
+        let reads = Arc::new(Semaphore::new(thread_share(CONCURRENT_READS_MAX)));
+        let batches = ReadBatches::default();
+        Self { inner: Arc::new(Inner { committer, tasks, reads, batches, _task: task }) }
     }
 
     /// Records all further commits in `history`.
@@ -94,7 +99,36 @@ impl Rows {
         key: &Bytes,
     ) -> Result<Option<Bytes>, StoreError> {
         let key = key.clone();
-        self.scan_with(move |meta| meta.get(family, &key)).await
+        self.read_with(move |meta| meta.get(family, &key)).await
+    }
+
+    /// Behaves like [`Rows::scan_with`] for `work` that only looks up a few rows. Such work may share
+    /// a blocking thread with other lookups.
+    #[doc(hidden)]
+    pub fn read_with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn MetaStore) -> Result<T, StoreError> + Send + 'static,
+    ) -> impl Future<Output = Result<T, StoreError>> {
+        match self.meta().has_fast_reads() {
+            true => Either::Left(Box::pin(self.read_in_batch(work))),
+            false => Either::Right(self.scan_with(work)),
+        }
+    }
+
+    async fn read_in_batch<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn MetaStore) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (meta, (sender, receiver)) = (Arc::clone(self.meta()), oneshot::channel());
+        let _wait = timeline::wait(Resource::MetadataRead);
+        let permit = Arc::clone(&self.inner.reads).acquire_owned().await;
+        let read = move || {
+            let _permit = permit;
+            // The send fails only if the caller has stopped waiting.
+            drop(sender.send(work(&*meta)));
+        };
+        self.inner.batches.submit(&self.inner.tasks, Box::new(read)).await;
+        receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
     /// Returns the newest value of a row, which may be pending. Call this only inside an update of
@@ -112,6 +146,12 @@ impl Rows {
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
         self.inner.committer.stopped()
+    }
+
+    /// Stops all commits as after a failed sync, without blocking.
+    #[doc(hidden)]
+    pub fn stop(&self, error: StoreError) {
+        self.inner.committer.stop(error);
     }
 
     /// Returns the number of queued updates that are not yet durable.

@@ -63,7 +63,7 @@ impl Replica {
             }
         }
         let (replica, row) = (Arc::clone(self), row.clone());
-        self.rows.scan_with(move |_| Ok(replica.read(&row, partition, want))).await?
+        self.rows.read_with(move |_| Ok(replica.read(&row, partition, want))).await?
     }
 
     /// Reads a row like [`Replica::fetch`], and also validates records that embed client data (KV
