@@ -89,9 +89,9 @@ impl NextStep {
         Self { debounce, ..self }
     }
 
-    /// Postpones the step beyond its pause until the node has been [active](Activity) since the
-    /// previous step began. Use it only if that step left nothing to do, and if time alone cannot
-    /// create work. A failed step is repeated regardless.
+    /// Skips the steps of this schedule while the node has not been [active](Activity) since the
+    /// last two steps began. Use it only if the last step left nothing to do, and if time alone
+    /// cannot create work. A failed step is repeated regardless.
     #[doc(hidden)]
     #[must_use]
     pub fn unless_idle(self) -> Self {
@@ -112,7 +112,7 @@ impl NextStep {
     }
 
     /// Waits until the step is due. `activity` is the node's activity and its count at the start of
-    /// the previous step.
+    /// the last step but one.
     async fn wait(
         &self,
         clock: &dyn Clock,
@@ -126,10 +126,17 @@ impl NextStep {
             if self.pause != Some(Duration::ZERO) {
                 sleep_until(clock, until).await;
             }
-            if let (Some(rest), Some((activity, seen)), None) = (self.rest, activity, &self.error) {
+            if let (Some(rest), Some((activity, seen)), None) = (self.rest, activity, &self.error)
+                && activity.count() == seen
+                && rest.due.is_none_or(|due| Some(due) > self.pause)
+            {
                 let until = rest.due.map(|due| now + due);
                 state.lock().doing = WorkerPhase::Waiting { until, is_callable: true };
-                select(pin!(activity.exceeds(seen)), pin!(sleep_until(clock, until))).await;
+                let resumed = async {
+                    activity.exceeds(seen).await;
+                    clock.sleep(self.until_next_turn(clock.monotonic().since(now))).await;
+                };
+                select(pin!(resumed), pin!(sleep_until(clock, until))).await;
             }
         };
         match &self.notify {
@@ -141,6 +148,14 @@ impl NextStep {
         if !self.debounce.is_zero() {
             clock.sleep(self.debounce).await;
         }
+    }
+
+    /// Returns the time from `waited` to the next multiple of the pause. Resting workers keep their
+    /// rhythm, so that the first request to an idle node does not compete with all of them.
+    fn until_next_turn(&self, waited: Duration) -> Duration {
+        let pause = self.pause.unwrap_or_default().as_nanos();
+        let left = waited.as_nanos().checked_rem(pause).map_or(0, |elapsed| pause - elapsed);
+        Duration::from_nanos(u64::try_from(left).unwrap_or(u64::MAX))
     }
 }
 
@@ -313,10 +328,11 @@ async fn run(
     activity: Option<Arc<Activity>>,
     state: Arc<Mutex<WorkerState>>,
 ) {
-    let (mut next, mut seen) = (worker.first, None);
+    // Two steps follow each event, because some of its effects become visible only after it is noted.
+    let (mut next, mut seen, mut last) = (worker.first, None, None);
     loop {
         next.wait(&*clock, activity.as_deref().zip(seen), &state).await;
-        seen = activity.as_deref().map(Activity::count);
+        seen = std::mem::replace(&mut last, activity.as_deref().map(Activity::count));
         let started = clock.monotonic();
         state.lock().doing = WorkerPhase::Working(started);
         let Some(after) = worker.steps.step().await else { break };
@@ -450,17 +466,17 @@ mod tests {
             async move { step_once(component).await.map(|_| next) }.boxed()
         })]);
 
-        clock.sleep(50 * SECOND).await;
-        assert_eq!(workers.states()[0].steps, 1);
+        clock.sleep(50 * SECOND + SECOND / 4).await;
+        assert_eq!(workers.states()[0].steps, 2);
         activity.note();
-        clock.sleep(SECOND / 4).await;
-        activity.note();
-        clock.sleep(SECOND / 4).await;
-        assert_eq!(workers.states()[0].steps, 2, "activity does not shorten the pause");
-        clock.sleep(50 * SECOND).await;
+        clock.sleep(SECOND / 2).await;
+        assert_eq!(workers.states()[0].steps, 2, "the worker waits for its turn");
+        clock.sleep(SECOND / 2).await;
         assert_eq!(workers.states()[0].steps, 3);
-        clock.sleep(60 * SECOND).await;
+        clock.sleep(50 * SECOND).await;
         assert_eq!(workers.states()[0].steps, 4);
+        clock.sleep(60 * SECOND).await;
+        assert_eq!(workers.states()[0].steps, 5);
     }
 
     #[tokio::test(start_paused = true)]
