@@ -39,8 +39,10 @@ impl Topology {
         if let Err(error) = &result {
             log::warn!(%error, "failed to catch up newly assigned replicas; will retry");
         }
-        let is_done = matches!(result, Ok(true));
-        next.within(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }).with_error_of(&result)
+        match result {
+            Ok(true) => next.within(IDLE_INTERVAL).unless_idle(),
+            _ => next.within(RETRY_DELAY).with_error_of(&result),
+        }
     }
 
     /// Catches up all of this node's assignments in `layout`. Returns whether all of them are

@@ -65,7 +65,7 @@ impl Topology {
                 // No plan waits for the handoff by this member, but tombstone purges do.
                 return NextStep::after(STANDBY_INTERVAL).with_error_of(&self.step(&layout).await);
             }
-            return next.within(IDLE_INTERVAL).with_error_of(&recovered);
+            return next.within(IDLE_INTERVAL).unless_idle().with_error_of(&recovered);
         }
         if self.driving_member(&layout) != Some(self.me()) {
             return next.within(STANDBY_INTERVAL);

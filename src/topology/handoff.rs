@@ -85,7 +85,10 @@ impl Topology {
                 Err(error) => (is_done, result) = (false, Err(error)),
             }
         }
-        next.within(if is_done { SWEEP_INTERVAL } else { RETRY_DELAY }).with_error_of(&result)
+        match is_done {
+            true => next.within(SWEEP_INTERVAL).unless_idle(),
+            false => next.within(RETRY_DELAY).with_error_of(&result),
+        }
     }
 
     /// Returns the partitions that this node has left and whose new replicas have all caught up.

@@ -67,7 +67,10 @@ impl Topology {
             .collect();
         self.state.lock().precopied.retain(|partition, _| wanted.contains_key(partition));
         self.state.lock().copied_once.retain(|partition| wanted.contains_key(partition));
-        if wanted.is_empty() || self.repair.progress().paused {
+        if wanted.is_empty() {
+            return next.within(IDLE_INTERVAL).unless_idle();
+        }
+        if self.repair.progress().paused {
             return next.within(IDLE_INTERVAL);
         }
         if self.registry.unready().is_some() {

@@ -110,6 +110,7 @@ impl Topology {
                 Some(match topology.plan_ranges(state).await {
                     // A running plan changes the layout many times per second.
                     Err(TopologyError::Overtaken) => NextStep::after(INTERVAL / 20),
+                    Ok(()) if topology.is_planned(state) => NextStep::after(INTERVAL).unless_idle(),
                     result => NextStep::after(INTERVAL).with_error_of(&result),
                 })
             }
@@ -140,6 +141,17 @@ impl Topology {
         let (candidates, voters) = (self.voter_candidates(layout), layout.voters().nodes);
         self.may_shrink_voters()
             && candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
+    }
+
+    /// Returns whether the planner has nothing to retry.
+    fn is_planned(&self, state: &PlannerState) -> bool {
+        let Some(layout) = self.layout_for_splits() else { return false };
+        let inputs = (layout.version(), self.registry.bucket_changes());
+        self.driving_member(&layout) != Some(self.me())
+            || (state.satisfied.is_some_and(|(version, changes, _)| (version, changes) == inputs)
+                && layout.rebalance().goal.is_none()
+                && !layout.splits().needs_placement
+                && !self.can_improve_voters(&layout))
     }
 
     async fn plan_ranges(&self, state: &mut PlannerState) -> Result<(), TopologyError> {

@@ -152,6 +152,9 @@ impl Topology {
             }
         }
         let pause = interval.max(clock.monotonic().since(started_at) * SURVEY_TIME_DIVISOR);
+        if state.pending.is_empty() {
+            return next.within(pause).unless_idle();
+        }
         let proposed = self.propose_pending(&mut state.pending).await;
         next.within(if state.pending.is_empty() { pause } else { SHORT_INTERVAL })
             .with_error_of(&proposed)

@@ -114,6 +114,10 @@ impl Topology {
         self.healer.state.lock().timers.observe(now, &layout, &down);
         self.update_healing_metrics(&layout);
         self.publish_out_revisions(&layout);
+        let has_no_timers = down.is_empty()
+            && layout.rebalance().healing.is_empty()
+            && layout.absences().is_empty();
+        let next = if has_no_timers { next.unless_idle() } else { next };
         let inputs = (layout.version(), down.clone());
         if last.inputs == inputs && last.ticks_left > 0 {
             last.ticks_left -= 1;
