@@ -133,7 +133,8 @@ impl DiskRecovery {
                 Err(error) => outcome = Err(error.into()),
             }
         }
-        NextStep::after(pause).with_error_of(&outcome)
+        let next = NextStep::after(pause).with_error_of(&outcome);
+        if passes.is_empty() && !self.is_conversion_due() { next.unless_idle() } else { next }
     }
 
     fn is_conversion_due(&self) -> bool {

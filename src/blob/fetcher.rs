@@ -232,8 +232,10 @@ impl ExtentFetcher {
             Ok(queued) => self.update_gauges(*queued),
             Err(error) => log::error!(%error, "failed to process the fetch queue"),
         }
-        self.rebuilder.recheck_unconfirmed().await;
-        self.when_queued().with_error_of(&queued)
+        match (&queued, self.rebuilder.recheck_unconfirmed().await) {
+            (Ok(0), 0) => self.when_queued().unless_idle(),
+            _ => self.when_queued().with_error_of(&queued),
+        }
     }
 
     fn is_waiting(&self, backoff: &Backoff) -> bool {

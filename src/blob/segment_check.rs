@@ -1,5 +1,5 @@
 //! The segment check. It looks for missing and truncated files, and queues the repair of every
-//! damaged extent in a suspect segment.
+//! damaged extent in a suspect segment. After the first rotation, it leaves an idle node's files alone.
 //!
 //! # Failure handling
 //! - *A disk was replaced by a stale copy.* Recovery makes the affected segments suspect. One pass
@@ -75,7 +75,9 @@ impl SegmentCheck {
         }
         let result = self.queue_damaged_extents().await.and(checked.map_err(Into::into));
         self.context.are_files_checked.store(are_all_measured, Ordering::Release);
-        NextStep::after(STEP_INTERVAL).with_error_of(&result)
+        let next = NextStep::after(STEP_INTERVAL).with_error_of(&result);
+        let is_done = are_all_measured && self.context.segments.suspect_count() == 0;
+        if is_done { next.unless_idle() } else { next }
     }
 
     /// Runs a pass over the index if any segment is suspect, or resumes it after an error.

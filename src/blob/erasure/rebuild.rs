@@ -370,10 +370,13 @@ impl FragmentRebuilder {
     }
 
     /// Repeats the duplicate check for extents of which a silent replica has returned or left.
-    pub(crate) async fn recheck_unconfirmed(&self) {
-        for extent in self.take_due_rechecks() {
-            self.check_for_duplicate(extent).await;
+    /// Returns the number of checks.
+    pub(crate) async fn recheck_unconfirmed(&self) -> usize {
+        let due = self.take_due_rechecks();
+        for extent in &due {
+            self.check_for_duplicate(*extent).await;
         }
+        due.len()
     }
 
     fn take_due_rechecks(&self) -> Vec<ExtentId> {
