@@ -88,6 +88,8 @@ impl Scheduler {
         let registry = importer.registry();
         let mut buckets = registry.subscribed_buckets();
         buckets.retain(|bucket| import_of(bucket).is_some());
+        let next = NextStep::after(ASSIGNMENT_INTERVAL);
+        let next = if buckets.is_empty() { next.unless_idle() } else { next };
         let is_stalled = |bucket: &&Arc<BucketRecord>| {
             importer.status(bucket).and_then(|it| it.obstacle()).is_some()
         };
@@ -105,7 +107,7 @@ impl Scheduler {
         }
         drop(previous);
         let removed = Box::pin(remove_obsolete_progress(&importer)).await;
-        Some(NextStep::after(ASSIGNMENT_INTERVAL).with_error_of(&removed))
+        Some(next.with_error_of(&removed))
     }
 
     fn spawn(

@@ -192,7 +192,7 @@ impl Backfill {
         let checkpoints = prefixes.map(|it| registry.document_names(it)).concat();
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
             self.scans.clear();
-            return NextStep::after(IDLE_INTERVAL);
+            return NextStep::after(IDLE_INTERVAL).unless_idle();
         }
         let clock = Arc::clone(&self.catalog.coordinator().context().clock);
         let (started, mut needed) = (clock.monotonic(), BTreeSet::new());
@@ -225,6 +225,9 @@ impl Backfill {
             }
         }
         self.scans.retain(|name, _| needed.contains(name));
+        if needed.is_empty() && checkpoints.is_empty() {
+            return NextStep::after(IDLE_INTERVAL).unless_idle();
+        }
         for name in checkpoints {
             if !needed.contains(&name) {
                 // A failure leaves the checkpoint for the next step.

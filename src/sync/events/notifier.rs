@@ -93,7 +93,10 @@ impl Notifier {
         let step: Step<(Self, BTreeSet<String>)> = |(notifier, published)| {
             notifier.state.connections.close_stale(&notifier.state.registry);
             notifier.publish_limits(published);
-            std::future::ready(Some(NextStep::after(UPKEEP_INTERVAL))).boxed()
+            // Only event targets have connections, which age without any activity.
+            let next = NextStep::after(UPKEEP_INTERVAL);
+            let next = if published.is_empty() { next.unless_idle() } else { next };
+            std::future::ready(Some(next)).boxed()
         };
         Worker::new("targets", NextStep::now(), (self.clone(), BTreeSet::new()), step)
     }

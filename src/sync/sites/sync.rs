@@ -176,7 +176,8 @@ impl Sites {
                     None if is_ready && !registry.is_change_coordinator() => IDLE_INTERVAL,
                     _ => INTERVAL,
                 };
-                Some(NextStep::after(pause).with_error_of(&result))
+                let next = NextStep::after(pause).with_error_of(&result);
+                Some(if is_loaded && !sites.is_active() { next.unless_idle() } else { next })
             }
             .boxed()
         };

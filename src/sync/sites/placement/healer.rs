@@ -74,7 +74,8 @@ impl Healer {
         let mut earlier = std::mem::take(&mut self.schedules);
         if !placements.is_first_member() || registry.unready().is_some() {
             self.replicator.publish_problems(&[]);
-            return NextStep::after(INTERVAL);
+            let next = NextStep::after(INTERVAL);
+            return if placements.is_first_member() { next } else { next.unless_idle() };
         }
         self.replicator.publish_problems(&registry.subscribed_buckets());
         // A visit passes a removal on to a target, even if the bucket receives no writes.
@@ -97,6 +98,9 @@ impl Healer {
                 }
                 self.schedules.insert(id, schedule);
             }
+        }
+        if self.schedules.is_empty() {
+            return NextStep::after(INTERVAL).unless_idle();
         }
         let error = self.schedules.values().find_map(|it| it.error.as_ref());
         NextStep::after(INTERVAL).with_error_of(&error.map_or(Ok(()), Err))

@@ -141,7 +141,8 @@ impl Maintenance {
         let is_responsible = || placements.is_first_member() && registry.unready().is_none();
         let Some(local) = placements.sites.local().filter(|_| is_responsible()) else {
             self.proofs.clear();
-            return NextStep::after(INTERVAL);
+            let next = NextStep::after(INTERVAL);
+            return if placements.sites.is_active() { next } else { next.unless_idle() };
         };
         let (mut result, now) = (Ok(()), placements.clock().monotonic());
         self.proofs.values_mut().for_each(|proof| proof.refresh(now));

@@ -170,7 +170,8 @@ impl Placements {
                 let members = layout.map_or(0, |layout| layout.members().len());
                 this.poll_sites().await;
                 let spread = INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(0);
-                Some(NextStep::after(INTERVAL.max(spread)))
+                let next = NextStep::after(INTERVAL.max(spread));
+                Some(if this.sites.is_active() { next } else { next.unless_idle() })
             }
             .boxed()
         };
