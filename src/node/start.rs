@@ -362,7 +362,8 @@ impl Node {
         let repair = Repair::open(coordinator.clone(), hints.clone(), settings.repair, factors)?;
         let for_membership = environment.for_membership(Arc::clone(&transport), gossip);
         let membership = Membership::new(for_membership, identity, holder, membership_state);
-        membership.keep_time(coordinator.context().time(), &environment.meta);
+        let context = coordinator.context();
+        membership.keep_time(context.time(), &environment.meta, context.idleness());
         membership.rely_on(stored_state.witness);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
@@ -404,8 +405,9 @@ impl Node {
             hints,
             repair: Arc::clone(&parts.repair),
             topology: parts.topology.clone(),
+            workers: Workers::new(Arc::clone(&environment.clock), Arc::clone(&environment.tasks))
+                .resting_without(Arc::clone(parts.coordinator.context().activity())),
             parts,
-            workers: Workers::new(Arc::clone(&environment.clock), Arc::clone(&environment.tasks)),
             seams: environment,
             settings,
             peer_queries: QueryServer::default(),
@@ -501,6 +503,7 @@ impl Node {
             let version = *versions.borrow_and_update();
             self.coordinator.context().set_layout_version(version);
             self.topology.heed_layout();
+            self.coordinator.context().activity().note();
             if versions.changed().await.is_err() {
                 return;
             }

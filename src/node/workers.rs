@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use quorate_base::env::{NextStep, Step, Worker, blocking, log};
 use quorate_catalog::PackSettings;
 
+use super::cluster::gossip_events;
 use super::monitoring::metrics;
 use super::start::Node;
 
@@ -21,6 +22,10 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
 impl Node {
     /// Starts every background worker. The workers run for as long as the node exists.
     pub(super) fn start_workers(self: &Arc<Self>) {
+        let (context, gossip) = (self.coordinator.context(), Arc::clone(self.membership.gossip()));
+        let (clock, activity) = (Arc::clone(&context.clock), Arc::clone(context.activity()));
+        let events = gossip_events::follow(gossip, clock, activity);
+        context.tasks.spawn("gossip events", events.boxed()).detach();
         self.workers.start(self.blobs.workers());
         self.workers.start(self.coordinator.workers(self.settings.upkeep.scrub_interval));
         self.workers.start(self.registry().workers());

@@ -15,9 +15,10 @@ use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::driver::ActivityLink;
 use super::error::StoreError;
 use super::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use quorate_base::env::Clock;
+use quorate_base::env::{Activity, Clock};
 use quorate_base::types::DiskId;
 
 /// The prefix of the rows in [`Family::Local`]. The directory's id and the boot counter follow it.
@@ -81,6 +82,7 @@ pub struct CommitHistory {
     earlier: BTreeMap<u32, CommitId>,
     /// The latest durable numbers of this start in ascending order, beginning with 0.
     recent: Mutex<VecDeque<u64>>,
+    pub(super) activity: ActivityLink,
 }
 
 impl CommitHistory {
@@ -111,7 +113,13 @@ impl CommitHistory {
             drop(meta.write(&[expired], Durability::Derived));
         }
         let start = CommitId { boot, incarnation, number: 0 };
-        Ok(Self { clock, key: key_of(boot), start, earlier, recent: Mutex::new([0].into()) })
+        let (recent, activity) = (Mutex::new([0].into()), ActivityLink::default());
+        Ok(Self { clock, key: key_of(boot), start, earlier, recent, activity })
+    }
+
+    /// Makes all further commits count as `activity`, including those that fail.
+    pub fn report_to(&self, activity: &Arc<Activity>) {
+        self.activity.connect(activity);
     }
 
     /// Returns the latest durable commit.

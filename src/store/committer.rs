@@ -483,6 +483,9 @@ impl QueuedWriter for Committer {
 
     fn after_run(&self) {
         self.wake_callers();
+        if let Some(history) = self.history.get() {
+            history.activity.note();
+        }
         let mut state = self.state.lock();
         state.running = !state.queue.is_empty();
         if state.running {

@@ -1,11 +1,28 @@
 //! The background task that drives a queued writer. Whenever the writer has work, the task drains
 //! its queue on a blocking thread, one run at a time.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Notify;
 
-use quorate_base::env::{TaskHandle, Tasks, blocking};
+use quorate_base::env::{Activity, TaskHandle, Tasks, blocking};
+
+/// A reference to the node's activity, which is connected after the store has been opened.
+#[derive(Clone, Default)]
+pub(super) struct ActivityLink(Arc<OnceLock<Arc<Activity>>>);
+
+impl ActivityLink {
+    /// Connects this link and its clones. Only the first call has an effect.
+    pub(super) fn connect(&self, activity: &Arc<Activity>) {
+        self.0.get_or_init(|| Arc::clone(activity));
+    }
+
+    pub(super) fn note(&self) {
+        if let Some(activity) = self.0.get() {
+            activity.note();
+        }
+    }
+}
 
 /// A writer that drains its own queue.
 pub(super) trait QueuedWriter: Send + Sync + 'static {

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
 
 use crate::admin_api::{AdminToken, Routes, endpoints, routes_with};
+use quorate_base::env::Activity;
 use quorate_topology::MemberSelector;
 
 use super::control::AdminBackend;
@@ -12,8 +16,19 @@ use super::control::AdminBackend;
 impl AdminBackend {
     /// Builds the router of the whole admin API.
     pub fn router(self: Arc<Self>, token: AdminToken) -> Router {
-        routes_with(self, handlers(), token)
+        let activity = Arc::clone(self.node.coordinator.context().activity());
+        routes_with(self, handlers(), token).layer(from_fn_with_state(activity, note_change))
     }
+}
+
+/// Makes a command count as activity, unless it only reads, like a scrape or a health probe.
+async fn note_change(
+    State(activity): State<Arc<Activity>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let _request = (!request.method().is_safe()).then(|| activity.request());
+    next.run(request).await
 }
 
 /// Returns the handlers that receive the [`AdminBackend`] itself. Add one with [`Routes::serve`].

@@ -172,6 +172,7 @@ impl KvFrontend {
         let span = log::debug_span!("kv", request_id = %id);
         let (started, method) = (self.shared.clock.monotonic(), parts.method.clone());
         let mut traffic = None;
+        let _request = self.shared.catalog.coordinator().context().activity().request();
         // Each kind of request has a future of its own size, so a waiting read holds little memory.
         let (name, operation) = match span.in_scope(|| self.admit(parts, &mut traffic)) {
             Ok(Admitted::InBucket(request)) if request.request_parts.query.has("wait") => {

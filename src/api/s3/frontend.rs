@@ -208,6 +208,7 @@ impl S3Frontend {
                 level = admitted.operation.served_level(&admitted.call);
                 let deferred_charge = admitted.deferred_charge.take();
                 let pacer = self.shared.catalog.pacer();
+                let _request = self.shared.catalog.coordinator().context().activity().request();
                 if admitted.operation.adds_data() {
                     pacer.delay_write().await;
                 }

@@ -19,7 +19,23 @@ pub struct Activity {
     waiters: Notify,
 }
 
+/// A request of a client in progress, whose end is an event.
+#[must_use]
+pub struct RunningRequest<'a>(&'a Activity);
+
+impl Drop for RunningRequest<'_> {
+    fn drop(&mut self) {
+        self.0.note();
+    }
+}
+
 impl Activity {
+    /// Records the start of a client's request now, and its end when the result is dropped.
+    pub fn request(&self) -> RunningRequest<'_> {
+        self.note_request();
+        RunningRequest(self)
+    }
+
     /// Records an event, and wakes the tasks that wait for one.
     pub fn note(&self) {
         self.count.fetch_add(1, Ordering::SeqCst);

@@ -33,7 +33,7 @@ mod tasks;
 pub mod timeline;
 mod workers;
 
-pub use activity::Activity;
+pub use activity::{Activity, RunningRequest};
 pub use async_threads::{
     BLOCKING_THREADS_MAX, IoMutex, LOCK_WAIT_MAX, is_async_thread, leave_runtime,
     mark_async_thread, note_disk_call,

@@ -66,6 +66,9 @@ impl Membership {
         join_all(up.map(|peer| self.read_clock(me, peer))).await;
         self.agree_on_time(started);
         let is_newly_confirmed = self.confirm_data_directory().await;
+        if let Some(idleness) = self.idleness().filter(|_| is_newly_confirmed) {
+            idleness.activity().note();
+        }
         self.state.book.note(me, &peers);
         let is_marker_due = is_newly_confirmed || round.is_multiple_of(ROUNDS_PER_MARKER);
         let (membership, clock) = (Arc::clone(self), &*self.env.clock);

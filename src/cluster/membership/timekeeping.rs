@@ -2,12 +2,13 @@
 //! time for the next start, and reports a time that is not confirmed.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
-use quorate_base::env::{Clock, Monotonic, PerNode, UnixMillis, blocking, log, metrics};
+use quorate_base::env::{Clock, Idleness, Monotonic, PerNode, UnixMillis, blocking, log, metrics};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
@@ -43,6 +44,8 @@ static OFFSET: PerNode<IntGauge> = PerNode::new(|| {
 pub(super) struct Timekeeper {
     clock: Arc<ClusterClock>,
     meta: Arc<dyn MetaStore>,
+    idleness: Arc<Idleness>,
+    was_confirmed: AtomicBool,
     started: Monotonic,
     stored: Mutex<Option<(UnixMillis, i64)>>,
     /// The published value of [`facts::TIME_FAULT`].
@@ -72,10 +75,17 @@ impl ClusterClock {
 impl Membership {
     /// Makes the membership rounds maintain `clock`. Only the first call has an effect.
     #[doc(hidden)]
-    pub fn keep_time(&self, clock: &Arc<ClusterClock>, meta: &Arc<dyn MetaStore>) {
+    pub fn keep_time(
+        &self,
+        clock: &Arc<ClusterClock>,
+        meta: &Arc<dyn MetaStore>,
+        idleness: &Arc<Idleness>,
+    ) {
         self.timekeeper.get_or_init(|| Timekeeper {
             clock: Arc::clone(clock),
             meta: Arc::clone(meta),
+            idleness: Arc::clone(idleness),
+            was_confirmed: AtomicBool::new(false),
             started: clock.monotonic(),
             stored: Mutex::default(),
             reported: Mutex::default(),
@@ -94,6 +104,11 @@ impl Membership {
         keeper.clock.accept_system_clock();
         self.report_time(keeper);
         self.store_time(keeper, Durability::Synced).await
+    }
+
+    /// Returns the idleness of this node, or `None` if it maintains no clock and thus never rests.
+    pub(super) fn idleness(&self) -> Option<&Idleness> {
+        self.timekeeper.get().map(|keeper| &*keeper.idleness)
     }
 
     /// Returns whether this node has just started, and its time is not confirmed yet.
@@ -182,6 +197,9 @@ impl Membership {
         let (clock, gossip) = (&keeper.clock, &self.env.gossip);
         let (fault, uptime) = (clock.confirmed().err(), clock.monotonic().since(keeper.started));
         CONFIRMED.set(i64::from(fault.is_none()));
+        if keeper.was_confirmed.swap(fault.is_none(), Ordering::Relaxed) != fault.is_none() {
+            keeper.idleness.activity().note();
+        }
         OFFSET.set(clock.system_error() / 1_000);
         let is_expected = self.holder.current().is_none()
             || clock.is_starting()
@@ -200,6 +218,7 @@ impl Membership {
         let before = std::mem::replace(&mut *keeper.start_time.lock(), start_time);
         if start_time.0.abs_diff(before.0) > TOLERANCE_MS.unsigned_abs() {
             gossip.publish("started", start_time.0.to_string());
+            keeper.idleness.activity().note();
         }
     }
 }

@@ -44,6 +44,17 @@ pub(crate) struct RpcDispatcher {
 }
 
 impl RpcDispatcher {
+    /// Records a request that may use this node's disks. Idle nodes also call the other services.
+    fn note(&self, service: ServiceId) {
+        let activity = self.coordinator.context().activity();
+        match service {
+            REPLICA_SERVICE | COORDINATE_SERVICE => activity.note_request(),
+            // The scrubber of a peer sends such requests too.
+            BLOB_SERVICE => activity.note(),
+            _ => {}
+        }
+    }
+
     async fn call_other_service(
         &self,
         context: RequestContext,
@@ -82,6 +93,7 @@ impl Handler for RpcDispatcher {
         'a: 'f,
         Self: 'f,
     {
+        self.note(service);
         // A future for all services is as large as that of the largest one, so the most frequent
         // service has its own.
         match service {
@@ -99,8 +111,14 @@ impl Handler for RpcDispatcher {
         header: Bytes,
         stream: BulkStream,
     ) -> Result<(), HandlerError> {
+        self.note(service);
         match service {
-            BLOB_SERVICE => self.blobs.server().serve_bulk(header, stream).await,
+            BLOB_SERVICE => {
+                let served = self.blobs.server().serve_bulk(header, stream).await;
+                // An upload that fails leaves dead chunks behind.
+                self.note(service);
+                served
+            }
             MEMBERSHIP_SERVICE
             | REPLICA_SERVICE
             | REGISTRY_SERVICE

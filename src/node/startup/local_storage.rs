@@ -34,6 +34,8 @@ impl LocalStorage {
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         rows.number_commits(Arc::clone(stored_state.witness.history()));
         let segments = open_segments(settings, environment, identity).await?;
+        stored_state.witness.history().report_to(context.activity());
+        segments.report_to(context.activity());
         segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
         let local_status =
             LocalStatus::open(&rows, context, identity.directory_state(), holder).await?;

@@ -83,7 +83,11 @@ impl Node {
                             && published_disk_state(peer) == DiskState::Full
                     };
                     let full_nodes = node.peers().into_iter().filter(is_full).count();
+                    let was_urgent = node.blobs.segments().is_reclaim_urgent();
                     node.blobs.segments().set_full_nodes(full_nodes);
+                    if was_urgent != (full_nodes > 0) {
+                        node.coordinator.context().activity().note();
+                    }
                     Some(NextStep::after(CHECK_INTERVAL))
                 }
                 .boxed()

@@ -24,7 +24,7 @@ use super::usage::UsageTracker;
 use super::writer::Writer;
 use super::{FragmentKey, SealedExtent, SegmentOptions, SegmentStats, rejection_error};
 use crate::disk::{Disk, DiskSpace};
-use crate::driver::{self, QueuedWriter};
+use crate::driver::{self, ActivityLink, QueuedWriter};
 use crate::error::StoreError;
 use crate::meta::{Batch, MetaStore};
 use crate::metrics::SEGMENT_LATENCY;
@@ -72,6 +72,7 @@ struct WriteQueue {
     queue_capacity: Arc<Semaphore>,
     wake: Arc<Notify>,
     writer: Mutex<Writer>,
+    activity: ActivityLink,
 }
 
 #[derive(Default)]
@@ -141,6 +142,7 @@ impl SegmentLog {
             queue_capacity: Arc::new(Semaphore::new(usize::try_from(queue_bytes_max).unwrap_or(1))),
             wake: Arc::default(),
             writer: Mutex::new(writer),
+            activity: group.activity.clone(),
         });
         let task = driver::start("segment writer", &write_queue, Arc::clone(&tasks));
         let locations = Arc::clone(&group.shared_index.locations);
@@ -472,6 +474,7 @@ impl WriteQueue {
             std::mem::take(&mut queue.requests)
         };
         self.queue_capacity.close();
+        self.activity.note();
         for request in rejected {
             request.work.reject(error);
         }
@@ -489,6 +492,7 @@ impl QueuedWriter for WriteQueue {
             let timer = SEGMENT_LATENCY.start_timer();
             writer.write(group);
             timer.observe_duration();
+            self.activity.note();
             if let Some(error) = writer.stopped() {
                 self.stop(error);
             }

@@ -26,6 +26,7 @@ use super::suspects::SuspectSet;
 use super::unregistered::UnregisteredQueue;
 use super::usage::{ExtentPin, RunsChange, UsageTracker};
 use super::{FragmentKey, saturating_u64, stored_totals};
+use crate::driver::ActivityLink;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
 use quorate_base::env::mutation::has_bug;
@@ -41,6 +42,7 @@ pub(super) struct LogGroup {
     /// Held by the log that is recounting the totals of all logs.
     pub(super) counting: Arc<Mutex<()>>,
     pub(super) suspects: Arc<SuspectSet>,
+    pub(super) activity: ActivityLink,
 }
 
 impl LogGroup {
@@ -53,12 +55,14 @@ impl LogGroup {
             trackers: Mutex::default(),
             deletions: Arc::default(),
         };
+        let activity = ActivityLink::default();
         Self {
             unregistered: Arc::new(UnregisteredQueue::new()),
             shared_index: Arc::new(shared_index),
             logs,
             counting: Arc::default(),
-            suspects: Arc::default(),
+            suspects: Arc::new(SuspectSet::new(activity.clone())),
+            activity,
         }
     }
 }

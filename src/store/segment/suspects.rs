@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use super::SegmentNumber;
+use crate::driver::ActivityLink;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
 use quorate_base::env::log;
@@ -41,6 +42,7 @@ pub(super) struct SuspectSet {
     state: Mutex<State>,
     /// Held while the set is read from or written to the metadata store. It is taken before `state`.
     storing: Mutex<()>,
+    activity: ActivityLink,
 }
 
 #[derive(Default)]
@@ -53,6 +55,10 @@ struct State {
 }
 
 impl SuspectSet {
+    pub(super) fn new(activity: ActivityLink) -> Self {
+        Self { activity, ..Self::default() }
+    }
+
     /// Adds the stored segments. Blocks the calling thread.
     pub(super) fn load(&self, meta: &dyn MetaStore) -> Result<(), StoreError> {
         let _storing = self.storing.lock();
@@ -74,6 +80,7 @@ impl SuspectSet {
         let state = &mut *self.state.lock();
         state.changes += 1;
         state.suspects.0.insert((disk, number), state.changes);
+        self.activity.note();
     }
 
     /// Reports a file that has only `length` bytes, or 0 if it is missing.
@@ -115,7 +122,10 @@ impl SuspectSet {
             false => batch.put(Family::Local, SUSPECTS_KEY, row),
         }
         match meta.write(&[batch], Durability::Synced) {
-            Ok(()) => self.state.lock().stored_changes = changes,
+            Ok(()) => {
+                self.state.lock().stored_changes = changes;
+                self.activity.note();
+            }
             Err(error) => log::warn!(%error, "failed to store the list of suspect segments"),
         }
     }

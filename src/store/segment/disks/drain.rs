@@ -153,7 +153,8 @@ impl Disks {
             true => batch.put(Family::Local, UNFLAGGED_KEY, Bytes::new()),
             false => batch.delete(Family::Local, UNFLAGGED_KEY),
         }
-        self.blocking(move |disks| disks.meta().write(&[batch], Durability::Derived)).await
+        let written = self.blocking(move |disks| disks.meta().write(&[batch], Durability::Derived));
+        written.await.inspect(|()| self.inner.log_group.activity.note())
     }
 
     /// Behaves like [`Disks::held`] for a single disk.

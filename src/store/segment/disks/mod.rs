@@ -251,6 +251,12 @@ impl Disks {
         Self { inner: Arc::new(inner), source: WriteSource::Client }
     }
 
+    /// Makes all further appends, disk failures and suspect segments count as `activity`.
+    #[doc(hidden)]
+    pub fn report_to(&self, activity: &Arc<quorate_base::env::Activity>) {
+        self.inner.log_group.activity.connect(activity);
+    }
+
     /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
