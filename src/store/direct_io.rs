@@ -1,4 +1,4 @@
-//! Direct I/O for large writes, which bypasses the page cache (`O_DIRECT`, see open(2)).
+//! Direct I/O for large transfers, which bypasses the page cache (`O_DIRECT`, see open(2)).
 //!
 //! A buffered write would allocate a new page for every 4 KiB and evict data that clients are
 //! reading. Only whole pages are written directly; the unaligned bytes before and after them go
@@ -26,6 +26,23 @@ const SUPPORTED_FILE_SYSTEMS: [FsWord; 2] = [0xef53, 0x5846_5342];
 /// and equals the size of a huge page, so the kernel pins one page instead of 512.
 const WRITE_BYTES_MAX: usize = 2 << 20;
 
+/// Returns whether `file` is on one of the [`SUPPORTED_FILE_SYSTEMS`].
+pub(super) fn is_supported(file: &File) -> bool {
+    fstatfs(file).is_ok_and(|it| SUPPORTED_FILE_SYSTEMS.contains(&it.f_type))
+}
+
+/// Reopens a file for direct reads. Returns `None` if the process has no free descriptor.
+pub(super) fn reopen_for_reading(cached: &File) -> Option<File> {
+    let direct = reopen(cached, OpenOptions::new().read(true))?;
+    super::page_cache::disable_implicit_io(&direct);
+    Some(direct)
+}
+
+fn reopen(cached: &File, options: &mut OpenOptions) -> Option<File> {
+    options.custom_flags(OFlags::DIRECT.bits().cast_signed());
+    options.open(format!("/proc/self/fd/{}", cached.as_raw_fd())).ok()
+}
+
 /// A file that is open for both buffered and direct I/O.
 pub(super) struct DirectFile<'a> {
     cached: &'a File,
@@ -36,10 +53,8 @@ impl<'a> DirectFile<'a> {
     /// Reopens `cached` for direct I/O, even if the file was renamed or unlinked. Returns `None` on
     /// an unsupported file system or if the process has no free descriptor.
     pub(super) fn reopen(cached: &'a File) -> Option<Self> {
-        fstatfs(cached).ok().filter(|it| SUPPORTED_FILE_SYSTEMS.contains(&it.f_type))?;
-        let mut options = OpenOptions::new();
-        options.write(true).custom_flags(OFlags::DIRECT.bits().cast_signed());
-        let direct = options.open(format!("/proc/self/fd/{}", cached.as_raw_fd())).ok()?;
+        let direct =
+            is_supported(cached).then(|| reopen(cached, OpenOptions::new().write(true)))??;
         Some(Self { cached, direct })
     }
 

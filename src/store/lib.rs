@@ -29,6 +29,7 @@ mod offline_meta;
 mod os_disk;
 mod page_cache;
 mod read_batches;
+mod record_reads;
 mod rocks;
 mod rocks_messages;
 mod rocks_options;

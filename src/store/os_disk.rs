@@ -1,7 +1,7 @@
 //! The real [`Disk`] implementation: a flat directory of files that this process has locked.
 
 use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, IoSlice, IoSliceMut};
+use std::io::{ErrorKind, IoSlice};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -10,16 +10,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, Advice, FlockOperation};
-use rustix::io::ReadWriteFlags;
 
 use super::direct_io::DirectFile;
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
 use super::file_system::FileSystem;
 use super::page_cache::{self, DiskActivity};
-use super::scratch::Scratch;
+use super::record_reads::{Misses, RecordReads, are_large};
 use quorate_base::env::note_disk_call;
 use quorate_base::types::SortSmall;
 
@@ -48,6 +48,7 @@ pub struct OsDisk {
     directory: File,
     file_system: Option<FileSystem>,
     activity: Arc<DiskActivity>,
+    misses: Arc<Mutex<Misses>>,
     stop: WriteStop,
 }
 
@@ -69,7 +70,14 @@ impl OsDisk {
         retry_while_locked(|| lock(&directory, path))?;
         let file_system = FileSystem::of(path);
         let (activity, stop) = (Arc::default(), WriteStop::default());
-        Ok(Self { path: path.to_owned(), directory, file_system, activity, stop })
+        Ok(Self {
+            path: path.to_owned(),
+            directory,
+            file_system,
+            activity,
+            misses: Arc::default(),
+            stop,
+        })
     }
 
     fn file_path(&self, name: &str) -> Result<PathBuf, StoreError> {
@@ -119,7 +127,8 @@ impl Disk for OsDisk {
             .map_err(|error| StoreError::io("open", &path, &error))?;
         page_cache::disable_implicit_io(&file);
         let (activity, stop) = (Arc::clone(&self.activity), self.stop.clone());
-        Ok(Arc::new(OsFile { file, path, activity, stop }))
+        let reads = RecordReads::new(&file, name, Arc::clone(&self.misses));
+        Ok(Arc::new(OsFile { file, path, reads, activity, stop }))
     }
 
     fn list(&self) -> Result<Vec<String>, StoreError> {
@@ -195,12 +204,14 @@ impl Mounts for OsMounts {
 /// Opens a file for reading only, so that it may be on a read-only mount.
 pub(super) fn open_read_only(path: PathBuf) -> Result<Arc<dyn DiskFile>, StoreError> {
     let file = File::open(&path).map_err(|error| StoreError::io("open", &path, &error))?;
-    Ok(Arc::new(OsFile { file, path, activity: Arc::default(), stop: WriteStop::default() }))
+    let reads = RecordReads::new(&file, "", Arc::default());
+    Ok(Arc::new(OsFile { file, path, reads, activity: Arc::default(), stop: WriteStop::default() }))
 }
 
 struct OsFile {
     file: File,
     path: PathBuf,
+    reads: RecordReads,
     activity: Arc<DiskActivity>,
     stop: WriteStop,
 }
@@ -278,16 +289,14 @@ impl DiskFile for OsFile {
     }
 
     fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
+        if are_large(lengths) {
+            let _operation = self.activity.begin();
+            let read = self.reads.read_large(&self.file, position, lengths);
+            return read.map_err(|error| StoreError::io("read", &self.path, &error));
+        }
         if lengths.len() > 1 {
             let _operation = self.activity.begin();
-            // Request all parts from the disk before waiting for the first. Linux truncates each
-            // advice to the device's request size, which is often less than the sum of the parts.
-            let mut start = position;
-            for length in lengths.iter().filter_map(|length| NonZeroU64::new(*length as u64)) {
-                let _advised =
-                    rustix::fs::fadvise(&self.file, start, Some(length), Advice::WillNeed);
-                start = start.saturating_add(length.get());
-            }
+            page_cache::request_parts(&self.file, position, lengths);
         }
         let read = |length: &usize| {
             let part = self.read_new(position, *length);
@@ -297,16 +306,9 @@ impl DiskFile for OsFile {
         lengths.iter().map(read).collect()
     }
 
-    /// Reads with `RWF_NOWAIT` (see preadv2(2)). A rejected flag or a short read counts as a cache
-    /// miss. `page_cache.rs` explains why the flag alone does not prevent blocking.
     fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
-        if self.activity.is_stalled() || !page_cache::is_resident(&self.file, position, length) {
-            return None;
-        }
-        let mut buffer = Scratch::new(length);
-        let into = &mut [IoSliceMut::new(buffer.as_mut())];
-        let read = rustix::io::preadv2(&self.file, into, position, ReadWriteFlags::NOWAIT);
-        (read == Ok(length)).then(|| buffer.into())
+        let _operation = self.activity.begin_cached()?;
+        self.reads.read_cached(&self.file, position, length)
     }
 
     fn sync(&self) -> Result<(), StoreError> {
@@ -319,7 +321,10 @@ impl DiskFile for OsFile {
         note_disk_call("uncache");
         let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
         // If the file system ignores the advice, the pages stay cached.
-        let _advised = rustix::fs::fadvise(&self.file, bytes.start, Some(length), Advice::DontNeed);
+        self.reads.exclude_cached_reads(|| {
+            let _advised =
+                rustix::fs::fadvise(&self.file, bytes.start, Some(length), Advice::DontNeed);
+        });
     }
 
     fn length(&self) -> Result<u64, StoreError> {

@@ -9,9 +9,9 @@
 //! - *A read updates the access time*, which waits for the journal. [`disable_implicit_io`] turns
 //!   that off too.
 //!
-//! Two cases remain: the kernel evicts a page in the microseconds between the check and the read,
+//! Two cases remain: the kernel reclaims a page in the microseconds between the check and the read,
 //! or another process read the file and left a mark. [`DiskActivity`] limits both to the first
-//! moments of a hang.
+//! moments of a hang. It also tracks these reads, so a blocked one reveals the hang of an idle disk.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -77,15 +77,31 @@ pub(super) fn read_ahead_of_scan(file: &File, position: u64, length: usize) {
     }
 }
 
-/// Returns whether every page of the range is in the page cache, or false if that cannot be
-/// determined. Starts no I/O.
-pub(super) fn is_resident(file: &File, position: u64, length: usize) -> bool {
-    let Some(pages) = Pages::covering(position, length).filter(|_| *MAY_QUERY) else {
-        return false;
-    };
-    // mincore is slower, but works on older kernels and through overlayfs, where cachestat counts
-    // nothing.
-    pages.are_counted_by_cachestat(file) || pages.are_found_by_mincore(file)
+/// Asks the disk for consecutive parts of a file before the caller waits for the first. Linux truncates
+/// each advice to the device's request size, which is often less than the sum of the parts.
+pub(super) fn request_parts(file: &File, mut position: u64, lengths: &[usize]) {
+    for length in lengths.iter().filter_map(|length| NonZeroU64::new(*length as u64)) {
+        let _advised = fadvise(file, position, Some(length), Advice::WillNeed);
+        position = position.saturating_add(length.get());
+    }
+}
+
+/// The kind of file system whose page cache is queried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Query {
+    /// The file system keeps the pages in the file that was opened, so cachestat is conclusive.
+    Native,
+    /// The file system may be overlayfs, where cachestat counts nothing.
+    Any,
+}
+
+/// Returns whether every page of the range is in the page cache, or `None` if the process may not ask.
+/// Starts no I/O.
+pub(super) fn is_resident(file: &File, position: u64, length: usize, query: Query) -> Option<bool> {
+    let pages = Pages::covering(position, length).filter(|_| *MAY_QUERY)?;
+    // mincore is slower, but works on older kernels and through overlayfs.
+    let counted = pages.are_counted_by_cachestat(file).filter(|all| *all || query == Query::Native);
+    counted.or_else(|| pages.are_found_by_mincore(file))
 }
 
 /// A page-aligned range of a file.
@@ -103,7 +119,7 @@ impl Pages {
     }
 
     #[expect(unsafe_code, reason = "no dependency wraps cachestat")]
-    fn are_counted_by_cachestat(self, file: &File) -> bool {
+    fn are_counted_by_cachestat(self, file: &File) -> Option<bool> {
         // `struct cachestat_range` is an offset and a length. The first field of `struct cachestat`
         // is `nr_cache`.
         let (range, mut counts) = ([self.offset, self.count * *PAGE_BYTES], [0_u64; 5]);
@@ -117,17 +133,17 @@ impl Pages {
                 0_u32,
             )
         };
-        status == 0 && counts[0] == self.count
+        (status == 0).then_some(counts[0] == self.count)
     }
 
     #[expect(unsafe_code, reason = "no dependency wraps mincore")]
-    fn are_found_by_mincore(self, file: &File) -> bool {
+    fn are_found_by_mincore(self, file: &File) -> Option<bool> {
         let (Ok(count), Ok(length), Ok(offset)) = (
             usize::try_from(self.count),
             usize::try_from(self.count * *PAGE_BYTES),
             libc::off_t::try_from(self.offset),
         ) else {
-            return false;
+            return None;
         };
         let mut states = vec![0_u8; count];
         // SAFETY: the mapping is new, is never accessed, and is removed again. `states` has one
@@ -137,13 +153,13 @@ impl Pages {
             let mapping =
                 libc::mmap(anywhere, length, libc::PROT_NONE, libc::MAP_SHARED, descriptor, offset);
             if mapping == libc::MAP_FAILED {
-                return false;
+                return None;
             }
             let status = libc::mincore(mapping, length, states.as_mut_ptr());
             libc::munmap(mapping, length);
             status
         };
-        status == 0 && states.iter().all(|state| state & 1 == 1)
+        (status == 0).then(|| states.iter().all(|state| state & 1 == 1))
     }
 }
 
@@ -171,16 +187,20 @@ impl DiskActivity {
     /// Registers an operation that may wait for the disk.
     pub(super) fn begin(&self) -> Operation<'_> {
         note_disk_call("read, write or sync");
+        self.register()
+    }
+
+    /// Registers a read from the page cache. Returns `None` if the disk is stalled.
+    pub(super) fn begin_cached(&self) -> Option<Operation<'_>> {
+        (!self.is_stalled_at(self.clock.monotonic())).then(|| self.register())
+    }
+
+    fn register(&self) -> Operation<'_> {
         let mut operations = self.operations.lock();
         let number = operations.next;
         operations.next += 1;
         operations.started.insert(number, self.clock.monotonic());
         Operation { activity: self, number }
-    }
-
-    /// Returns whether any operation has been in progress for [`STALLED_AFTER`].
-    pub(super) fn is_stalled(&self) -> bool {
-        self.is_stalled_at(self.clock.monotonic())
     }
 
     /// Returns the age of the oldest operation in progress.
@@ -189,6 +209,7 @@ impl DiskActivity {
         oldest.map_or(Duration::ZERO, |oldest| self.clock.monotonic().since(oldest))
     }
 
+    /// Returns whether any operation has been in progress for [`STALLED_AFTER`].
     fn is_stalled_at(&self, now: Monotonic) -> bool {
         let operations = self.operations.lock();
         operations.started.values().next().is_some_and(|oldest| now.since(*oldest) >= STALLED_AFTER)
@@ -207,7 +228,7 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
     use std::sync::Arc;
 
-    use super::{Clock, DiskActivity, Pages, STALLED_AFTER};
+    use super::{Clock, DiskActivity, Pages, Query, STALLED_AFTER, is_resident};
     use crate::{Create, Disk, DiskFile, OsDisk};
 
     const CHUNK: usize = 256 << 10;
@@ -226,10 +247,8 @@ mod tests {
 
     /// Returns the chunks whose first page is in the page cache or is being read into it.
     fn cached_chunks(file: &File) -> Vec<u64> {
-        let is_cached = |chunk: &u64| {
-            let page = Pages::covering(chunk * CHUNK as u64, 1).unwrap();
-            page.are_counted_by_cachestat(file) || page.are_found_by_mincore(file)
-        };
+        let is_cached =
+            |chunk: &u64| is_resident(file, chunk * CHUNK as u64, 1, Query::Any).unwrap();
         (0..CHUNKS).filter(is_cached).collect()
     }
 
@@ -257,8 +276,8 @@ mod tests {
 
         assert_eq!(accessed(), before);
         assert_eq!(cached_chunks(&observer), [0, 1]);
-        assert!(Pages::covering(5, CHUNK).unwrap().are_found_by_mincore(&observer));
-        assert!(!Pages::covering(CHUNK as u64 + 1, CHUNK).unwrap().are_found_by_mincore(&observer));
+        let is_found = |at| Pages::covering(at, CHUNK).unwrap().are_found_by_mincore(&observer);
+        assert_eq!([is_found(5), is_found(CHUNK as u64 + 1)], [Some(true), Some(false)]);
     }
 
     #[test]
@@ -272,5 +291,7 @@ mod tests {
         assert!(!activity.is_stalled_at(start) && activity.is_stalled_at(later));
         drop(hung);
         assert!(!activity.is_stalled_at(later));
+        let _blocked_cached_read = activity.begin_cached().unwrap();
+        assert!(activity.is_stalled_at(activity.clock.monotonic() + STALLED_AFTER));
     }
 }

@@ -10,6 +10,7 @@ use quorate_macros::boxed;
 use super::Disks;
 use super::roster::Role;
 use super::slot::Slot;
+use crate::descriptors::thread_share;
 use crate::error::StoreError;
 use crate::meta::{Batch, Family};
 use crate::segment::index::extent_key;
@@ -173,7 +174,11 @@ impl Disks {
     /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
     /// instead of waiting.
     async fn acquire_read_permit(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
-        let limit = if self.are_several() { CONCURRENT_READS_MAX } else { SINGLE_DISK_READS_MAX };
+        let limit = if self.are_several() {
+            CONCURRENT_READS_MAX
+        } else {
+            thread_share(SINGLE_DISK_READS_MAX)
+        };
         let all = || Arc::new(Semaphore::new(limit));
         let permits = Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all));
         match self.online_log(disk) {
