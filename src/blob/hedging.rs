@@ -7,6 +7,7 @@
 //!   does not run out, regardless of the share of reads that reach the slow disk.
 //! - *All disks are busy.* Hedges would add to the load. The delay grows, and the budget limits
 //!   them to one for every [`HEDGE_COST`] reads.
+//! - *The gateway lacks CPU time.* `read_load.rs` postpones its hedges.
 //! - *A whole node is slow.* It loses several races in a row, and is then asked last for a while.
 //! - *A peer delivers every chunk slowly, but within the delay.* Downloads move to a peer that was
 //!   much faster, or whose pace is unknown.

@@ -9,7 +9,8 @@
 //! 1. An extent is written once and never changes. Its id is never reused.
 //! 2. An extent counts as written when W of its replicas have synced its chunks and its seal, which
 //!    is the extent's commit record. W is the write quorum.
-//! 3. A chunk is verified when it is read from disk, and again by the gateway that serves it (I5).
+//! 3. A chunk is verified when it is read from disk, and again after a transfer between
+//!    processes (I5).
 //! 4. If the bytes of a live object record are missing or corrupt, the read fails. It never returns
 //!    an empty body.
 //!
@@ -68,6 +69,8 @@ mod placement;
 mod probe;
 mod read_ahead;
 mod read_cache;
+mod read_group;
+mod read_load;
 mod reader;
 mod registrar;
 mod release;
@@ -101,6 +104,7 @@ pub use fetch_order::RepairOrder;
 pub use fetch_queue::ExtentWriteHook;
 pub use fetcher::{ExtentFetcher, FetchStats};
 pub use probe::{ExtentProber, RoutedExtent, Share};
+pub use read_group::SharedReadCache;
 pub use reader::BlobReader;
 pub use registrar::ExtentRegistrar;
 pub use server::BlobServer;

@@ -1,7 +1,7 @@
 //! The read-ahead buffer between a body's reader task and its client.
 //!
 //! A download can always buffer the chunk that its client is waiting for. Further capacity is
-//! borrowed from a node-wide budget, up to the amount that the client consumes within [`HORIZON`].
+//! borrowed from a server-wide budget, up to the amount that the client consumes within [`HORIZON`].
 //! If the client stops reading, its buffered chunks are dropped and are read again when it resumes.
 //! A slow client therefore holds only the chunk that is being sent to it in memory, and no download
 //! ever waits for the budget.
@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,9 +47,9 @@ static LENT_BYTES: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     )
 });
 
-/// The read-ahead budget shared by all downloads on a node.
+/// The read-ahead budget shared by all downloads on a node or server.
 pub(super) struct ReadAhead {
-    chunks: u32,
+    chunks: AtomicU32,
     usage: Mutex<BudgetUsage>,
 }
 
@@ -61,7 +62,16 @@ struct BudgetUsage {
 
 impl ReadAhead {
     pub(super) fn new(chunks: u32) -> Arc<Self> {
-        Arc::new(Self { chunks, usage: Mutex::default() })
+        Arc::new(Self { chunks: chunks.into(), usage: Mutex::default() })
+    }
+
+    pub(super) fn grow(&self, chunks: u32) {
+        self.chunks.fetch_add(chunks, Ordering::Relaxed);
+    }
+
+    /// Reverts [`ReadAhead::grow`]. Existing loans shrink as their clients consume them.
+    pub(super) fn shrink(&self, chunks: u32) {
+        self.chunks.fetch_sub(chunks, Ordering::Relaxed);
     }
 }
 
@@ -69,6 +79,8 @@ impl ReadAhead {
 struct Loan {
     budget: Arc<ReadAhead>,
     own: BudgetUsage,
+    /// The gauge of the node that began the download, which may end on behalf of another node.
+    lent_bytes: prometheus::IntGauge,
 }
 
 impl Loan {
@@ -80,11 +92,11 @@ impl Loan {
             chunks: all.chunks - self.own.chunks,
             borrowers: all.borrowers - self.own.borrowers,
         };
-        let (free, share) =
-            (self.budget.chunks - others.chunks, self.budget.chunks / (others.borrowers + 1));
+        let total = self.budget.chunks.load(Ordering::Relaxed);
+        let (free, share) = (total.saturating_sub(others.chunks), total / (others.borrowers + 1));
         let share = share.min(LOAN_MAX.max(free / WIDE_LOAN_DIVISOR));
         let chunks = desired.min(free).min(share).max(promised);
-        LENT_BYTES.add((i64::from(chunks) - i64::from(self.own.chunks)) * CHUNK_BYTES as i64);
+        self.lent_bytes.add((i64::from(chunks) - i64::from(self.own.chunks)) * CHUNK_BYTES as i64);
         self.own = BudgetUsage { chunks, borrowers: u32::from(desired > 0) };
         *all = BudgetUsage {
             chunks: others.chunks + chunks,
@@ -145,7 +157,11 @@ pub(super) fn download_channel(
     clock: Arc<dyn Clock>,
     bytes: u64,
 ) -> (ChunkSender, ChunkReceiver) {
-    let loan = Loan { budget: Arc::clone(budget), own: BudgetUsage::default() };
+    let loan = Loan {
+        budget: Arc::clone(budget),
+        own: BudgetUsage::default(),
+        lent_bytes: LENT_BYTES.clone(),
+    };
     let state = DownloadState {
         ready: VecDeque::new(),
         credit: 0,
@@ -425,6 +441,19 @@ mod tests {
         downloads.iter_mut().for_each(|download| download.receiver.widen(64));
 
         assert_eq!(downloads.each_mut().map(FastDownload::take), [64, 64, 42, 28, 19, 16]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn loans_follow_a_budget_that_grows_and_shrinks() {
+        let memory = ReadAhead::new(2);
+        let mut downloads = [(); 2].map(|()| FastDownload::from_budget(&memory, 10_000));
+        memory.grow(30);
+        assert_eq!(downloads.each_mut().map(FastDownload::take), [16, 16]);
+
+        memory.shrink(30);
+        let ahead: Vec<_> = (0..20).map(|_| downloads.each_mut().map(FastDownload::take)).collect();
+
+        assert_eq!(ahead.last(), Some(&[1, 1]));
     }
 
     #[tokio::test(start_paused = true)]

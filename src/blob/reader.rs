@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 
-use quorate_base::env::is_bulk;
+use quorate_base::env::{NodeSlot, is_bulk};
 use quorate_base::types::{ByteCount, DiskId};
 
-use super::cached_read::read_cached;
+use super::cached_read::{CachedRead, read_cached};
 use super::context::BlobContext;
 use super::disk_latency::DiskLatency;
 use super::erasure::{FragmentSource, deliver_erasure_coded, read_ahead_chunks};
@@ -21,8 +21,9 @@ use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, ExtentRef};
 use super::hedging::HedgePolicy;
 use super::probe::RoutedExtent;
-use super::read_ahead::{ChunkSender, ReadAhead, download_channel};
-use super::read_cache::{DirectRead, ReadCache};
+use super::read_ahead::{ChunkSender, download_channel};
+use super::read_cache::DirectRead;
+use super::read_group::{Membership, ReadGroup, SharedReadCache};
 use super::registrar::ExtentRegistrar;
 use super::replica_stream::ReplicaSource;
 use super::replicated_read::ReplicatedRead;
@@ -34,9 +35,14 @@ pub struct BlobReader {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
     fragments: FragmentSource,
-    read_ahead: Arc<ReadAhead>,
-    cache: Arc<ReadCache>,
-    hedging: Arc<Mutex<HedgePolicy>>,
+    state: Arc<ReaderState>,
+}
+
+struct ReaderState {
+    /// The node's own group, which it uses until it joins that of its server.
+    alone: Membership,
+    server: OnceLock<Membership>,
+    hedging: Mutex<HedgePolicy>,
 }
 
 impl BlobReader {
@@ -49,28 +55,45 @@ impl BlobReader {
         read_ahead: ByteCount,
     ) -> Self {
         let chunks = u32::try_from(read_ahead.0 / CHUNK_BYTES as u64).unwrap_or(u32::MAX);
-        let tasks = Arc::clone(&context.coordinator.context().tasks);
+        let cache = SharedReadCache::new(ByteCount(read_ahead.0 / 2));
+        let alone = cache.join(context, NodeSlot::current(), chunks);
+        let state = ReaderState { alone, server: OnceLock::new(), hedging: Mutex::default() };
         Self {
             context: Arc::clone(context),
             registrar: registrar.clone(),
             fragments: fragments.clone(),
-            read_ahead: ReadAhead::new(chunks),
-            cache: Arc::new(ReadCache::new(context.clock(), tasks, ByteCount(read_ahead.0 / 2))),
-            hedging: Arc::default(),
+            state: Arc::new(state),
         }
+    }
+
+    fn membership(&self) -> &Membership {
+        self.state.server.get().unwrap_or(&self.state.alone)
+    }
+
+    fn group(&self) -> &Arc<ReadGroup> {
+        &self.membership().group
+    }
+
+    /// Makes this node use `cache` instead of its own, until the last clone of this reader is dropped.
+    /// The nodes that share a cache also pool their read-ahead budgets, and read each other's chunks
+    /// from the page cache. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn share_cache(&self, cache: &SharedReadCache) {
+        let alone = &self.state.alone;
+        self.state.server.get_or_init(|| cache.join(&self.context, alone.slot, alone.read_ahead));
     }
 
     /// Sets the memory limit of the read cache. Zero disables the cache.
     #[doc(hidden)]
     pub fn set_cache_size(&self, size: ByteCount) {
-        self.cache.set_capacity(size);
+        self.group().cache.set_capacity(size);
     }
 
     /// Returns the memory that the read cache uses.
     #[doc(hidden)]
     #[must_use]
     pub fn cached_bytes(&self) -> ByteCount {
-        self.cache.used()
+        self.group().cache.used()
     }
 
     /// Returns the read latency of each local disk that was read recently. Call this every few
@@ -93,13 +116,13 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let is_popular = self.cache.count_request(extents, &range);
+        let is_popular = self.group().cache.count_request(extents, &range);
         let (extents, range) = overlapping_extents(range, extents);
         let placed = extents.iter().map(|&extent| PlacedExtent {
             extent,
             routing: Bytes::copy_from_slice(extent.id.as_bytes()),
         });
-        self.cache.download(placed.collect(), range, is_popular, self.direct_read(n))
+        self.group().cache.download(placed.collect(), range, is_popular, self.direct_read(n))
     }
 
     /// Streams `range` of an attached body, which is stored on the replicas of its object record.
@@ -112,9 +135,9 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let is_popular = self.cache.count_request(&[extent], &range);
+        let is_popular = self.group().cache.count_request(&[extent], &range);
         let extents = VecDeque::from([PlacedExtent { extent, routing }]);
-        self.cache.download(extents, range, is_popular, self.direct_read(n))
+        self.group().cache.download(extents, range, is_popular, self.direct_read(n))
     }
 
     /// Streams `range` of a body without the read cache, which may hold chunks that no disk has.
@@ -132,7 +155,11 @@ impl BlobReader {
 
     fn direct_read(&self, n: usize) -> DirectRead {
         let reader = self.clone();
-        Box::new(move |extents, range| reader.read_placed(extents, n, range))
+        DirectRead {
+            open: Box::new(move |extents, range| reader.read_placed(extents, n, range)),
+            tasks: Arc::clone(&self.context.coordinator.context().tasks),
+            member: self.membership().number,
+        }
     }
 
     /// Reads `range` of a body that consists of `extents`, from the page cache for as long as
@@ -145,7 +172,8 @@ impl BlobReader {
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let reader = self.clone();
         let fallback = move |extents, range| reader.read_ahead(extents, n, range);
-        read_cached(Arc::clone(&self.context), extents, range, fallback)
+        let (context, group) = (Arc::clone(&self.context), Arc::clone(self.group()));
+        read_cached(CachedRead::new(context, group, extents, n, range), fallback)
     }
 
     /// Reads `range` in a separate task, which requests chunks from disks and peers before the
@@ -158,7 +186,7 @@ impl BlobReader {
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let clock = Arc::clone(&self.context.coordinator.context().clock);
         let bytes = range.end.saturating_sub(range.start);
-        let (chunk_sender, mut chunks) = download_channel(&self.read_ahead, clock, bytes);
+        let (chunk_sender, mut chunks) = download_channel(&self.group().read_ahead, clock, bytes);
         if let Some(code) = extents.iter().find_map(|placed| placed.extent.code) {
             chunks.widen(read_ahead_chunks(code));
         }
@@ -210,12 +238,13 @@ impl BlobReader {
         range: Range<u64>,
         sink: &mut Sink<'_>,
     ) -> Result<bool, BlobError> {
+        let load = &self.group().load;
         if let Some(code) = placed.extent.code {
             let fragments = self.fragments.clone();
-            return deliver_erasure_coded(fragments, placed, code, range, sink).await;
+            return deliver_erasure_coded(fragments, load, placed, code, range, sink).await;
         }
         let source = ReplicaSource { context: &self.context, registrar: &self.registrar, placed };
-        ReplicatedRead::new(source, &self.hedging, n)?.deliver(range, sink).await
+        ReplicatedRead::new(source, &self.state.hedging, load, n)?.deliver(range, sink).await
     }
 }
 

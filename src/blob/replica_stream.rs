@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::time::Duration;
 
 use quorate_base::codec::encode_message;
 use quorate_base::env::{Clock, deadline_in, timeout_at};
@@ -15,6 +16,18 @@ use super::flow_control::{CreditSender, credit_limit};
 use super::registrar::ExtentRegistrar;
 use super::sink::{PlacedExtent, ReadProgress, Sink};
 use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
+
+/// How long a read waits for a node in the same process. That node cannot be unreachable, so it is
+/// either waiting for a processor or for its disk, which may hold the last copy.
+const SIBLING_STALL_MAX: Duration = Duration::from_secs(30);
+
+/// The path on which a node's chunks reach this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Link {
+    /// The node runs in this process, and passes on the very buffers that it has verified.
+    Memory,
+    Network,
+}
 
 /// The reason why a node did not deliver a chunk.
 #[derive(Debug, thiserror::Error)]
@@ -129,7 +142,8 @@ impl ReplicaStream {
                 timeout_at(clock, deadline_in(clock, STALL_MAX), transfer.credits.send_credit());
             sent.await.ok_or_else(|| failed("timed out sending flow control credit"))?;
         }
-        receive_chunk(clock, &mut *transfer.receiver, progress.chunks().start).await
+        let link = Link::to(source.context, self.node);
+        link.receive_chunk(clock, &mut *transfer.receiver, progress.chunks().start).await
     }
 }
 
@@ -159,27 +173,78 @@ impl Transfer {
     }
 }
 
-/// Receives the chunk with the number `expected` from a peer, and verifies its checksum.
-pub(super) async fn receive_chunk(
-    clock: &dyn Clock,
-    receiver: &mut dyn BulkReceiver,
-    expected: u32,
-) -> Result<CheckedChunk, SourceError> {
-    let crc = match PieceHeader::decode(&receive_piece(clock, receiver).await?) {
-        Some(PieceHeader::Chunk { number, crc }) if number == expected => crc,
-        Some(PieceHeader::Missing) => return Err(SourceError::Absent),
-        Some(PieceHeader::Damaged) => return Err(SourceError::Damaged("corrupt chunk".to_owned())),
-        _ => return Err(failed("unexpected chunk header")),
-    };
-    let payload = receive_piece(clock, receiver).await?;
-    crc.matches(&payload).then_some((crc, payload)).ok_or_else(|| failed("chunk checksum mismatch"))
+impl Link {
+    pub(super) fn to(context: &BlobContext, node: NodeId) -> Self {
+        match node == context.local_node() || context.coordinator.transport().is_local(node) {
+            true => Self::Memory,
+            false => Self::Network,
+        }
+    }
+
+    /// Receives the chunk with the number `expected`, and verifies it if it has crossed a network.
+    pub(super) async fn receive_chunk(
+        self,
+        clock: &dyn Clock,
+        receiver: &mut dyn BulkReceiver,
+        expected: u32,
+    ) -> Result<CheckedChunk, SourceError> {
+        let crc = match PieceHeader::decode(&self.receive_piece(clock, receiver).await?) {
+            Some(PieceHeader::Chunk { number, crc }) if number == expected => crc,
+            Some(PieceHeader::Missing) => return Err(SourceError::Absent),
+            Some(PieceHeader::Damaged) => {
+                return Err(SourceError::Damaged("corrupt chunk".to_owned()));
+            }
+            _ => return Err(failed("unexpected chunk header")),
+        };
+        let payload = self.receive_piece(clock, receiver).await?;
+        let is_intact = self == Self::Memory || crc.matches(&payload);
+        is_intact.then_some((crc, payload)).ok_or_else(|| failed("chunk checksum mismatch"))
+    }
+
+    pub(super) async fn receive_piece(
+        self,
+        clock: &dyn Clock,
+        receiver: &mut dyn BulkReceiver,
+    ) -> Result<bytes::Bytes, SourceError> {
+        let patience = if self == Self::Memory { SIBLING_STALL_MAX } else { STALL_MAX };
+        let piece = timeout_at(clock, deadline_in(clock, patience), receiver.next()).await;
+        let piece = piece.ok_or_else(|| failed("timed out waiting for data"))?;
+        piece.map_err(failed)?.ok_or_else(|| failed("the stream ended early"))
+    }
 }
 
-pub(super) async fn receive_piece(
-    clock: &dyn Clock,
-    receiver: &mut dyn BulkReceiver,
-) -> Result<bytes::Bytes, SourceError> {
-    let piece = timeout_at(clock, deadline_in(clock, STALL_MAX), receiver.next()).await;
-    let piece = piece.ok_or_else(|| failed("timed out waiting for data"))?;
-    piece.map_err(failed)?.ok_or_else(|| failed("the stream ended early"))
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use bytes::Bytes;
+
+    use quorate_macros::boxed;
+
+    use super::{BulkReceiver, Link, PieceHeader};
+    use quorate_base::codec::Crc32c;
+    use quorate_base::env::OsClock;
+    use quorate_network::net::PeerError;
+
+    struct Pieces(VecDeque<Bytes>);
+
+    #[boxed]
+    impl BulkReceiver for Pieces {
+        async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
+            Ok(self.0.pop_front())
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_chunk_that_crossed_a_network_is_verified_again() {
+        let accepts = async |link: Link, payload: &'static str| {
+            let header = PieceHeader::Chunk { number: 3, crc: Crc32c::of(b"right") }.encode();
+            let mut pieces = Pieces([header, Bytes::from(payload)].into());
+            link.receive_chunk(&OsClock::new(), &mut pieces, 3).await.is_ok()
+        };
+
+        assert!(accepts(Link::Network, "right").await);
+        assert!(!accepts(Link::Network, "wrong").await);
+        assert!(accepts(Link::Memory, "wrong").await);
+    }
 }

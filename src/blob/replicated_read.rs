@@ -13,7 +13,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
-use quorate_base::env::{Clock, Monotonic, PerNode, deadline_in, log, metrics, timeout_at};
+use quorate_base::env::{Clock, Monotonic, PerNode, log, metrics};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortSmall, SortedSet};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::ReplicaPlan;
@@ -23,7 +23,8 @@ use super::error::BlobError;
 use super::extent::LOCAL_SLOT;
 use super::flow_control::credit_limit;
 use super::hedging::HedgePolicy;
-use super::replica_stream::{ReplicaSource, ReplicaStream, SourceError};
+use super::read_load::ReadLoad;
+use super::replica_stream::{Link, ReplicaSource, ReplicaStream, SourceError};
 use super::sink::{ReadProgress, Sink};
 use super::wire::STALL_MAX;
 
@@ -93,6 +94,7 @@ pub(super) struct ReplicatedRead<'a> {
     source: ReplicaSource<'a>,
     clock: &'a dyn Clock,
     policy: &'a Mutex<HedgePolicy>,
+    load: &'a ReadLoad,
     plan: ReplicaPlan,
     /// The nodes to ask, in order: the replicas, and then fallback nodes and former replicas. A
     /// node that fails or is overtaken moves to the end.
@@ -108,6 +110,7 @@ impl<'a> ReplicatedRead<'a> {
     pub(super) fn new(
         source: ReplicaSource<'a>,
         policy: &'a Mutex<HedgePolicy>,
+        load: &'a ReadLoad,
         n: usize,
     ) -> Result<Self, BlobError> {
         let ReplicaSource { context, placed, .. } = source;
@@ -123,11 +126,11 @@ impl<'a> ReplicatedRead<'a> {
             let is_straggler = node != me && context.stragglers.avoids(node, now);
             let policy = policy.lock();
             let is_slow = policy.avoids(node, now) || policy.is_outpaced(node, &rivals, now);
-            (node == me && is_offline, is_down, is_slow || is_straggler)
+            (node == me && is_offline, is_down, is_slow || is_straggler, Link::to(context, node))
         });
         sources.extend(context.secondary_sources(&plan, n));
         policy.lock().count_read();
-        Ok(Self { source, clock, policy, plan, sources, rivals, waited: (0, Duration::ZERO) })
+        Ok(Self { source, clock, policy, load, plan, sources, rivals, waited: (0, Duration::ZERO) })
     }
 
     /// Sends `range` of the extent to `sink`. Returns false if the sink stops accepting chunks.
@@ -163,7 +166,10 @@ impl<'a> ReplicatedRead<'a> {
         }
         let (chunks, wait) = std::mem::take(&mut self.waited);
         let (mut policy, now) = (self.policy.lock(), self.clock.monotonic());
-        policy.record_pace(node, wait / chunks, now);
+        // The pace of a sibling mostly reflects the load on this process.
+        if Link::to(self.source.context, node) == Link::Network {
+            policy.record_pace(node, wait / chunks, now);
+        }
         let is_outpaced = policy.is_outpaced(node, &self.rivals, now);
         // A download leaves each peer at most once.
         self.rivals.retain(|rival| !is_outpaced || *rival != node);
@@ -190,8 +196,8 @@ impl<'a> ReplicatedRead<'a> {
                 race.pending.push(Attempt { node: stream.node, started: self.clock.monotonic() });
                 requests.push(async move { (stream.next(source, progress).await, stream) });
             }
-            let deadline = deadline_in(self.clock, self.policy.lock().delay());
-            let node = match timeout_at(self.clock, deadline, requests.next()).await {
+            let delay = self.policy.lock().delay();
+            let node = match self.load.await_response(requests.next(), delay, || delay).await {
                 Some(Some((Ok(chunk), stream))) => {
                     // Most later chunks were read ahead, so their latency says nothing about disks.
                     if is_first || race.pending.len() > 1 || race.was_denied {
@@ -225,9 +231,9 @@ impl<'a> ReplicatedRead<'a> {
     /// Returns a node to ask because the pending requests are late.
     fn additional_source(&self, race: &mut Race, sink: &Sink<'_>) -> Option<NodeId> {
         let context = self.source.context;
-        // A local read never times out, because its disk may hold the last replica.
+        // A read in this process times out late or never, because its disk may hold the last replica.
         if let [only] = race.pending[..]
-            && only.node == context.local_node()
+            && Link::to(context, only.node) == Link::Memory
             && self.clock.monotonic().since(only.started) >= STALL_MAX
         {
             return race.next_source(&self.sources);

@@ -100,6 +100,18 @@ fn download_opens_one_stream_per_fragment_and_seeks_once_per_two_mebibytes() {
 }
 
 #[test]
+fn downloads_that_saturate_all_disks_read_little_more_than_their_size() {
+    with_objects(6, async |harness, objects| {
+        let all = (0..GATEWAY).flat_map(|node| disks(harness, node));
+        all.for_each(|disk| disk.set_seek_time(Duration::from_millis(10)));
+
+        let cost = served(join_all(objects.iter().map(|it| it.download(0..BYTES, async {})))).await;
+
+        assert!(cost.file_bytes_read < 6 * BYTES * 105 / 100, "{cost:?}");
+    });
+}
+
+#[test]
 fn each_window_has_its_own_streams_while_a_member_runs_an_earlier_release() {
     with_objects(1, async |harness, objects| {
         let older = Feature::FragmentStreams.revision() - 1;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all, select};
 use quorate_base::types::ByteCount;
+use quorate_blob::SharedReadCache;
 use quorate_catalog::{NewObject, ObjectReader, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_simulation::body::ReadyBody;
@@ -74,6 +75,14 @@ impl Object {
         (time.elapsed() - started).as_millis()
     }
 
+    /// Opens the first of the [`objects`], which this is, on another node.
+    async fn on(&self, harness: &TestCluster, node: usize) -> Self {
+        let node = harness.node(node);
+        let bucket = node.registry().bucket("objects").unwrap();
+        let reader = node.catalog.get_object(&bucket, &key(0), None).await.unwrap();
+        Self { reader, content: self.content.clone() }
+    }
+
     pub(super) async fn read(&self, harness: &TestCluster) -> u128 {
         self.download(harness, 0..self.content.len() as u64, 0).await
     }
@@ -133,8 +142,7 @@ fn download_leaves_a_disk_that_becomes_slow() {
             world.slow_disk(harness.cluster.founders()[0], Duration::from_secs(2));
         };
 
-        let (millis, ()) =
-            futures_util::future::join(object.download(harness, 0..8 * MIB, 10), slow_down).await;
+        let (millis, ()) = join(object.download(harness, 0..8 * MIB, 10), slow_down).await;
 
         assert!(millis < 700, "{millis} ms");
     });
@@ -163,6 +171,49 @@ fn slow_client_causes_no_hedge() {
         let read = cost_of(object.download(harness, 0..4 * MIB, 400)).await.total.file_bytes_read;
 
         assert!(read < 4 * MIB + MIB / 8, "{read}");
+    });
+}
+
+#[test]
+fn lack_of_processor_time_causes_no_hedge() {
+    for code in [None, "2+1".parse().ok()] {
+        run(ClusterOptions { code, ..with_gateway() }, async |harness| {
+            let objects = objects(harness, GATEWAY, 4, 8 * MIB).await;
+            let (world, nodes) = (harness.cluster.world(), harness.cluster.founders());
+            // A container with a quarter of a core is throttled like this.
+            let throttle = async {
+                loop {
+                    world.time().sleep(Duration::from_millis(25)).await;
+                    nodes.iter().for_each(|node| world.pause(*node));
+                    world.time().sleep(Duration::from_millis(75)).await;
+                    nodes.iter().for_each(|node| world.resume(*node));
+                }
+            };
+
+            let downloads = select(Box::pin(latencies(harness, &objects)), Box::pin(throttle));
+            let read = cost_of(downloads).await.total.file_bytes_read;
+
+            nodes.iter().for_each(|node| world.resume(*node));
+            assert!(read < 32 * MIB * 101 / 100, "{read} bytes for {code:?}");
+        });
+    }
+}
+
+#[test]
+fn node_with_any_fragment_of_two_plus_two_receives_half_of_an_object() {
+    run(ClusterOptions { nodes: 4, code: "2+2".parse().ok(), ..options() }, async |harness| {
+        let stored = objects(harness, 0, 1, 8 * MIB).await.remove(0);
+        for node in 0..4 {
+            let object = stored.on(harness, node).await;
+
+            let cost = cost_of(object.read(harness)).await.total;
+
+            assert!((4 * MIB..4 * MIB + MIB / 4).contains(&cost.bytes_sent), "{node}: {cost:?}");
+            assert_eq!(cost.file_bytes_read / (MIB / 4), 32, "{node}: {cost:?}");
+            // The range begins and ends in the middle of a stripe.
+            let cost = cost_of(object.download(harness, MIB / 4..7 * MIB + 5, 0)).await.total;
+            assert!(cost.bytes_sent < 4 * MIB + MIB / 4, "{node}: {cost:?}");
+        }
     });
 }
 
@@ -214,6 +265,9 @@ fn only_the_slow_one_of_several_disks_is_reported() {
         );
     });
 }
+
+/// The size of the buffers that hold the 80 chunks of a large object, each with its record header.
+const CACHED_OBJECT_BYTES: u64 = 80 * (292 << 10);
 
 /// Runs `test` with an object of 20 MiB on a gateway whose cache has `cache_mib`.
 fn with_large_object(
@@ -282,6 +336,52 @@ fn failed_read_of_a_popular_object_is_not_cached() {
         harness.sleep(10).await;
 
         join_all((0..3).map(|_| object.read(harness))).await;
-        assert_eq!(cached_bytes(harness), 20 * MIB);
+        assert_eq!(cached_bytes(harness), CACHED_OBJECT_BYTES);
+    });
+}
+
+/// Runs `test` with the same object on the gateway and on node 0, which share a cache.
+fn with_shared_cache(test: impl AsyncFnOnce(&TestCluster, &Object, &Object)) {
+    with_large_object(None, 0, async |harness, object| {
+        let cache = SharedReadCache::new(ByteCount::mib(32));
+        for node in [GATEWAY, 0] {
+            harness.node(node).blobs.reader().share_cache(&cache);
+        }
+        let other = object.on(harness, 0).await;
+        Box::pin(test(harness, object, &other)).await;
+    });
+}
+
+#[test]
+fn nodes_that_share_a_cache_read_a_popular_object_once() {
+    with_shared_cache(async |harness, one, other| {
+        let downloads = join_all([one, other, one, other].map(|it| it.read(harness)));
+
+        let read = cost_of(downloads).await.total.file_bytes_read;
+
+        assert!(read < 25 * MIB, "{read}");
+        assert_eq!(cached_bytes(harness), CACHED_OBJECT_BYTES);
+        assert_eq!(harness.node(0).blobs.reader().cached_bytes().0, CACHED_OBJECT_BYTES);
+    });
+}
+
+#[test]
+fn download_does_not_wait_for_the_cached_blocks_of_a_stopped_node() {
+    with_shared_cache(async |harness, surviving, stopping| {
+        harness.cluster.world().pause(harness.cluster.founders()[0]);
+        // The second download is popular, so the paused node begins to read the first blocks.
+        let mut stalled = [(); 2].map(|()| stopping.reader.read(0..20 * MIB));
+        for body in &mut stalled {
+            assert!(futures_util::poll!(body.try_next()).is_pending());
+        }
+        assert!(cached_bytes(harness) > 0);
+        let stop = async {
+            harness.sleep(1).await;
+            harness.crash(0);
+        };
+
+        let (millis, ()) = join(surviving.read(harness), stop).await;
+
+        assert!(millis >= 1_000, "the download did not use the other node's block");
     });
 }

@@ -147,6 +147,13 @@ impl PooledBuffer {
         POOL.take(length)
     }
 
+    /// Returns the memory that a buffer of `length` bytes keeps allocated.
+    #[must_use]
+    pub fn retained_bytes(length: usize) -> usize {
+        let slot = CLASSES.into_iter().map(slot_bytes).find(|slot| length <= *slot);
+        slot.filter(|_| length > HEAP_BYTES_MAX).unwrap_or(length + ALIGNMENT)
+    }
+
     /// Shortens the buffer to at most `length` bytes. It keeps all its memory.
     pub fn truncate(&mut self, length: usize) {
         self.length = self.length.min(length);

@@ -4,9 +4,10 @@
 //!
 //! # Invariants
 //!
-//! 1. The peer sends a chunk only if all data chunks of its stripe match the checksums in the seals.
-//! 2. The receiver verifies each chunk's length and checksum. It also compares the checksum of a
-//!    data chunk with its own extent row.
+//! 1. The peer sends a data chunk only if it matches its checksum in the seals, and a parity chunk
+//!    only if all data chunks of its stripe do.
+//! 2. The receiver verifies each chunk's length and, after a network transfer, its checksum. It also
+//!    compares the checksum of a data chunk with its own extent row.
 //! 3. The peer's reads count toward the peer's fetch rate, and the peer stores nothing.
 //!
 //! # Failure handling
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use crate::context::BlobContext;
 use crate::extent::{ErasureCoding, ExtentRef};
-use crate::replica_stream::receive_chunk;
+use crate::replica_stream::Link;
 use crate::sink::PlacedExtent;
 use crate::wire::{BLOB_SERVICE, BlobRequest, DecodeRequest, PieceHeader, STALL_MAX};
 use quorate_base::codec::encode_message;
@@ -98,6 +99,7 @@ impl FragmentSource {
 pub(super) struct DelegatedFragment<'a> {
     context: &'a BlobContext,
     stream: BulkStream,
+    link: Link,
     fragment: u8,
 }
 
@@ -113,7 +115,8 @@ impl<'a> DelegatedFragment<'a> {
             encode_message(&BlobRequest::Decode(request)).map_err(|error| error.to_string())?;
         let deadline = deadline_in(&*context.clock(), STALL_MAX);
         let opened = transport.open(peer, BLOB_SERVICE, header.into(), deadline).await;
-        Ok(Self { context, stream: opened.map_err(|error| error.to_string())?, fragment })
+        let stream = opened.map_err(|error| error.to_string())?;
+        Ok(Self { context, stream, link: Link::to(context, peer), fragment })
     }
 
     /// Receives and verifies the chunk of the next stripe.
@@ -124,7 +127,7 @@ impl<'a> DelegatedFragment<'a> {
         coded: &ErasureCoding,
     ) -> Result<VerifiedChunk, String> {
         let clock = self.context.clock();
-        let chunk = receive_chunk(&*clock, &mut *self.stream.receiver, stripe).await;
+        let chunk = self.link.receive_chunk(&*clock, &mut *self.stream.receiver, stripe).await;
         let chunk = chunk.map_err(|error| error.to_string())?;
         match matches_row(&chunk, (stripe, self.fragment), stripes, coded) {
             true => Ok(chunk),

@@ -6,6 +6,7 @@
 //! never checks the CPU that it runs on. `.cargo/config.toml` sets that variable, but
 //! `cargo install --git` ignores the file, and the crate then compiles for Haswell (AVX2).
 
+use bytes::Bytes;
 use reed_solomon_erasure::galois_8::Field as Accelerated;
 use reed_solomon_erasure::{Error, Field, ReedSolomon};
 
@@ -94,6 +95,19 @@ impl Kernel {
         }
     }
 
+    /// Overwrites `sum` with a linear combination of `inputs`, none of which may be longer. Short
+    /// inputs are treated as zero-padded.
+    pub(super) fn combine(&self, coefficients: &[u8], inputs: &[Bytes], sum: &mut [u8]) {
+        sum.fill(0);
+        for (&factor, input) in coefficients.iter().zip(inputs).filter(|(_, it)| !it.is_empty()) {
+            let sum = &mut sum[..input.len()];
+            match self {
+                Self::Accelerated(..) => Accelerated::mul_slice_add(factor, input, sum),
+                Self::Portable(_) => Portable::mul_slice_add(factor, input, sum),
+            }
+        }
+    }
+
     /// Fills in the missing chunks of a stripe.
     pub(super) fn reconstruct(&self, chunks: &mut [Option<Vec<u8>>]) -> Result<(), Error> {
         match self {
@@ -126,6 +140,18 @@ mod tests {
 
     use super::Kernel;
     use quorate_base::types::Code;
+
+    #[test]
+    fn combination_pads_short_inputs_and_overwrites_its_output() {
+        let inputs = [&[1, 2, 0x80][..], &[5], &[]].map(super::Bytes::from_static);
+        let selected = Kernel::new(Code::new(3, 1).unwrap()).unwrap();
+
+        for kernel in [selected, Kernel::Portable(ReedSolomon::new(3, 1).unwrap())] {
+            let mut sum = [0xaa; 4];
+            kernel.combine(&[2, 1, 9], &inputs, &mut sum);
+            assert_eq!(sum, [2 ^ 5, 4, 0x1d, 0]);
+        }
+    }
 
     #[test]
     fn the_portable_kernel_computes_the_same_bytes_as_the_selected_one() {

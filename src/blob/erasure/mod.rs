@@ -3,8 +3,8 @@
 //! extent.
 //!
 //! Data chunk j is stored unchanged in fragment 1 + (j mod k). A small range read therefore
-//! contacts one node, and no decoding is needed while the nodes with the data fragments are up. An
-//! extent with fewer than k chunks is replicated instead.
+//! contacts one node, and a server that has all data fragments decodes nothing. An extent with fewer
+//! than k chunks is replicated instead.
 //!
 //! # Invariants
 //! 1. An erasure-coded extent counts as written when all nodes but one have synced their fragments

@@ -7,7 +7,7 @@ use crate::extent::{ErasureCoding, ExtentRecord, ExtentRef};
 use quorate_base::codec::decode_format;
 use quorate_store::FoundChunks;
 
-use super::reed_solomon::reconstruct_stripe;
+use super::reed_solomon::reconstruct_chunks;
 use super::stripes::Stripes;
 
 /// A reader of one extent.
@@ -78,7 +78,8 @@ impl OfflineExtent {
         let stored =
             |it| (self.stored_chunk(stripes, stripe, it), stripes.chunk_length(stripe, it));
         let (chunks, lengths): (Vec<_>, Vec<_>) = stripes.fragments().map(stored).unzip();
-        let decoded = reconstruct_stripe(stripes.code, &chunks, &lengths).ok()?;
+        let data: Vec<usize> = (0..stripes.code.data()).collect();
+        let decoded = reconstruct_chunks(stripes.code, &chunks, &lengths, &data).ok()?;
         let numbers = stripes.fragments().filter_map(|it| stripes.chunk(stripe, it));
         Some(numbers.zip(decoded).filter(|(number, it)| self.is_data_chunk(*number, it)).collect())
     }

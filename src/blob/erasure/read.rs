@@ -4,9 +4,13 @@
 //! Client reads and fragment rebuilds make the same kind of request: some fragments of a few
 //! stripes. The nodes that store those fragments are queried first. As soon as one of them fails or
 //! is slow, further nodes are queried until k fragments are available.
+//!
+//! A read of whole stripes prefers the parity fragments in this process to data fragments on other
+//! machines, because decoding a chunk costs a fraction of transferring it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,26 +23,24 @@ use crate::error::BlobError;
 use crate::extent::ExtentRef;
 use crate::hedging::DELAY_MIN;
 use crate::peer_query::query_fragment;
-use crate::replica_stream::SourceError;
+use crate::read_load::{HEDGE_FACTOR, ReadLoad};
+use crate::replica_stream::{Link, SourceError};
 use crate::sink::{PlacedExtent, ReadProgress, Sink};
 use crate::wire::FragmentClaim;
 use quorate_base::codec::Crc32c;
-use quorate_base::env::{blocking, deadline_in, probe, timeout_at};
+use quorate_base::env::{Monotonic, blocking, deadline_in, probe, timeout_at};
 use quorate_base::types::{
     Code, FailureCause, NodeId, ReplicaFailures, SortedMap, SortedSet, invariant,
 };
 
-use super::reed_solomon::reconstruct_stripe;
+use super::reed_solomon::reconstruct_chunks;
 use super::source::{FragmentSource, VerifiedChunk};
-use super::streams::{FragmentChunks, FragmentStreams};
+use super::streams::{FragmentChunks, FragmentStreams, Need};
 use super::stripes::Stripes;
 use super::windows::WINDOWS_IN_FLIGHT_MAX;
 
 /// How long to wait for a narrow window before further nodes are also queried.
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
-
-/// The wait for the remaining nodes, as a multiple of the time that another peer took to respond.
-const HEDGE_FACTOR: u32 = 3;
 
 /// The hedge delay of a rebuild, for which the load on the disks matters more than latency.
 const REBUILD_HEDGE_DELAY: Duration = Duration::from_secs(1);
@@ -54,6 +56,29 @@ struct Source {
     fragment: Option<u8>,
     /// Whether the node failed or was slow. Such nodes are queried last.
     is_deprioritized: bool,
+    link: Link,
+    /// The round-trip time at the start of the read. It stays fixed, so that all windows choose the
+    /// same nodes. This node has none.
+    round_trip: Option<u64>,
+}
+
+/// The reason for a read.
+enum Purpose {
+    /// A download, whose hedges depend on the load.
+    Download(Arc<ReadLoad>),
+    Rebuild,
+}
+
+/// The unanswered requests of a window.
+struct Race {
+    started: Monotonic,
+    pending: Vec<Source>,
+    /// The requests that were hedged, and the time of the first hedge.
+    late: Vec<Source>,
+    hedged: Option<Monotonic>,
+    /// The wait for the next response, and the range of that wait.
+    delay: Duration,
+    delays: (Duration, Duration),
 }
 
 /// The fragments received so far for a range of stripes.
@@ -73,20 +98,21 @@ pub(super) struct ErasureReader {
     extent: ExtentRef,
     pub(super) stripes: Stripes,
     sources: Mutex<Vec<Source>>,
-    /// The shortest and the longest hedge delay.
-    hedge_delays: (Duration, Duration),
+    purpose: Purpose,
 }
 
 /// Sends a range of an erasure-coded extent to `sink`. Returns false if the sink stops accepting
 /// chunks.
 pub(crate) async fn deliver_erasure_coded(
     fragments: FragmentSource,
+    load: &Arc<ReadLoad>,
     placed: &PlacedExtent,
     code: Code,
     range: Range<u64>,
     sink: &mut Sink<'_>,
 ) -> Result<bool, BlobError> {
-    let mut reader = ErasureReader::begin(fragments, placed, code)?;
+    let purpose = Purpose::Download(Arc::clone(load));
+    let mut reader = ErasureReader::begin(fragments, placed, code, purpose)?;
     let mut progress = ReadProgress::new(placed.extent, range);
     let (geometry, mut unrequested) = (reader.stripes, progress.chunks());
     if unrequested.len() > code.data() {
@@ -124,6 +150,7 @@ impl ErasureReader {
         fragments: FragmentSource,
         placed: &PlacedExtent,
         code: Code,
+        purpose: Purpose,
     ) -> Result<Self, BlobError> {
         let context = &fragments.context;
         let plan = context.plan(&placed.routing, code.fragments())?;
@@ -133,11 +160,13 @@ impl ErasureReader {
         let replicas = (1..).zip(&plan.owners).map(|(position, node)| (*node, Some(position)));
         let others =
             context.secondary_sources(&plan, code.fragments()).into_iter().map(|node| (node, None));
-        let sources = replicas.chain(others);
+        let (sources, peers) = (replicas.chain(others), context.coordinator.peers());
         let sources = sources.map(|(node, fragment)| Source {
             node,
             fragment,
             is_deprioritized: is_deprioritized(node),
+            link: Link::to(context, node),
+            round_trip: (node != context.local_node()).then(|| peers.round_trip_micros(node)),
         });
         let sources = Mutex::new(sources.collect());
         let stripes = Stripes::new(code, placed.extent.length);
@@ -148,7 +177,7 @@ impl ErasureReader {
             extent: placed.extent,
             stripes,
             sources,
-            hedge_delays: (DELAY_MIN, HEDGE_DELAY),
+            purpose,
         })
     }
 
@@ -158,8 +187,7 @@ impl ErasureReader {
         placed: &PlacedExtent,
         code: Code,
     ) -> Result<Self, BlobError> {
-        let hedge_delays = (REBUILD_HEDGE_DELAY, REBUILD_HEDGE_DELAY);
-        Ok(Self { hedge_delays, ..Self::begin(fragments, placed, code)? })
+        Self::begin(fragments, placed, code, Purpose::Rebuild)
     }
 
     /// Makes the reader query `holders` before all other nodes.
@@ -214,20 +242,15 @@ impl ErasureReader {
     ) -> Result<SortedMap<u8, Vec<VerifiedChunk>>, BlobError> {
         let mut window = Window::new(self.stripes, stripes);
         let mut remaining = self.ordered_sources(wanted);
-        let mut pending: Vec<Source> = Vec::new();
         let (mut requests, mut responses) = (FuturesUnordered::new(), Responses::default());
-        let (clock, (shortest, longest)) = (self.fragments.context.clock(), self.hedge_delays);
-        // A wide window takes longer even if no node is slow.
-        let chunks = u32::try_from(wanted.len() * window.stripes.len()).unwrap_or(0);
-        let longest = longest.max(HEDGE_DELAY * chunks / self.stripes.narrow_window());
-        let (mut rounds, mut delay, started) = (1, longest, clock.monotonic());
-        let mut late: Vec<Source> = Vec::new();
+        let (clock, mut rounds) = (self.fragments.context.clock(), 1);
+        let mut race = self.begin_race(wanted.len() * window.stripes.len(), clock.monotonic());
         loop {
             if wanted.iter().all(|it| window.fragments.contains_key(it)) {
                 return Ok(window.fragments);
             }
             if window.fragments.len() >= self.stripes.code.data() {
-                self.avoid(&late);
+                self.avoid_overtaken(&race, clock.monotonic());
                 let decoded = self.decode(window.clone(), wanted).await;
                 // All data chunks were checked against the checksums in the seals, so a decoding
                 // mismatch must come from a bad parity fragment.
@@ -237,13 +260,14 @@ impl ErasureReader {
                 let cause = FailureCause::Corrupt("checksum mismatch in decoded data".to_owned());
                 responses.reasons.push(self.fragments.context.local_node(), cause);
             }
-            while !self.is_enough(&window, &pending, wanted)
+            while !self.is_enough(&window, &race.pending, wanted)
                 && let Some(source) = remaining.pop_front()
             {
-                pending.push(source);
-                let request =
-                    self.streams.read(source.node, source.fragment, window.stripes.clone());
-                requests.push(request.map(move |response| (source.node, response)));
+                race.pending.push(source);
+                let (stripes, need) = (window.stripes.clone(), self.need_for(source, wanted));
+                let request = self.streams.read(source.node, source.fragment, stripes, need);
+                let asked = clock.monotonic();
+                requests.push(request.map(move |response| (source, asked, response)));
             }
             if requests.is_empty() {
                 if rounds == READ_ROUNDS {
@@ -253,52 +277,119 @@ impl ErasureReader {
                 remaining = self.ordered_sources(wanted);
                 continue;
             }
-            match timeout_at(&*clock, deadline_in(&*clock, delay), requests.next()).await {
-                Some(Some((node, response))) => {
-                    pending.retain(|source| source.node != node);
-                    late.retain(|source| source.node != node);
-                    if response.is_ok() && node != self.fragments.context.local_node() {
-                        delay = (clock.monotonic().since(started) * HEDGE_FACTOR)
-                            .clamp(shortest, longest);
-                    }
-                    self.record_response(node, &response);
-                    responses.record_response(node, &response);
+            match self.await_response(requests.next(), &race).await {
+                Some(Some((source, asked, response))) => {
+                    race.remove(source.node);
+                    self.record_response(source.node, &response);
+                    responses.record_response(source.node, &response);
                     if let Ok(response) = response {
+                        self.record_delivery(&mut race, source, asked..clock.monotonic());
                         window.add(self.stripes, response);
                     }
                 }
                 Some(None) => {}
                 // Query further nodes as if the pending requests had failed, and use whichever
                 // responses arrive first.
-                None => late.append(&mut pending),
+                None => {
+                    race.hedged.get_or_insert(clock.monotonic());
+                    race.late.append(&mut race.pending);
+                }
             }
         }
     }
 
-    /// Makes this read and the following ones query the `overtaken` nodes last.
-    fn avoid(&self, overtaken: &[Source]) {
-        let context = &self.fragments.context;
+    fn begin_race(&self, chunks: usize, started: Monotonic) -> Race {
+        let (shortest, longest) = match self.purpose {
+            Purpose::Download(_) => (DELAY_MIN, HEDGE_DELAY),
+            Purpose::Rebuild => (REBUILD_HEDGE_DELAY, REBUILD_HEDGE_DELAY),
+        };
+        // A wide window takes longer even if no node is slow.
+        let chunks = u32::try_from(chunks).unwrap_or(0);
+        let delay = longest.max(HEDGE_DELAY * chunks / self.stripes.narrow_window());
+        let (pending, late) = (Vec::new(), Vec::new());
+        Race { started, pending, late, hedged: None, delay, delays: (shortest, delay) }
+    }
+
+    /// Awaits `response`. Returns `None` if further nodes should be queried.
+    async fn await_response<F: Future + Unpin>(
+        &self,
+        response: F,
+        race: &Race,
+    ) -> Option<F::Output> {
+        let Purpose::Download(load) = &self.purpose else {
+            let clock = self.fragments.context.clock();
+            return timeout_at(&*clock, deadline_in(&*clock, race.delay), response).await;
+        };
+        // If k nodes are awaited, none of them stands out, so they also set the standard.
+        let are_few = race.pending.len() < self.stripes.code.data();
+        let is_awaited = |node| are_few && race.pending.iter().any(|it| it.node == node);
+        load.await_response(response, race.delay, || load.tolerated_wait(is_awaited)).await
+    }
+
+    /// Adapts the hedge delay to a node that delivered its chunks within `wait`.
+    fn record_delivery(&self, race: &mut Race, source: Source, wait: Range<Monotonic>) {
+        if let Purpose::Download(load) = &self.purpose {
+            load.record_response(source.node, wait.end.since(wait.start));
+        }
+        // A node in this process says nothing about the time that the network needs.
+        if race.pending.iter().chain(&race.late).all(|other| other.link <= source.link) {
+            let (shortest, longest) = race.delays;
+            race.delay = (wait.end.since(race.started) * HEDGE_FACTOR).clamp(shortest, longest);
+        }
+    }
+
+    /// Makes this read query the overtaken nodes last. The following reads do so too if the hedge took
+    /// less time than the wait before it, which shows that not all nodes are equally busy.
+    fn avoid_overtaken(&self, race: &Race, now: Monotonic) {
+        let is_clear = race.hedged.is_some_and(|at| now.since(at) < at.since(race.started));
         for source in self.sources.lock().iter_mut() {
-            if overtaken.iter().any(|it| it.node == source.node) {
+            if race.late.iter().any(|it| it.node == source.node) {
                 source.is_deprioritized = true;
-                context.stragglers.avoid(source.node, context.clock().monotonic());
+                if is_clear {
+                    self.fragments.context.stragglers.avoid(source.node, now);
+                }
             }
         }
     }
 
-    /// Returns the sources in query order: first those that should have a wanted fragment, then the
-    /// others (nearest first), and finally those that failed or were slow.
+    /// Returns whether `wanted` has as many fragments as decoding needs, so that any other fragment
+    /// can replace one of them without a further read.
+    fn has_whole_stripes(&self, wanted: &SortedSet<u8>) -> bool {
+        wanted.len() >= self.stripes.code.data()
+    }
+
+    /// Returns the sources in query order. For whole stripes, the fragments in this process come
+    /// first. Then follow the nodes that should have a wanted fragment, then the others (nearest
+    /// first), and finally those that failed or were slow.
     fn ordered_sources(&self, wanted: &SortedSet<u8>) -> VecDeque<Source> {
         let mut sources = self.sources.lock().clone();
-        let (peers, me) =
-            (self.fragments.context.coordinator.peers(), self.fragments.context.local_node());
         sources.sort_by_key(|source| {
-            let has_it = source.fragment.is_some_and(|fragment| wanted.contains(&fragment));
-            let far = source.node != me;
-            let micros = if far { peers.round_trip_micros(source.node) } else { 0 };
-            (source.is_deprioritized, !has_it, source.fragment.is_none(), far, micros)
+            let Source { fragment, link, round_trip, .. } = *source;
+            let has_it = fragment.is_some_and(|fragment| wanted.contains(&fragment));
+            let saves_transfer =
+                self.has_whole_stripes(wanted) && link == Link::Memory && fragment.is_some();
+            (
+                source.is_deprioritized,
+                !saves_transfer,
+                !has_it,
+                fragment.is_none(),
+                link,
+                round_trip,
+            )
         });
         sources.into()
+    }
+
+    /// Returns whether local parity may replace `source` once the windows have whole stripes.
+    fn need_for(&self, source: Source, wanted: &SortedSet<u8>) -> Need {
+        let is_local_parity = |other: &Source| {
+            let is_parity = other.fragment.is_some_and(|it| self.stripes.chunk(0, it).is_none());
+            is_parity && other.link == Link::Memory && !other.is_deprioritized
+        };
+        let is_replaceable = source.link == Link::Network
+            && !self.has_whole_stripes(wanted)
+            && self.sources.lock().iter().any(is_local_parity);
+        if is_replaceable { Need::Once } else { Need::Lasting }
     }
 
     /// Returns whether the received and pending fragments suffice to produce the `wanted`
@@ -335,7 +426,11 @@ impl ErasureReader {
         let (stripes, wanted) = (self.stripes, wanted.clone());
         let decode = move || window.decoded(stripes, &wanted);
         let tasks = &self.fragments.context.coordinator.context().tasks;
-        let decoded = blocking(tasks, decode).await;
+        let decoded = match self.purpose {
+            // A large download already runs on a bulk thread, and a small one decodes few chunks.
+            Purpose::Download(_) => Some(decode()),
+            Purpose::Rebuild => blocking(tasks, decode).await,
+        };
         let decoded = decoded.unwrap_or_else(|| Err("the node is shutting down".to_owned()));
         decoded.map_err(|reason| self.unreadable(reason))
     }
@@ -371,6 +466,13 @@ impl ErasureReader {
 
     pub(super) fn unreadable(&self, reason: String) -> BlobError {
         BlobError::Unreadable { extent: self.extent.id, reason }
+    }
+}
+
+impl Race {
+    fn remove(&mut self, node: NodeId) {
+        self.pending.retain(|source| source.node != node);
+        self.late.retain(|source| source.node != node);
     }
 }
 
@@ -434,34 +536,38 @@ impl Window {
         parity.is_some_and(|parity| self.fragments.remove(&parity).is_some())
     }
 
+    /// Returns the fragments of the window together with the `wanted` ones that it lacks.
     fn decoded(
-        self,
+        mut self,
         geometry: Stripes,
         wanted: &SortedSet<u8>,
     ) -> Result<SortedMap<u8, Vec<VerifiedChunk>>, String> {
+        // The seals have no checksums of parity chunks. A parity chunk is correct if all data chunks
+        // of its stripe are.
+        let is_data = |fragment: &u8| geometry.chunk(0, *fragment).is_some();
+        let wants_parity = !wanted.iter().all(is_data);
+        let is_needed = |it: &u8| wanted.contains(it) || (wants_parity && is_data(it));
+        let missing = geometry.fragments().filter(|it| !self.fragments.contains_key(it));
+        let missing: Vec<u8> = missing.filter(is_needed).collect();
         let mut decoded: SortedMap<u8, Vec<VerifiedChunk>> = SortedMap::new();
         for (index, stripe) in self.stripes.clone().enumerate() {
             let chunk = |fragment: u8| Some(self.fragments.get(&fragment)?.get(index)?.1.clone());
-            let chunks: Vec<Option<Bytes>> = geometry.fragments().map(chunk).collect();
-            let lengths =
-                geometry.fragments().map(|fragment| geometry.chunk_length(stripe, fragment));
-            let stripe_chunks =
-                reconstruct_stripe(geometry.code, &chunks, &lengths.collect::<Vec<_>>());
-            let stripe_chunks = stripe_chunks.map_err(|error| error.to_string())?;
-            let first = index * geometry.code.data();
-            for (fragment, chunk) in geometry.fragments().zip(stripe_chunks) {
-                let crc = Crc32c::of(&chunk);
+            let stored = |it| (chunk(it), geometry.chunk_length(stripe, it));
+            let (chunks, lengths): (Vec<Option<Bytes>>, Vec<usize>) =
+                geometry.fragments().map(stored).unzip();
+            let positions: Vec<usize> = missing.iter().map(|it| usize::from(*it) - 1).collect();
+            let found = reconstruct_chunks(geometry.code, &chunks, &lengths, &positions);
+            let found = missing.iter().zip(found.map_err(|error| error.to_string())?);
+            for (&fragment, chunk) in found.filter(|(_, chunk)| !chunk.is_empty()) {
+                let (crc, first) = (Crc32c::of(&chunk), index * geometry.code.data());
                 let at = geometry.chunk(0, fragment).map(|at| first + at as usize);
-                // The parity is correct if all data chunks are correct.
-                let is_valid = at.is_none_or(|at| self.checksums.get(at) == Some(&crc));
-                if !is_valid && !chunk.is_empty() {
+                if at.is_some_and(|at| self.checksums.get(at) != Some(&crc)) {
                     return Err(format!("checksum mismatch in decoded stripe {stripe}"));
                 }
-                if wanted.contains(&fragment) && !chunk.is_empty() {
-                    decoded.entry(fragment).or_default().push((crc, chunk));
-                }
+                decoded.entry(fragment).or_default().push((crc, chunk));
             }
         }
-        Ok(decoded)
+        self.fragments.extend(decoded);
+        Ok(self.fragments)
     }
 }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use quorate_base::types::{Code, PooledBuffer, SortedMap};
 
 use super::kernel::Kernel;
+use super::parity::ParityMatrix;
 
 /// The cached coder for each code. Computing a coder's matrices takes longer than coding a stripe.
 static CODERS: LazyLock<Mutex<SortedMap<Code, Arc<Kernel>>>> = LazyLock::new(Mutex::default);
@@ -78,13 +79,14 @@ pub(super) fn encode_parity(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Co
     Ok(parity.into_iter().map(PooledBuffer::freeze).collect())
 }
 
-/// Reconstructs all chunks of a stripe, with the data chunks first. `lengths` gives the length of
-/// each chunk. `chunks` must contain at least [`Code::data`] chunks. Zero-length chunks count as
-/// present.
-pub(super) fn reconstruct_stripe(
+/// Returns the chunks of a stripe that have the `wanted` positions, and computes only those of them
+/// that are missing. The data chunks come first in `chunks`, and `lengths` gives the length of each
+/// chunk. At least [`Code::data`] chunks must be present, which includes those of length zero.
+pub(super) fn reconstruct_chunks(
     code: Code,
     chunks: &[Option<Bytes>],
     lengths: &[usize],
+    wanted: &[usize],
 ) -> Result<Vec<Bytes>, CodingError> {
     let length = lengths.iter().copied().max().unwrap_or_default();
     if chunks.len() != code.fragments() || lengths.len() != chunks.len() || length == 0 {
@@ -93,19 +95,51 @@ pub(super) fn reconstruct_stripe(
             &format!("invalid stripe (chunks: {}, chunk length: {length})", chunks.len()),
         ));
     }
-    let known = |(chunk, chunk_length): (&Option<Bytes>, &usize)| match chunk {
-        Some(chunk) => Some(padded(chunk, length)),
-        None if *chunk_length == 0 => Some(padded(&[], length)),
-        None => None,
+    let known = |(chunk, length): (&Option<Bytes>, &usize)| match chunk {
+        Some(chunk) => Some(chunk.slice(..chunk.len().min(*length))),
+        None => (*length == 0).then(Bytes::new),
     };
-    let mut complete: Vec<Option<Vec<u8>>> = chunks.iter().zip(lengths).map(known).collect();
-    coder(code)?.reconstruct(&mut complete).map_err(|error| coding_error(code, &error))?;
-    let truncate = |(chunk, chunk_length): (Option<Vec<u8>>, &usize)| {
-        let mut chunk = chunk.unwrap_or_default();
-        chunk.truncate(*chunk_length);
-        Bytes::from(chunk)
-    };
-    Ok(complete.into_iter().zip(lengths).map(truncate).collect())
+    let mut stripe: Vec<Option<Bytes>> = chunks.iter().zip(lengths).map(known).collect();
+    let missing = (0..stripe.len()).filter(|at| stripe[*at].is_none() && wanted.contains(at));
+    let missing: Vec<usize> = missing.collect();
+    for (&at, mut chunk) in missing.iter().zip(compute_missing(code, &stripe, &missing, length)?) {
+        chunk.truncate(lengths[at]);
+        stripe[at] = Some(chunk.freeze());
+    }
+    let found: Option<Vec<Bytes>> = wanted.iter().map(|at| stripe.get(*at)?.clone()).collect();
+    found.ok_or_else(|| coding_error(code, &"the stripe has no such chunk"))
+}
+
+/// Computes the `missing` chunks, padded to `length` bytes, from the first k chunks of `stripe`.
+fn compute_missing(
+    code: Code,
+    stripe: &[Option<Bytes>],
+    missing: &[usize],
+    length: usize,
+) -> Result<Vec<PooledBuffer>, CodingError> {
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Each chunk is a linear combination of the inputs. Decoding a stripe whose inputs are the unit
+    // vectors therefore yields the coefficients of every chunk.
+    let (coder, mut inputs, mut rows) = (coder(code)?, Vec::new(), vec![None; stripe.len()]);
+    let present =
+        stripe.iter().zip(&mut rows).filter_map(|(chunk, row)| Some((chunk.clone()?, row)));
+    for (chunk, row) in present.take(code.data()) {
+        *row = Some((0..code.data()).map(|column| u8::from(column == inputs.len())).collect());
+        inputs.push(chunk);
+    }
+    coder.reconstruct(&mut rows).map_err(|error| coding_error(code, &error))?;
+    let rows: Vec<Vec<u8>> = missing.iter().filter_map(|at| rows[*at].take()).collect();
+    // Both ways of multiplying overwrite every byte of these buffers.
+    let mut outputs: Vec<_> = rows.iter().map(|_| PooledBuffer::take(length)).collect();
+    match ParityMatrix::from_rows(&rows) {
+        Some(matrix) => matrix.encode(&inputs, &mut outputs),
+        None => {
+            rows.iter().zip(&mut outputs).for_each(|(row, sum)| coder.combine(row, &inputs, sum))
+        }
+    }
+    Ok(outputs)
 }
 
 #[cfg(test)]
@@ -113,7 +147,7 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    use super::{encode_parity, reconstruct_stripe};
+    use super::{encode_parity, reconstruct_chunks};
     use quorate_base::types::Code;
 
     fn code(data: u8, parity: u8) -> Code {
@@ -209,8 +243,24 @@ mod tests {
                 known[index.index(code.fragments())] = None;
             }
 
-            prop_assert_eq!(reconstruct_stripe(code, &known, &lengths).unwrap(), complete);
+            let all: Vec<usize> = (0..code.fragments()).collect();
+            let one = lost[0].index(code.fragments());
+            let alone = reconstruct_chunks(code, &known, &lengths, &[one]).unwrap();
+            prop_assert_eq!(&alone[..], &complete[one..=one]);
+            prop_assert_eq!(reconstruct_chunks(code, &known, &lengths, &all).unwrap(), complete);
         }
+    }
+
+    #[test]
+    fn present_chunks_are_not_copied() {
+        let (code, data) = (code(2, 2), [chunk(0, 300), chunk(1, 299)]);
+        let parity = encode_parity(code, &data).unwrap();
+        let known = [Some(data[0].clone()), None, None, Some(parity[1].clone())];
+
+        let found = reconstruct_chunks(code, &known, &[300, 299, 300, 300], &[0, 1]).unwrap();
+
+        assert_eq!(found, data);
+        assert_eq!(found[0].as_ptr(), data[0].as_ptr());
     }
 
     #[test]
@@ -218,8 +268,8 @@ mod tests {
         let code = code(4, 2);
         let known = [Some(chunk(0, 8)), None, None, None, Some(chunk(4, 8)), Some(chunk(5, 8))];
 
-        assert!(reconstruct_stripe(code, &known, &[8; 6]).is_err());
-        assert!(reconstruct_stripe(code, &known[..5], &[8; 5]).is_err());
+        assert!(reconstruct_chunks(code, &known, &[8; 6], &[1]).is_err());
+        assert!(reconstruct_chunks(code, &known[..5], &[8; 5], &[1]).is_err());
         assert!(encode_parity(code, &[]).is_err());
         assert!(
             encode_parity(code, &[chunk(0, 8), chunk(1, 8), chunk(2, 8), chunk(3, 8), chunk(4, 8)])

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 
 use crate::flow_control::CreditSender;
-use crate::replica_stream::{SourceError, failed, receive_chunk, receive_piece};
+use crate::replica_stream::{Link, SourceError, failed};
 use crate::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_MAX};
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
 use quorate_base::env::{Clock, TaskHandle, deadline_in, timeout_at};
@@ -44,6 +44,14 @@ pub(super) struct FragmentChunks {
     /// The checksums of all data chunks in these stripes.
     pub(super) checksums: Vec<Crc32c>,
     pub(super) chunks: Vec<VerifiedChunk>,
+}
+
+/// Whether the following windows are expected to need the same node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    Lasting,
+    /// The window opens no stream, because the node would read ahead in vain.
+    Once,
 }
 
 type Response = Result<FragmentChunks, SourceError>;
@@ -90,7 +98,7 @@ struct Transfer {
 
 enum Input {
     Local(LocalFragment),
-    Remote(Box<dyn BulkReceiver>),
+    Remote(Link, Box<dyn BulkReceiver>),
 }
 
 impl FragmentStreams {
@@ -114,8 +122,9 @@ impl FragmentStreams {
         node: NodeId,
         fragment: Option<u8>,
         stripes: Range<u32>,
+        need: Need,
     ) -> Response {
-        if let Some(reply) = self.request(node, fragment, stripes.clone())
+        if let Some(reply) = self.request(node, fragment, stripes.clone(), need)
             && let Ok(response) = reply.await
         {
             return response;
@@ -130,12 +139,13 @@ impl FragmentStreams {
         node: NodeId,
         fragment: Option<u8>,
         stripes: Range<u32>,
+        need: Need,
     ) -> Option<oneshot::Receiver<Response>> {
         let download = self.download.as_ref()?;
         let mut streams = download.streams.lock();
         let end = self.extent.geometry.stripes_before(download.end, fragment);
         let is_ahead = streams.get(&node).is_none_or(|it| it.unrequested.start < stripes.start);
-        if is_ahead && stripes.end < end {
+        if is_ahead && stripes.end < end && need == Need::Lasting {
             streams.insert(node, self.extent.spawn_stream(node, stripes.start..end, stripes.end));
         }
         let stream = streams.get_mut(&node)?;
@@ -242,15 +252,16 @@ impl CodedExtent {
         let opened = transport.open(node, BLOB_SERVICE, request.into(), deadline).await;
         let BulkStream { sender, receiver } = opened.map_err(failed)?;
         let credits = CreditSender::new(sender, credit..stripes.end).await;
-        Ok((Transfer { header: None, input: Input::Remote(receiver) }, Some(credits)))
+        let input = Input::Remote(Link::to(context, node), receiver);
+        Ok((Transfer { header: None, input }, Some(credits)))
     }
 }
 
 impl Transfer {
     /// Returns `stripes`, which must be the next stripes of the transfer.
     async fn receive(&mut self, extent: &CodedExtent, stripes: Range<u32>) -> Response {
-        if let (None, Input::Remote(receiver)) = (&self.header, &mut self.input) {
-            let piece = receive_piece(extent.clock(), &mut **receiver).await?;
+        if let (None, Input::Remote(link, receiver)) = (&self.header, &mut self.input) {
+            let piece = link.receive_piece(extent.clock(), &mut **receiver).await?;
             if PieceHeader::decode(&piece) == Some(PieceHeader::Damaged) {
                 return Err(SourceError::Damaged("corrupt chunk".to_owned()));
             }
@@ -262,7 +273,9 @@ impl Transfer {
         for number in stripes.start..stripes.end.min(extent.geometry.chunks(header.fragment)) {
             chunks.push(match &mut self.input {
                 Input::Local(local) => local.next(stripes.end).await?,
-                Input::Remote(peer) => receive_chunk(extent.clock(), &mut **peer, number).await?,
+                Input::Remote(link, peer) => {
+                    link.receive_chunk(extent.clock(), &mut **peer, number).await?
+                }
             });
         }
         let count = header.checksums.len().min(stripes.len() * extent.geometry.code.data());

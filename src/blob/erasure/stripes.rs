@@ -44,7 +44,7 @@ impl Stripes {
     }
 
     /// Returns the stripe and fragment number of a data chunk.
-    pub(super) fn locate(self, chunk: u32) -> (u32, u8) {
+    pub(crate) fn locate(self, chunk: u32) -> (u32, u8) {
         let fragment = u8::try_from(chunk % self.data()).unwrap_or(u8::MAX).saturating_add(1);
         (chunk / self.data(), fragment)
     }

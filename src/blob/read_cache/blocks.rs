@@ -24,13 +24,37 @@ static CACHED_BYTES: PerNode<prometheus::IntGauge> = PerNode::new(|| {
 /// The extent and the first chunk of a block.
 pub(super) type BlockKey = (ExtentId, u32);
 
-/// The result of a block's read, which any number of downloads can await.
-pub(super) type BlockChunks = Shared<oneshot::Receiver<Result<Arc<[Bytes]>, BlobError>>>;
+/// The result of a block's read. An error comes with the member that has failed to read the block.
+pub(super) type BlockResult = Result<Arc<[Bytes]>, (u32, BlobError)>;
+
+/// The future result of a block's read, which any number of downloads can await.
+pub(super) type BlockChunks = Shared<oneshot::Receiver<BlockResult>>;
+
+/// The memory of a block, which counts in the gauge of the node that has read the block.
+pub(super) struct Charge {
+    bytes: u64,
+    gauge: prometheus::IntGauge,
+}
+
+impl Charge {
+    pub(super) fn new(bytes: u64) -> Self {
+        CACHED_BYTES.add(bytes.cast_signed());
+        Self { bytes, gauge: CACHED_BYTES.clone() }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.gauge.sub(self.bytes.cast_signed());
+    }
+}
 
 pub(super) struct Block {
     /// The first chunk after the block.
     pub(super) end: u32,
-    pub(super) bytes: u64,
+    pub(super) charge: Charge,
+    /// The member of the read group that runs the block's task.
+    pub(super) member: u32,
     pub(super) chunks: BlockChunks,
     /// The position in the eviction order and the time of the last use. A block has none while it
     /// is being read, and is then not evicted.
@@ -79,7 +103,7 @@ impl Blocks {
     }
 
     pub(super) fn insert(&mut self, key: BlockKey, block: Block) {
-        self.set_bytes(self.bytes + block.bytes);
+        self.bytes += block.charge.bytes;
         self.blocks.insert(key, block);
     }
 
@@ -108,12 +132,14 @@ impl Blocks {
         if let Some((position, _)) = block.used {
             self.least_recent_first.remove(&position);
         }
-        invariant!(self.bytes >= block.bytes, "a cached block was not counted");
-        self.set_bytes(self.bytes - block.bytes);
+        invariant!(self.bytes >= block.charge.bytes, "a cached block was not counted");
+        self.bytes -= block.charge.bytes;
     }
 
-    fn set_bytes(&mut self, bytes: u64) {
-        self.bytes = bytes;
-        CACHED_BYTES.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+    /// Removes the blocks whose tasks run on `member`.
+    pub(super) fn remove_all_of(&mut self, member: u32) {
+        let blocks = self.blocks.iter().filter(|(_, block)| block.member == member);
+        let keys: Vec<BlockKey> = blocks.map(|(key, _)| *key).collect();
+        keys.into_iter().for_each(|key| self.remove(key));
     }
 }

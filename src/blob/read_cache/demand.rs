@@ -21,7 +21,7 @@ const SMALL_REPEATS: (usize, Duration) = (7, Duration::from_secs(1));
 const BODIES_MAX: usize = 4_096;
 const REQUESTS_MAX: usize = 32;
 
-/// The recent requests for the bodies that this node serves.
+/// The recent requests for the bodies that this node or server serves.
 #[derive(Default)]
 pub(super) struct Demand {
     /// The bodies, by their first extent.

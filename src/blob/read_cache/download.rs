@@ -99,7 +99,7 @@ impl Download {
         }
         let rest = self.range.start - self.start..self.range.end - self.start;
         let direct =
-            self.direct.get_or_insert_with(|| (self.read)(self.extents.clone().into(), rest));
+            self.direct.get_or_insert_with(|| (self.read.open)(self.extents.clone().into(), rest));
         let bytes = direct.try_next().await?;
         self.range.start += bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
         Ok(bytes)
@@ -123,7 +123,7 @@ impl Download {
         {}
         let chunks = match block.await.ok()? {
             Ok(chunks) => chunks,
-            Err(error) => return Some(Err(error)),
+            Err((member, error)) => return (member == self.read.member).then_some(Err(error)),
         };
         let chunk = chunks.get((number - numbers.start) as usize)?;
         Some(Ok(chunk.slice(ReadProgress::new(extent, rest).advance(chunk).ok()?)))

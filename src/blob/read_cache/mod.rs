@@ -11,7 +11,10 @@
 //! - *A block is evicted before a slow client has received it, or the cache is full of blocks that
 //!   are being read.* The download bypasses the cache for a while. Reading the block again could
 //!   repeat for each of its chunks.
-//! - *A read fails.* The downloads that wait for the block fail, and the block is not cached.
+//! - *A read fails.* The block is not cached. The downloads of the node that has read it fail, and
+//!   those of a server's other nodes bypass the cache.
+//! - *A node of a server stops.* Its tasks are cancelled, so the downloads that wait for its blocks
+//!   bypass the cache. Its blocks are removed when it leaves the read group.
 
 mod blocks;
 mod demand;
@@ -31,9 +34,9 @@ use crate::error::BlobError;
 use crate::extent::{CHUNK_BYTES, ExtentRef, chunk_at};
 use crate::sink::PlacedExtent;
 use quorate_base::env::{Clock, Tasks, is_bulk};
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, PooledBuffer};
 
-use blocks::{Block, BlockChunks, BlockKey, Blocks};
+use blocks::{Block, BlockChunks, BlockKey, BlockResult, Blocks, Charge};
 use demand::Demand;
 
 /// The usual number of chunks in a block.
@@ -44,14 +47,25 @@ const BLOCK_BYTES_MIN: u64 = 16 << 10;
 
 type Chunks = BoxStream<'static, Result<Bytes, BlobError>>;
 
+/// The bytes in the buffer of a chunk beyond the chunk itself: its record header, and the alignment
+/// of a direct read.
+const CHUNK_MARGIN_BYTES: usize = 9 << 10;
+
 /// A function that streams a range of a sequence of extents without the cache. The stream must do
 /// nothing before it is polled, and must yield one item for each chunk.
-pub(crate) type DirectRead = Box<dyn Fn(Vec<PlacedExtent>, Range<u64>) -> Chunks + Send + Sync>;
+type OpenDirect = Box<dyn Fn(Vec<PlacedExtent>, Range<u64>) -> Chunks + Send + Sync>;
 
-/// The cache of this node's popular bodies.
+/// The means by which one node reads what the cache lacks.
+pub(crate) struct DirectRead {
+    pub(crate) open: OpenDirect,
+    pub(crate) tasks: Arc<dyn Tasks>,
+    /// The number of the node's membership in the read group.
+    pub(crate) member: u32,
+}
+
+/// The cache of the popular bodies of a node or server.
 pub(crate) struct ReadCache {
     clock: Arc<dyn Clock>,
-    tasks: Arc<dyn Tasks>,
     /// The memory limit in bytes.
     capacity: AtomicU64,
     demand: Mutex<Demand>,
@@ -59,10 +73,9 @@ pub(crate) struct ReadCache {
 }
 
 impl ReadCache {
-    pub(crate) fn new(clock: Arc<dyn Clock>, tasks: Arc<dyn Tasks>, capacity: ByteCount) -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>, capacity: ByteCount) -> Self {
         Self {
             clock,
-            tasks,
             capacity: capacity.0.into(),
             demand: Mutex::default(),
             blocks: Mutex::default(),
@@ -79,6 +92,11 @@ impl ReadCache {
 
     pub(crate) fn used(&self) -> ByteCount {
         ByteCount(self.blocks.lock().bytes)
+    }
+
+    /// Drops the blocks that `member` has read, because no task would expire them.
+    pub(crate) fn remove_blocks_of(&self, member: u32) {
+        self.blocks.lock().remove_all_of(member);
     }
 
     /// Counts a request for `range` of `body`. Returns a flag that is set once the body is popular.
@@ -105,16 +123,19 @@ impl ReadCache {
         let size = self.block_chunks(extent);
         let end = (first / size + 1).saturating_mul(size).min(blocks.gap_end(extent.id, chunks));
         let range = chunk_offset(extent, first)..chunk_offset(extent, end);
-        let bytes = BLOCK_BYTES_MIN.max(range.end - range.start);
+        let bytes = BLOCK_BYTES_MIN.max(retained_bytes(extent, first..end));
         blocks.shrink_to(self.capacity().checked_sub(bytes)?)?;
         let ((sender, receiver), key) = (oneshot::channel(), (extent.id, first));
-        let task = Arc::clone(self).fill(key, read(vec![placed.clone()], range), sender).boxed();
-        let task = match is_bulk(Some(bytes)) {
-            true => self.tasks.spawn_bulk("cached block", task),
-            false => self.tasks.spawn("cached block", task),
+        let (member, length) = (read.member, range.end - range.start);
+        let chunks = (read.open)(vec![placed.clone()], range);
+        let task = Arc::clone(self).fill((key, member), chunks, sender).boxed();
+        let task = match is_bulk(Some(length)) {
+            true => read.tasks.spawn_bulk("cached block", task),
+            false => read.tasks.spawn("cached block", task),
         };
-        let chunks = receiver.shared();
-        blocks.insert(key, Block { end, bytes, chunks: chunks.clone(), used: None, _task: task });
+        let (chunks, charge) = (receiver.shared(), Charge::new(bytes));
+        let block = Block { end, charge, member, chunks: chunks.clone(), used: None, _task: task };
+        blocks.insert(key, block);
         Some((first..end, chunks))
     }
 
@@ -128,9 +149,9 @@ impl ReadCache {
     /// Reads a block, passes it to the waiting downloads, and drops it once it is no longer used.
     async fn fill(
         self: Arc<Self>,
-        key: BlockKey,
+        (key, member): (BlockKey, u32),
         chunks: Chunks,
-        sender: oneshot::Sender<Result<Arc<[Bytes]>, BlobError>>,
+        sender: oneshot::Sender<BlockResult>,
     ) {
         let result: Result<Vec<Bytes>, BlobError> = chunks.try_collect().await;
         match &result {
@@ -138,7 +159,7 @@ impl ReadCache {
             Err(_) => self.blocks.lock().remove(key),
         }
         // The send fails only if the block was removed and no download waits for it.
-        drop(sender.send(result.map(Arc::from)));
+        drop(sender.send(result.map(Arc::from).map_err(|error| (member, error))));
         loop {
             let Some(expiry) = self.blocks.lock().expire(key, self.clock.monotonic()) else {
                 return;
@@ -146,6 +167,16 @@ impl ReadCache {
             self.clock.sleep_until(expiry).await;
         }
     }
+}
+
+/// Returns the size of the buffers that `chunks` keep allocated.
+fn retained_bytes(extent: ExtentRef, chunks: Range<u32>) -> u64 {
+    let buffer = |chunk| {
+        let length = chunk_offset(extent, chunk + 1) - chunk_offset(extent, chunk);
+        let length = usize::try_from(length).unwrap_or(CHUNK_BYTES);
+        PooledBuffer::retained_bytes(length + CHUNK_MARGIN_BYTES) as u64
+    };
+    chunks.map(buffer).sum()
 }
 
 /// Returns the offset of a chunk, or the length of the extent if the chunk is beyond its end.
