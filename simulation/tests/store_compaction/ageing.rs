@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_base::env::UnixMillis;
 use quorate_simulation::disk::SimDisk;
 use quorate_simulation::power::Power;
-use quorate_store::{CompactionLimits, CompactionStep, Disk, SegmentLog, StoreError};
+use quorate_store::{CompactionLimits, CompactionStep, Disk, MetaStore, SegmentLog, StoreError};
 
 use super::{
     Expected, bytes_on, chunk, crash, extent, forget, machine, open, put, record, verify,
@@ -115,6 +115,50 @@ async fn extent_that_is_deleted_while_compaction_copies_it_is_erased() {
         assert!(!is_on_disk(&disk, 3), "deleted after {delay} yields");
         verify(&log, &expected, "erased").await;
     }
+}
+
+#[tokio::test]
+async fn extent_that_arrives_during_its_deletion_is_erased() {
+    let (disk, meta) = machine(&Power::steady());
+    let (log, _) = open(&disk, &meta).await.unwrap();
+    put(&log, 1, 3).await.unwrap();
+    put(&log, 2, 3).await.unwrap();
+    let deletion = super::forgetting(&log, 20);
+    put(&log, 20, 1).await.unwrap();
+    super::rows_of(&meta).commit(deletion).await.unwrap();
+    assert!(log.find(extent(20), 0).unwrap().is_none() && is_on_disk(&disk, 20));
+
+    compact_at(&log, 0).await.unwrap();
+    compact_at(&log, 24).await.unwrap();
+
+    assert!(!is_on_disk(&disk, 20));
+}
+
+#[tokio::test]
+async fn log_is_due_only_to_date_and_to_erase_a_deleted_extent() {
+    let (disk, meta) = machine(&Power::steady());
+    let (log, _) = open(&disk, &meta).await.unwrap();
+    let hours_left = |log: &SegmentLog, hour: u64| {
+        let (now, limit) = (UnixMillis((1000 + hour) * 3_600_000), Duration::from_secs(24 * 3600));
+        log.time_until_compaction(now, Some(limit)).map(|left| left.as_secs() / 3600)
+    };
+    for number in 1..=12 {
+        put(&log, number, 1).await.unwrap();
+    }
+    compact_at(&log, 0).await.unwrap();
+    assert_eq!(hours_left(&log, 0), None);
+
+    forget(&log, &meta, 2).await.unwrap();
+    assert_eq!(hours_left(&log, 0), Some(0));
+    compact_at(&log, 0).await.unwrap();
+
+    // The date survives the end of the process without a checkpoint.
+    meta.sync().unwrap();
+    let (disk, meta) = crash(&disk, &meta, 1, &Power::steady());
+    let (log, _) = open(&disk, &meta).await.unwrap();
+    assert_eq!([10, 24].map(|hour| hours_left(&log, hour)), [Some(14), Some(0)]);
+    compact_at(&log, 24).await.unwrap();
+    assert_eq!((hours_left(&log, 24), is_on_disk(&disk, 2)), (None, false));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //! corruption and full disks.
 
 mod ageing;
+mod summaries;
 mod totals;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,8 +8,8 @@
 //! step or a crash wastes only the copies whose rows were not updated. A later compaction reclaims
 //! those as dead bytes.
 //!
-//! The extents of a victim come from its own records (`survey.rs`), so the cost of a round does not
-//! depend on the size of the index.
+//! The extents of a victim come from its summary or its own records (`survey.rs`), so the cost of a
+//! round does not depend on the size of the index.
 //!
 //! Segments have no reference counts, because a wrong count would lose data. If the whole index is
 //! lost, replay restores deleted extents, reports zeroed ones as corrupt, and misses empty ones
@@ -28,6 +28,7 @@ use super::relocation::Candidate;
 use super::request::Work;
 use super::scan::ScanDepth;
 use super::schedule::Schedule;
+use super::summary::is_summarized;
 use super::survey::Surveys;
 use super::totals::SegmentUsage;
 use super::{FragmentKey, SegmentNumber};
@@ -47,8 +48,8 @@ const SPARE_BYTES: u64 = 1 << 20;
 /// The free space that compaction must leave is capped at the disk size divided by this value. The
 /// cap is half of the largest possible free space reserve (`headroom.rs`).
 const SPARE_DISK_DIVISOR: u64 = 16;
-/// Maximum number of segments compacted in one round. Each is read twice, so they should fit into
-/// the page cache together.
+/// Maximum number of segments compacted in one round. A segment without a summary is read twice, so
+/// they should fit into the page cache together.
 const VICTIMS_MAX: usize = 4;
 /// Maximum number of segments without live bytes that one step removes.
 const REMOVALS_MAX: usize = 16;
@@ -126,6 +127,8 @@ pub struct CompactionBacklog {
 pub(super) struct CompactionState {
     round: Option<CompactionRound>,
     deferred: BTreeMap<SegmentNumber, DeferredSegment>,
+    /// Whether this run has removed the summaries that an earlier release left behind.
+    has_swept_summaries: bool,
 }
 
 /// A compaction round in progress.
@@ -234,6 +237,13 @@ impl SegmentLog {
         else {
             return Ok(CompactionReport { step: CompactionStep::Copied, ..<_>::default() });
         };
+        if !state.has_swept_summaries && segments.iter().any(|(_, it)| is_summarized(it.length)) {
+            state.has_swept_summaries = true;
+            let files = Arc::clone(&self.inner.files);
+            if let Err(error) = self.inner.blocking(move || files.remove_stray_summaries()).await {
+                log::warn!(%error, "failed to remove obsolete segment summaries");
+            }
+        }
         let freed = Box::pin(self.free_space(&mut state, &segments, limits, schedule)).await;
         // Zeroing needs no free space, so it proceeds even if compaction has failed.
         let mut report = freed.clone().unwrap_or_default();
@@ -445,7 +455,11 @@ impl Inner {
             return self.recount(RECOUNT_BUDGET).map(|()| None);
         }
         if let Some(now) = schedule.now {
-            self.usage.totals().date_dead_chunks(now);
+            let has_dated = self.usage.totals().date_dead_chunks(now);
+            // An idle node takes no further checkpoint, and a lost date would restart the deadline.
+            if has_dated && let Err(error) = self.usage.save() {
+                log::warn!(%error, "failed to store the segment totals");
+            }
         }
         Ok(Some(self.usage.closed_segments()))
     }
@@ -535,6 +549,9 @@ impl Inner {
         for number in segments {
             // A cancelled call may still be removing the same segment.
             let Some(segment) = self.usage.totals().remove(number) else { continue };
+            if is_summarized(segment.length) {
+                self.files.remove_summary(number);
+            }
             if let Err(error) = self.files.remove(number) {
                 *self.usage.totals().edit(number) = segment;
                 return Err(error);

@@ -10,6 +10,7 @@ use super::SegmentNumber;
 use crate::descriptors::segment_files_max;
 use crate::disk::{Create, Disk, DiskFile};
 use crate::error::StoreError;
+use quorate_base::env::leave_runtime;
 
 pub(super) struct SegmentFiles {
     disk: Arc<dyn Disk>,
@@ -54,6 +55,16 @@ impl OpenFiles {
         self.uses += 1;
         displaced.extend(self.files.insert(number, (self.uses, file)));
         displaced
+    }
+}
+
+impl Drop for SegmentFiles {
+    fn drop(&mut self) {
+        // Closing a file can wait for the disk, and a cancelled task may drop the last reference.
+        let files = std::mem::take(&mut self.open.get_mut().files);
+        if !files.is_empty() {
+            leave_runtime(|| drop(files));
+        }
     }
 }
 

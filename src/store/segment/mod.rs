@@ -114,6 +114,7 @@ mod schedule;
 mod scrub;
 mod shared_index;
 mod stored_totals;
+mod summary;
 mod survey;
 mod suspects;
 mod tail_rewrite;

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::log::SegmentLog;
 use super::totals::SegmentUsage;
 use quorate_base::env::UnixMillis;
 
@@ -43,8 +44,50 @@ impl Schedule {
         self.should_zero(segment) || (is_wasteful && (is_eager || self.has_settled(segment)))
     }
 
+    /// Returns the time until the dead chunks of a segment must be dated or zeroed, if ever.
+    pub(super) fn time_until_zeroing(&self, segment: &SegmentUsage) -> Option<Duration> {
+        let (since, now) = segment.dead_since.filter(|_| segment.length > 0).zip(self.now)?;
+        if since.0 > now.0 {
+            return Some(Duration::ZERO);
+        }
+        Some(self.zero_after?.saturating_sub(segment.dead_for(now)?))
+    }
+
     fn has_settled(&self, segment: &SegmentUsage) -> bool {
         let is_old = |now| segment.dead_for(now).is_none_or(|age| age >= SETTLING_TIME);
         self.now.is_some_and(is_old) || self.should_zero(segment)
+    }
+}
+
+impl SegmentLog {
+    /// Returns the time until [`SegmentLog::compact_by_age`] can have work at any threshold down to
+    /// [`SETTLED_DEAD_PERCENT`], or `None` if only a write or a deletion can create work.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_until_compaction(
+        &self,
+        now: UnixMillis,
+        zero_after: Option<Duration>,
+    ) -> Option<Duration> {
+        let schedule =
+            Schedule { dead_percent_min: SETTLED_DEAD_PERCENT, now: Some(now), zero_after };
+        let usage = &self.inner.usage;
+        // A deletion or an upload that is in progress can leave dead chunks without a further event.
+        if !usage.totals().are_complete() || !usage.state.lock().pinned.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        let totals = usage.totals();
+        let last = totals.active().map(|(number, _)| number);
+        let times = totals.segments.iter().filter_map(|(number, segment)| {
+            let is_due = match Some(*number) < last {
+                true => segment.live == 0 || schedule.should_compact(segment),
+                false => schedule.should_close(segment),
+            };
+            match is_due || segment.open > 0 {
+                true => Some(Duration::ZERO),
+                false => schedule.time_until_zeroing(segment),
+            }
+        });
+        times.min()
     }
 }

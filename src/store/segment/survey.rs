@@ -1,7 +1,7 @@
 //! The survey of a segment, which finds the extents that may have chunks in it.
 //!
-//! Every record header names its extent, so a segment is its own index. That index costs writers
-//! nothing and cannot be out of date, regardless of the release that wrote the file.
+//! Every record header names its extent, so a segment is its own index, regardless of the release
+//! that wrote it. Compaction needs only the extents, and takes them from a summary if there is one.
 //!
 //! # Failure handling
 //! - *A header is corrupt, or the file is truncated or missing.* Some extents are then unknown, so
@@ -15,6 +15,7 @@ use super::index::decode_runs;
 use super::locations::Location;
 use super::log::Inner;
 use super::scan::{ChunkList, ScanDepth, list_chunks};
+use super::summary::read_summary;
 use super::totals::SegmentUsage;
 use super::{FragmentKey, SegmentNumber};
 use crate::error::StoreError;
@@ -24,7 +25,7 @@ use quorate_base::env::log;
 
 /// The result of surveying one segment.
 pub(super) struct Survey {
-    /// The chunks in the file, whether live or dead.
+    /// The chunks in the file, whether live or dead. It lists none if a summary was used.
     pub(super) file: ChunkList,
     /// The extents of those chunks in file order, followed by those that only the index revealed.
     pub(super) extents: Vec<FragmentKey>,
@@ -93,9 +94,17 @@ impl Inner {
         let listed = self.files.get_or_open(number).and_then(|file| {
             // The writer may be in the middle of a record beyond the recorded length.
             let length = if is_active { before.length } else { file.length()? };
-            Ok(list_chunks(file, self.usage.disk(), number, length, depth))
+            let disk = self.usage.disk();
+            if depth == ScanDepth::Headers
+                && let Some(keys) = read_summary((self.files.disk(), disk), number, &*file, length)
+            {
+                return Ok((ChunkList { chunks: Vec::new(), length, is_complete: true }, keys));
+            }
+            let list = list_chunks(file, disk, number, length, depth);
+            let keys = list.chunks.iter().map(|chunk| chunk.key).collect();
+            Ok((list, keys))
         });
-        let file = match listed {
+        let (file, keys) = match listed {
             Err(error @ StoreError::TooManyFiles { .. }) => return Err(error),
             listed => listed.unwrap_or_default(),
         };
@@ -106,7 +115,6 @@ impl Inner {
         if file.length != before.length && file.length > 0 {
             self.usage.update(number, |segment| segment.length = file.length);
         }
-        let keys: Vec<FragmentKey> = file.chunks.iter().map(|chunk| chunk.key).collect();
         let is_closed = !is_active && before.open == 0;
         let mut survey =
             Survey { file, extents: Vec::new(), used_index: false, live: 0, before, is_closed };

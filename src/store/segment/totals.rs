@@ -127,6 +127,13 @@ impl Totals {
         }
     }
 
+    /// Records that a chunk of a segment has died, unless the segment has been removed.
+    pub(super) fn note_dead_chunk_in(&mut self, number: SegmentNumber) {
+        if self.segments.contains_key(&number) {
+            self.edit(number).note_dead_chunk();
+        }
+    }
+
     fn apply(&mut self, key: FragmentKey, runs: &Runs, operation: fn(u64, u64) -> u64) {
         if !self.scanned.includes(key) {
             return;
@@ -184,15 +191,19 @@ impl Totals {
         }
     }
 
-    /// Assigns the time `now` to the chunks that have died since the previous call.
-    pub(super) fn date_dead_chunks(&mut self, now: UnixMillis) {
+    /// Assigns the time `now` to the chunks that have died since the previous call, and returns
+    /// whether there were any.
+    pub(super) fn date_dead_chunks(&mut self, now: UnixMillis) -> bool {
+        let mut has_dated = false;
         for (number, segment) in &mut self.segments {
             if segment.dead_since.is_some_and(|since| since.0 > now.0) {
                 segment.dead_since = Some(now);
                 self.unpaged.insert(*number);
-                self.is_changed = true;
+                has_dated = true;
             }
         }
+        self.is_changed |= has_dated;
+        has_dated
     }
 
     /// Sums up the segments. During a recount, all bytes count as live and an unmeasured file counts

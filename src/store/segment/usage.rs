@@ -72,6 +72,8 @@ pub(super) struct PinnedExtent {
     entry: Option<u64>,
     /// Whether a batch that carries no totals may change the row.
     is_announced: bool,
+    /// The runs that the row received while it was announced, and that were therefore not counted.
+    uncounted: Vec<Runs>,
 }
 
 /// A guard that pins an extent until it is dropped.
@@ -108,6 +110,7 @@ impl UsageState {
         let Some(pinned) = self.pinned.get_mut(&key) else { return };
         if pinned.is_announced {
             // A pending deletion relies on the runs that the totals include, so those must stay.
+            pinned.uncounted.push(runs.clone());
             self.journal(key, batch);
             return;
         }
@@ -287,6 +290,9 @@ impl UsageTracker {
             // If the row is unreadable, its bytes remain counted as live.
             if let Ok(now) = now {
                 state.totals.replace(key, &pinned.counted, &now);
+                // Chunks that were sealed and deleted under one pin must be zeroed too.
+                let vacated = pinned.uncounted.iter().flat_map(|it| it.segments_vacated_by(&now));
+                vacated.for_each(|number| state.totals.note_dead_chunk_in(number));
             }
             if let Some(number) = pinned.entry {
                 state.stored.close_entry(number);

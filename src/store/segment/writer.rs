@@ -13,7 +13,7 @@ use crate::meta::{Batch, Durability, Family, MetaStore};
 use crate::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
 use quorate_base::codec::Crc32c;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{log, probe};
+use quorate_base::env::{leave_runtime, log, probe};
 
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
@@ -25,6 +25,7 @@ use super::record::{
 use super::recovery::RecoveredLog;
 use super::request::{Action, Reply, Request, Work};
 use super::shared_index::{LogGroup, NewRow};
+use super::summary::SummaryBuilder;
 use super::usage::{Move, UsageTracker};
 use super::{FragmentKey, SegmentNumber, SegmentOptions, rejection_error, saturating_u64};
 
@@ -42,6 +43,8 @@ struct ActiveSegment {
     end: u64,
     /// The previous active segment, if the writer has rolled over since startup.
     previous: Option<SegmentNumber>,
+    /// The summary, unless an earlier run has written a part of the segment.
+    summary: Option<SummaryBuilder>,
 }
 
 pub(super) struct Writer {
@@ -79,6 +82,15 @@ struct PendingSeal {
     reply: Reply,
 }
 
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // Closing a file can wait for the disk, and a cancelled task may drop the writer.
+        if let Some(active) = self.active.take() {
+            leave_runtime(|| drop(active));
+        }
+    }
+}
+
 impl Writer {
     pub(super) fn new(
         options: SegmentOptions,
@@ -96,6 +108,7 @@ impl Writer {
                 file: files.get_or_open(segment)?,
                 end: offset,
                 previous: None,
+                summary: None,
             }),
         };
         Ok(Self {
@@ -357,8 +370,11 @@ impl Writer {
         if let Some(stopped) = &self.stopped {
             return Err(stopped.clone());
         }
-        let Some(active) = &self.active else { return Err(StoreError::Stopping) };
+        let Some(active) = &mut self.active else { return Err(StoreError::Stopping) };
         let address = RecordAddress { segment: active.number, offset: active.end + group.length };
+        if let Some(summary) = &mut active.summary {
+            summary.add(address, header);
+        }
         group.records.push((header.encode(self.options.disk, address), payload));
         group.length += length;
         group.keys.push(header.key);
@@ -390,7 +406,11 @@ impl Writer {
                 .uncache(previous, remaining_range_to_evict(end, self.options.segment_size.0));
         }
         let previous = self.active.as_ref().map(|active| active.number);
-        self.active = Some(ActiveSegment { number, file, end: HEADER_LENGTH, previous });
+        if let Some(summary) = self.active.take().and_then(|closed| closed.summary) {
+            summary.write(self.files.disk(), self.options.disk);
+        }
+        let summary = Some(SummaryBuilder::default());
+        self.active = Some(ActiveSegment { number, file, end: HEADER_LENGTH, previous, summary });
         self.next = number.next();
         self.usage.set_length(number, HEADER_LENGTH);
         Ok(())

@@ -16,6 +16,7 @@ use crate::disk::{Create, Disk};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family};
 use crate::segment::SegmentNumber;
+use crate::segment::summary::summarized_segment;
 use quorate_base::env::{blocking, log};
 use quorate_base::types::{DiskId, SortSmall, SortedMap};
 
@@ -268,7 +269,8 @@ pub(super) fn initialize_disk(
 
 /// Removes the segments of a retired disk. Blocks the calling thread.
 pub(super) fn remove_segments(directory: &dyn Disk) -> Result<(), StoreError> {
-    for file in directory.list()?.iter().filter(|file| SegmentNumber::parse(file).is_some()) {
+    let segment_of = |file: &str| SegmentNumber::parse(file).or_else(|| summarized_segment(file));
+    for file in directory.list()?.iter().filter(|file| segment_of(file).is_some()) {
         directory.remove(file)?;
     }
     directory.sync_folder()
