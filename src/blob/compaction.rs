@@ -1,4 +1,5 @@
-//! The compaction worker. It reclaims the space of deleted extents in small background steps.
+//! The compaction worker. It reclaims the space of deleted extents and rows in small background
+//! steps, and then rests until the node is active again or dead chunks are due to be erased.
 //!
 //! # Failure handling
 //! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
@@ -11,12 +12,15 @@
 //!   once the dead bytes are an hour old.
 //! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
 //!   repair.
+//! - *Writes stop after many deletions.* RocksDB would keep the deleted rows, so the worker compacts
+//!   them once the metadata store is quiet.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -31,8 +35,11 @@ use super::compaction_trend::{DiskTrend, combined_report};
 use super::context::BlobContext;
 use super::registrar::ExtentRegistrar;
 
-/// Polling interval while no segment needs compaction.
+/// Polling interval of an active node.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest rest, because deadlines follow the wall clock, which can jump.
+const REST_MAX: Duration = Duration::from_secs(3600);
 
 /// Polling interval while segments are dying quickly.
 const DYING_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,15 +65,32 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// longer would not make the copies cheaper, because the segments no longer gain dead bytes.
 const QUIET_PERIOD: Duration = Duration::from_secs(120);
 
+/// The metadata store is quiet once it has taken `ROWS_QUIET_PERIOD` to write `BUSY_ROWS` rows.
+const BUSY_ROWS: u64 = 1_024;
+const ROWS_QUIET_PERIOD: Duration = Duration::from_secs(30);
+
+/// The number of times that unchanged rows are compacted. Attempts fail if the disk lacks space.
+const ROW_ATTEMPTS_MAX: u8 = 3;
+
 /// The worker state that schedules compaction of this node's segment logs.
 pub(super) struct Compactor {
     shared: Arc<DiskCompactor>,
     /// The node's live bytes, and the time since which that number has not changed.
     live: Option<(u64, Monotonic)>,
-    runs: SortedMap<DiskId, Run>,
+    runs: SortedMap<Target, Run>,
+    /// The number of written rows at the last time that the metadata store was busy, and that time.
+    busy_rows: Option<(u64, Monotonic)>,
+    /// The number of written rows at the start of the last run, and the attempts at that number.
+    row_attempts: Option<(u64, u8)>,
 }
 
-/// A task that compacts one disk until that disk is idle.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    Segments(DiskId),
+    Rows,
+}
+
+/// A task that compacts its target until nothing is due.
 struct Run {
     result: oneshot::Receiver<Result<(), StoreError>>,
     _task: TaskHandle,
@@ -79,6 +103,8 @@ struct DiskCompactor {
     /// Whether the node's live bytes have not changed for `QUIET_PERIOD`.
     is_quiet: AtomicBool,
     trends: Mutex<SortedMap<DiskId, DiskTrend>>,
+    /// The last estimate of the bytes that deleted rows still occupy.
+    dead_row_bytes: AtomicU64,
 }
 
 impl Compactor {
@@ -89,8 +115,10 @@ impl Compactor {
             registrar,
             is_quiet: AtomicBool::new(false),
             trends: Mutex::default(),
+            dead_row_bytes: AtomicU64::new(0),
         };
-        Self { shared: Arc::new(shared), live: None, runs: SortedMap::new() }
+        let (shared, runs) = (Arc::new(shared), SortedMap::new());
+        Self { shared, live: None, runs, busy_rows: None, row_attempts: None }
     }
 
     /// Returns the compaction worker.
@@ -99,7 +127,7 @@ impl Compactor {
         Worker::new("compaction", NextStep::now(), self, step)
     }
 
-    /// Collects the results of the tasks that have ended, and starts a task for each idle disk.
+    /// Collects the results of the tasks that have ended, and starts a task for each target with work.
     fn supervise(&mut self) -> Option<NextStep> {
         let mut outcome = Ok(());
         self.runs.retain(|_, run| match run.result.try_recv() {
@@ -125,19 +153,51 @@ impl Compactor {
         self.shared.is_quiet.store(is_quiet, Ordering::Relaxed);
         self.shared.trends.lock().retain(|disk, _| logs.iter().any(|log| log.disk() == *disk));
         self.shared.report_backlog();
-        for disk in logs.iter().map(SegmentLog::disk) {
-            self.runs.entry(disk).or_insert_with(|| self.shared.start(disk));
+        let (wall, zero_after) = (context.clock().wall(), context.segments.zero_after());
+        let mut rest = REST_MAX;
+        for log in &logs {
+            let wait = log.time_until_compaction(wall, zero_after).unwrap_or(REST_MAX);
+            rest = rest.min(wait);
+            if wait.is_zero() {
+                let (shared, disk) = (Arc::clone(&self.shared), log.disk());
+                let work = async move { shared.compact_until_idle(disk).await };
+                let run = self.runs.entry(Target::Segments(disk));
+                run.or_insert_with(|| self.shared.start(work.boxed()));
+            }
         }
+        self.supervise_rows(now);
         // One poll dates a dead chunk and a later poll erases it, so a short limit needs more polls.
-        let interval = context.segments.zero_after().map_or(IDLE_INTERVAL, |limit| limit / 3);
-        Some(NextStep::after(interval.clamp(DYING_INTERVAL, IDLE_INTERVAL)).with_error_of(&outcome))
+        let interval = zero_after.map_or(IDLE_INTERVAL, |limit| limit / 3);
+        let next = NextStep::after(interval.clamp(DYING_INTERVAL, IDLE_INTERVAL));
+        let next = if self.runs.is_empty() { next.unless_idle_for(rest) } else { next };
+        Some(next.with_error_of(&outcome))
+    }
+
+    /// Starts a task that measures the deleted rows if they may have changed. The task also compacts
+    /// them if the metadata store is quiet.
+    fn supervise_rows(&mut self, now: Monotonic) {
+        let Some(written) = self.shared.rows_written() else { return };
+        let unchanged = self.busy_rows.filter(|(rows, _)| written.abs_diff(*rows) < BUSY_ROWS);
+        let (_, busy_at) = *self.busy_rows.insert(unchanged.unwrap_or((written, now)));
+        let attempts = self.row_attempts.filter(|(rows, _)| *rows == written).map(|(_, it)| it);
+        let is_clean = self.shared.dead_row_bytes.load(Ordering::Relaxed) == 0;
+        if self.runs.contains_key(&Target::Rows)
+            || attempts.is_some_and(|attempts| is_clean || attempts >= ROW_ATTEMPTS_MAX)
+        {
+            return;
+        }
+        let is_quiet = now.since(busy_at) >= ROWS_QUIET_PERIOD;
+        self.row_attempts = Some((written, attempts.unwrap_or(0) + u8::from(is_quiet)));
+        let (shared, until) = (Arc::clone(&self.shared), is_quiet.then_some(written + BUSY_ROWS));
+        let work = async move { shared.compact_rows(until).await };
+        self.runs.insert(Target::Rows, self.shared.start(work.boxed()));
     }
 }
 
 impl DiskCompactor {
-    fn start(self: &Arc<Self>, disk: DiskId) -> Run {
-        let (compactor, (sender, result)) = (Arc::clone(self), oneshot::channel());
-        let task = async move { drop(sender.send(compactor.compact_until_idle(disk).await)) };
+    fn start(&self, work: BoxFuture<'static, Result<(), StoreError>>) -> Run {
+        let (sender, result) = oneshot::channel();
+        let task = async move { drop(sender.send(work.await)) };
         let tasks = &self.context.coordinator.context().tasks;
         Run { result, _task: tasks.spawn("compaction", task.boxed()) }
     }
@@ -157,8 +217,32 @@ impl DiskCompactor {
         }
     }
 
+    fn rows_written(&self) -> Option<u64> {
+        self.context.coordinator.replica().rows().meta().rows_written()
+    }
+
+    /// Measures the deleted rows, and compacts them until `until` rows have been written in total.
+    async fn compact_rows(&self, until: Option<u64>) -> Result<(), StoreError> {
+        let (replica, mut may_progress) = (self.context.coordinator.replica(), true);
+        loop {
+            let dead = replica.rows().scan_with(|meta| Ok(meta.reclaimable_bytes())).await?;
+            self.dead_row_bytes.store(dead, Ordering::Relaxed);
+            self.report_backlog();
+            // A compaction that reaches a corrupt block stops the store.
+            let may_compact = self.rows_written() < until && replica.corrupt_reads().is_empty();
+            if dead == 0 || !may_progress || !may_compact {
+                return Ok(());
+            }
+            may_progress = replica.rows().scan_with(|meta| meta.reclaim()).await?;
+            let pause = replica.pacer().pause_for(Backlog::Compaction);
+            self.context.clock().sleep(pause.max(PAUSE_MIN)).await;
+        }
+    }
+
     fn report_backlog(&self) {
-        let report = combined_report(self.trends.lock().values(), self.context.clock().monotonic());
+        let now = self.context.clock().monotonic();
+        let mut report = combined_report(self.trends.lock().values(), now);
+        report.size = report.size.saturating_add(self.dead_row_bytes.load(Ordering::Relaxed));
         self.context.coordinator.replica().pacer().report(Backlog::Compaction, report);
     }
 

@@ -4,18 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_admin::backend::LocalNode;
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{ByteCount, ExtentId};
+use quorate_catalog::GcSettings;
 use quorate_cluster::tables::Level;
+use quorate_node::config::Config;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
 use quorate_simulation::entropy::{Seed, SimEntropy};
 use quorate_simulation::{disk::SimDisk, meta::MemMeta, mounts::SimMounts, power::Power};
 use quorate_store::{
-    Batch, CompactionStep, DiskDirectories, Disks, DisksDependencies, Durability, MetaStore,
+    Batch, CompactionStep, Disk, DiskDirectories, Disks, DisksDependencies, Durability, MetaStore,
 };
 
-use super::{TestCluster, assert_flat, cost_of, options, run};
+use super::{TestCluster, assert_flat, cost_of, options, run, run_configured};
 
 fn extent(number: u32) -> ExtentId {
     ExtentId::from_bytes(u128::from(number).wrapping_mul(u128::MAX / 1009 * 623).to_be_bytes())
@@ -70,6 +73,44 @@ async fn startup_and_compaction_do_not_depend_on_the_number_of_extents() {
 
     assert_flat("opening the disks", &small.0, &large.0);
     assert_flat("compaction", &small.1, &large.1);
+}
+
+#[test]
+fn idle_node_erases_a_deleted_body_in_time_without_polling() {
+    const REPACK_AFTER: u64 = 1_200;
+    let (mut config, grace) = (Config::default(), Duration::from_secs(5));
+    config.packing.repack_after = Duration::from_secs(REPACK_AFTER);
+    let collection = GcSettings { read_grace: grace, read_grace_min: grace, ..<_>::default() };
+    run_configured(
+        ClusterOptions { nodes: 1, collection, ..options() },
+        &config,
+        async |harness| {
+            let bodies_on_disk = || {
+                let disks = harness.cluster.segment_disks(harness.cluster.founders()[0]);
+                let files = |disk: &SimDisk| -> Vec<u8> {
+                    disk.list().unwrap().iter().flat_map(|name| disk.bytes(name)).collect()
+                };
+                let bytes: Vec<u8> = disks.iter().flat_map(files).collect();
+                bytes.split(|byte| *byte != 7).filter(|run| run.len() >= 20_000).count()
+            };
+            let steps = || {
+                let workers = LocalNode::workers(&*harness.node(0)).states();
+                workers.iter().find(|worker| worker.name == "compaction").unwrap().steps
+            };
+            let bucket = harness.bucket("erased", Level::Strong).await;
+            harness.put(&bucket, 0..30, 20_000).await;
+            harness.delete(&bucket, 7..8).await;
+            harness.sleep(REPACK_AFTER / 4).await;
+            let before = steps();
+
+            harness.sleep(REPACK_AFTER / 4).await;
+            assert_eq!(bodies_on_disk(), 30);
+            assert!(steps() - before < 10, "{} steps", steps() - before);
+
+            harness.sleep(REPACK_AFTER / 2).await;
+            assert_eq!(bodies_on_disk(), 29);
+        },
+    );
 }
 
 const SCRUB_SECONDS: u64 = 60;
