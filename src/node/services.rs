@@ -43,6 +43,7 @@ pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow
     node.topology.configure_healing(config.repair.healing());
     node.admin().publish_s3_address(config.s3.listen);
     node.topology.set_split_size(config.index.split_size);
+    config.packing.warn_if_too_short(config.store.read_grace, config.repair.purge_lag);
     node.start_packing(config.packing.settings());
     node.start_notifier(config);
     node.start_key_expiry();

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use quorate_base::env::log;
 use quorate_base::types::ByteCount;
 use quorate_blob::EXTENT_BYTES_MAX;
 use quorate_catalog::PackSettings;
 
 use super::check::Fault;
 use super::values::{count, duration, flag};
+
+/// The shortest `repack_after` that leaves time for the pauses of the workers.
+const REPACK_AFTER_MIN: Duration = Duration::from_secs(3600);
 
 /// The `[packing]` section: packing of small objects into erasure-coded extents.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -43,6 +47,20 @@ impl Packing {
     pub(crate) const fn settings(&self) -> PackSettings {
         let Self { enabled, age, size, repack_below, repack_after } = *self;
         PackSettings { enabled, age, size, repack_below, repack_after }
+    }
+
+    /// Warns if deleted data can outlast `repack_after`. Only a tenth of that period is left for two
+    /// read grace periods and the purge lag. Earlier releases accept such values, so they stay valid.
+    pub(crate) fn warn_if_too_short(&self, read_grace: Duration, purge_lag: Duration) {
+        let waits = read_grace.saturating_mul(30).max(purge_lag.saturating_mul(10));
+        let needed = waits.max(REPACK_AFTER_MIN);
+        if !self.repack_after.is_zero() && self.repack_after < needed {
+            log::warn!(
+                needed_seconds = needed.as_secs(),
+                "deleted data may stay on the disks for longer than packing.repack_after; set it to \
+                 at least 1h, 30 times store.read_grace and 10 times repair.purge_lag"
+            );
+        }
     }
 
     /// Returns the invalid values of this section.
