@@ -41,6 +41,7 @@ mod row_changes;
 mod row_expiry;
 mod wal_markers;
 
+mod agenda;
 mod commit_history;
 mod committer;
 mod corrupt_reads;
@@ -50,6 +51,7 @@ mod rows;
 mod scan_cache;
 mod segment;
 
+pub use agenda::{Agenda, NEVER, PageSummary, earliest};
 pub use commit_history::{CommitHistory, CommitId};
 pub use committer::CommitLimits;
 pub use corrupt_reads::CorruptRead;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::{Backlog, BacklogReport};
-use quorate_store::KeyRange;
+use quorate_store::{KeyRange, NEVER};
 
 /// The number of entries that are counted at once.
 const COUNTED_ENTRIES: usize = 4_096;
@@ -91,6 +91,18 @@ fn combine([rules, values]: [BacklogReport; 2]) -> BacklogReport {
 }
 
 impl Catalog {
+    /// Returns the time of the first entry in the schedule with `prefix`, or [`NEVER`].
+    pub(crate) async fn first_due(&self, prefix: &'static [u8]) -> Result<u64, CatalogError> {
+        let first = self.index_entries(KeyRange::prefix(prefix), 1).await?.pop();
+        Ok(first.map_or(NEVER, |(key, _)| DueKeys::new(prefix, prefix).time_of(&key).unwrap_or(0)))
+    }
+
+    /// Returns how long an idle job may rest if its work is `due` at that time. The limit is a day.
+    pub(crate) fn time_until(&self, due: u64) -> Duration {
+        let now = self.coordinator.context().time_of_day().0;
+        Duration::from_millis(due.saturating_sub(now).min(24 * 3_600_000))
+    }
+
     /// Reports one worker's part of the lifecycle backlog.
     pub(crate) fn report_due_keys(&self, schedule: Schedule, report: BacklogReport) {
         let mut parts = self.jobs.due_keys.lock();

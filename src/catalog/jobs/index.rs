@@ -17,9 +17,8 @@ use quorate_base::env::{BacklogReport, log};
 use quorate_base::types::{BucketId, ByteCount};
 use quorate_cluster::tables::{Change, NodeContext, ReplicationError, RowKey, TableId};
 use quorate_registry::bucket_of;
-use quorate_store::{Batch, Family, KeyRange, MetaStore, Operation, StoreError, Visit};
+use quorate_store::{Agenda, Batch, Family, KeyRange, MetaStore, Operation, StoreError, Visit};
 
-use super::agenda::Agenda;
 use super::cursor::RowCursor;
 use super::entries::{
     BODIES, CHANGED_KEYS, Derived, DerivedEntry, SHARD_BYTES, UNCHECKED_MANIFESTS, ValueSize,

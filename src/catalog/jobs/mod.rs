@@ -18,7 +18,6 @@
 //! - *An entry outlives its row.* The job that finds the entry removes it.
 //! - *A job learns of a change before the change is durable.* The job waits for a commit barrier.
 
-mod agenda;
 mod assignment;
 mod bodies;
 mod cursor;
@@ -35,7 +34,6 @@ mod watch;
 pub use assignment::Assignment;
 pub use pace::Pace;
 
-pub(super) use agenda::{NEVER, PageSummary, earliest};
 pub(super) use cursor::{IndexCursor, IndexEntry, RowCursor};
 pub(super) use due::{DueKeys, Schedule};
 pub(super) use entries::{
@@ -44,4 +42,5 @@ pub(super) use entries::{
 };
 pub(super) use form::{RowForm, RowKind, is_efficient, stripe_bytes};
 pub(super) use index::{Follower, JobIndex, RULES, WatchedRules};
+pub(super) use quorate_store::{NEVER, PageSummary, earliest};
 pub(super) use watch::{FormWatch, ShardWork, WatchChanges};

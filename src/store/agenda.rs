@@ -7,14 +7,14 @@ use std::ops::Bound;
 
 use parking_lot::Mutex;
 
-use quorate_store::KeyRange;
+use crate::meta::KeyRange;
 
 /// A time after every due time, in milliseconds since the Unix epoch.
-pub(crate) const NEVER: u64 = 1 << 48;
+pub const NEVER: u64 = 1 << 48;
 
 /// Returns the first time at which `is_due` holds, or [`NEVER`]. `is_due` must hold at all later
 /// times too. A schedule that is derived in this way cannot disagree with the rule that it serves.
-pub(crate) fn earliest(is_due: impl Fn(u64) -> bool) -> u64 {
+pub fn earliest(is_due: impl Fn(u64) -> bool) -> u64 {
     let (mut low, mut high) = (if is_due(NEVER) { 0 } else { NEVER }, NEVER);
     while low < high {
         let middle = low.midpoint(high);
@@ -25,11 +25,11 @@ pub(crate) fn earliest(is_due: impl Fn(u64) -> bool) -> u64 {
 
 /// The result of reading a page. The default value is due at once.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PageSummary {
+pub struct PageSummary {
     /// The time at which the first entry is due.
-    pub(crate) due: u64,
+    pub due: u64,
     /// The page's share of the queue's gauge.
-    pub(crate) amount: u64,
+    pub amount: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -40,24 +40,26 @@ struct Page {
 }
 
 /// The pages of a queue, by first key.
-pub(crate) struct Agenda {
+pub struct Agenda {
     range: KeyRange,
     pages: Mutex<BTreeMap<Vec<u8>, Page>>,
 }
 
 impl Agenda {
-    pub(super) fn new(range: KeyRange) -> Self {
+    /// Creates the agenda of the queue in `range`, with one page that is due at once.
+    #[must_use]
+    pub fn new(range: KeyRange) -> Self {
         Self { pages: Mutex::new([(range.start.clone(), Page::default())].into()), range }
     }
 
     /// Records a change of `key`, unless the key belongs to another queue.
-    pub(super) fn record_change(&self, key: &[u8]) {
+    pub fn record_change(&self, key: &[u8]) {
         self.count_change(key, 0);
     }
 
     /// Works like [`Agenda::record_change`], and also adds `amount` to the gauge. The next read of the
     /// page replaces this estimate.
-    pub(crate) fn count_change(&self, key: &[u8], amount: i64) {
+    pub fn count_change(&self, key: &[u8], amount: i64) {
         if key < &self.range.start[..] || self.range.end.as_deref().is_some_and(|end| key >= end) {
             return;
         }
@@ -69,7 +71,7 @@ impl Agenda {
     }
 
     /// Makes the changed pages due. If it returns `true`, the caller must wait for pending commits.
-    pub(crate) fn collect_changes(&self) -> bool {
+    pub fn collect_changes(&self) -> bool {
         let mut has_changes = false;
         for page in self.pages.lock().values_mut().filter(|page| page.is_changed) {
             (page.summary.due, page.is_changed, has_changes) = (0, false, true);
@@ -78,12 +80,13 @@ impl Agenda {
     }
 
     /// Makes all pages due, because the rules for their due times have changed.
-    pub(crate) fn invalidate(&self) {
+    pub fn invalidate(&self) {
         self.pages.lock().values_mut().for_each(|page| page.summary.due = 0);
     }
 
     /// Returns the first page that starts at or after `from` and is due at `now`.
-    pub(crate) fn next_due(&self, from: Vec<u8>, now: u64) -> Option<KeyRange> {
+    #[must_use]
+    pub fn next_due(&self, from: Vec<u8>, now: u64) -> Option<KeyRange> {
         let pages = self.pages.lock();
         let mut rest = pages.range(from..).skip_while(|(_, page)| page.summary.due > now);
         let start = rest.next()?.0.clone();
@@ -93,12 +96,7 @@ impl Agenda {
 
     /// Records the summary of the page at `start`, or `None` if the page is empty. If the read
     /// stopped at `unread`, a new page begins there.
-    pub(crate) fn record_page(
-        &self,
-        start: &[u8],
-        unread: Option<&[u8]>,
-        summary: Option<PageSummary>,
-    ) {
+    pub fn record_page(&self, start: &[u8], unread: Option<&[u8]>, summary: Option<PageSummary>) {
         let mut pages = self.pages.lock();
         let Page { summary: before, is_changed } = pages.remove(start).unwrap_or_default();
         if let Some(unread) = unread {
@@ -118,8 +116,16 @@ impl Agenda {
         pages.insert(start.to_vec(), Page { summary, is_changed });
     }
 
+    /// Returns the time at which the first page is due.
+    #[must_use]
+    pub fn first_due(&self) -> u64 {
+        let due = |page: &Page| if page.is_changed { 0 } else { page.summary.due };
+        self.pages.lock().values().map(due).min().unwrap_or(NEVER)
+    }
+
     /// Returns the sum of the pages' amounts.
-    pub(crate) fn gauge(&self) -> i64 {
+    #[must_use]
+    pub fn gauge(&self) -> i64 {
         let sum =
             self.pages.lock().values().map(|it| it.summary.amount).fold(0, u64::saturating_add);
         i64::try_from(sum).unwrap_or(i64::MAX)
