@@ -26,7 +26,7 @@ const HEAP_BYTES_MAX: usize = 128 << 10;
 /// chunk with its record header and padding.
 const CLASSES: [usize; 5] = [8, 7, 6, 3, 1];
 /// The size of the idle buffers at which the pool retains no further returned buffer.
-const IDLE_BYTES_MAX: usize = 32 << 20;
+const IDLE_BYTES_MAX: usize = 64 << 20;
 
 static POOL: Pool = Pool::new();
 
