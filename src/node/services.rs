@@ -40,6 +40,7 @@ impl Node {
 /// Applies the settings for healing and range splits, and starts the background jobs that depend on
 /// the configuration or connect to other systems.
 pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow::Result<()> {
+    node.coordinator.context().idleness().set_window(config.repair.maintenance_window);
     node.topology.configure_healing(config.repair.healing());
     node.admin().publish_s3_address(config.s3.listen);
     node.topology.set_split_size(config.index.split_size);

@@ -124,6 +124,7 @@ impl Config {
             ("repair.out_after", format_duration(repair.out_after)),
             ("repair.in_after", format_duration(repair.in_after)),
             ("repair.rebuild_after", format_duration(repair.rebuild_after)),
+            ("repair.maintenance_window", repair.maintenance_window.to_string()),
             ("limits.memory", limits.memory.map(bytes).unwrap_or_default()),
             ("limits.read_cache", limits.read_cache.map(bytes).unwrap_or_default()),
             ("limits.requests", limits.requests.to_string()),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use quorate_api::s3::IgnoredHeader;
+use quorate_base::env::DailyWindow;
 use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Network};
 use quorate_cluster::tables::Level;
@@ -437,6 +438,8 @@ pub struct Repair {
     /// Time for which a member must be out before it is written off. Zero means never.
     #[serde(deserialize_with = "duration::deserialize")]
     pub rebuild_after: Duration,
+    /// The daily period in which an idle node scrubs and probes its disks.
+    pub maintenance_window: DailyWindow,
 }
 
 impl Repair {
@@ -456,6 +459,7 @@ impl Default for Repair {
             out_after: HealingSettings::default().out_after,
             in_after: HealingSettings::default().in_after,
             rebuild_after: DEFAULT_REBUILD_AFTER,
+            maintenance_window: DailyWindow::default(),
         }
     }
 }
