@@ -66,7 +66,7 @@ pub use meta::{
     Visit, decode_sum, encode_sum, next_prefix,
 };
 pub use offline_meta::{OfflineMeta, RowPage};
-pub use os_disk::{OsDisk, OsMounts};
+pub use os_disk::{OsDisk, OsMounts, inherit_directory_locks};
 pub use rocks::RocksMeta;
 pub use rocks_options::{InlineStorage, MetaOptions};
 pub use rocks_shared::SharedRocks;
