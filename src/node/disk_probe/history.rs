@@ -21,6 +21,12 @@ const SLOW_PERIOD: Duration = Duration::from_secs(20);
 /// The number of slow probes that distinguishes a slow disk from a single hang.
 const SLOW_PROBES_MIN: u32 = 4;
 
+/// The pause between two probes after which a hard disk may have spun down.
+const SPIN_DOWN_AFTER: Duration = Duration::from_secs(300);
+
+/// The time that such a disk has in addition to [`HUNG_AFTER`], until its first probe ends.
+const SPIN_UP_TIME: Duration = Duration::from_secs(20);
+
 /// The recent responsiveness of one disk.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ProbeHistory {
@@ -31,6 +37,8 @@ pub(super) struct ProbeHistory {
     pub(super) is_slow: bool,
     /// The end of the first of the consecutive slow probes, and their number.
     slow_run: Option<(Monotonic, u32)>,
+    /// The part of `waited` that spinning up may explain.
+    spin_up: Duration,
 }
 
 impl ProbeHistory {
@@ -40,7 +48,14 @@ impl ProbeHistory {
         self.waited = oldest.min(self.waited + since_last_call.min(TICK));
     }
 
+    /// Records that a probe starts after `pause` without one.
+    pub(super) fn begin_probe(&mut self, pause: Duration) {
+        self.spin_up = if pause >= SPIN_DOWN_AFTER { SPIN_UP_TIME } else { Duration::ZERO };
+    }
+
     pub(super) fn record_probe(&mut self, started: Monotonic, now: Monotonic) {
+        self.waited = self.overdue();
+        self.spin_up = Duration::ZERO;
         self.latency = now.since(started);
         if self.latency < SLOW_PROBE {
             // The second fast probe in a row clears the state.
@@ -52,7 +67,17 @@ impl ProbeHistory {
         self.is_slow |= *probes >= SLOW_PROBES_MIN && now.since(*since) >= SLOW_PERIOD;
     }
 
+    /// Returns the wait for which the disk is to blame.
+    pub(super) const fn overdue(&self) -> Duration {
+        self.waited.saturating_sub(self.spin_up)
+    }
+
+    /// Forgets the wait beyond the one that makes the disk count as hung.
+    pub(super) fn cap_wait(&mut self) {
+        self.waited = self.waited.min(HUNG_AFTER + self.spin_up);
+    }
+
     pub(super) fn is_hung(&self) -> bool {
-        self.waited >= HUNG_AFTER
+        self.overdue() >= HUNG_AFTER
     }
 }

@@ -1,4 +1,5 @@
-//! The prober of this node's disks, which detects failed, hung and slow disks even on an idle node.
+//! The prober of this node's disks, which detects failed, hung and slow disks. On an idle node, it
+//! runs only in the maintenance window, or until a suspect disk has recovered.
 //!
 //! # Invariants
 //! 1. A disk has at most one probe in progress, so a hung disk holds only one thread for probes.
@@ -71,14 +72,30 @@ impl Node {
                 let node = node.upgrade()?;
                 let now = node.environment().clock.monotonic();
                 let elapsed = now.since(std::mem::replace(last, now));
-                node.act_on_waits(&node.advance_probes(now, elapsed));
                 let next = NextStep::called(&node.blobs.segments().troubled());
-                Some(next.within(TICK.saturating_sub(PROBE_PAUSE_MIN)).gathering(PROBE_PAUSE_MIN))
+                let next =
+                    next.within(TICK.saturating_sub(PROBE_PAUSE_MIN)).gathering(PROBE_PAUSE_MIN);
+                if node.may_pause_probes() {
+                    let idleness = node.coordinator.context().idleness();
+                    return Some(next.unless_idle_for(idleness.until_window()));
+                }
+                node.act_on_waits(&node.advance_probes(now, elapsed));
+                Some(next)
             }
             .boxed()
         };
         let state = (Arc::downgrade(self), self.environment().clock.monotonic());
         Worker::new("disk probe", NextStep::now(), state, step)
+    }
+
+    /// Returns whether the disks rest, and none of them is busy or suspect.
+    fn may_pause_probes(&self) -> bool {
+        let is_settled = |it: &ProbedVolume| {
+            it.running.is_none() && it.history.waited.is_zero() && !it.history.is_slow
+        };
+        self.coordinator.context().idleness().do_disks_rest()
+            && self.blobs.segments().longest_waits().iter().all(|(_, wait)| wait.is_zero())
+            && self.disk_probes.volumes.lock().values().all(is_settled)
     }
 
     /// Probes every online disk now, and returns whether all respond. This call does not return if
@@ -87,6 +104,8 @@ impl Node {
         if self.disk_probes.report.lock().hung.is_some() {
             return false;
         }
+        // The worker must watch these probes.
+        self.coordinator.context().activity().note();
         let volumes: Vec<Volume> = self.disk_probes.volumes.lock().keys().copied().collect();
         join_all(volumes.into_iter().map(|volume| self.start_probe(volume))).await;
         true
@@ -130,7 +149,8 @@ impl Node {
             return running.clone();
         }
         let ((done, running), started) = (oneshot::channel(), clock.monotonic());
-        probed.since = Some(started);
+        let previous = probed.since.replace(started);
+        probed.history.begin_probe(started.since(previous.unwrap_or(started)));
         let running = probed.running.insert(running.shared()).clone();
         drop(locked);
         let (rows, disks) =
@@ -153,9 +173,12 @@ impl Node {
 
     fn act_on_waits(&self, histories: &SortedMap<Volume, ProbeHistory>) {
         let disks = self.blobs.segments();
-        let waited = |volume| histories.get(&volume).map_or(Duration::ZERO, |it| it.waited);
+        let history = |volume| histories.get(&volume).copied().unwrap_or_default();
+        let waited = |volume| history(volume).overdue();
         let online = disks.longest_waits().into_iter().map(|(disk, _)| disk);
-        disks.set_stalled(online.filter(|it| waited(Volume::Data(*it)) >= STALLED_AFTER).collect());
+        disks.set_stalled(
+            online.filter(|it| history(Volume::Data(*it)).waited >= STALLED_AFTER).collect(),
+        );
 
         let fastest = disks.writable_disks().into_iter().map(|it| waited(Volume::Data(it))).min();
         let write_wait = waited(Volume::Metadata).max(fastest.unwrap_or_default());
@@ -163,7 +186,7 @@ impl Node {
         if write_wait >= HUNG_AFTER {
             // After a stall of the whole machine, each disk gets time to return.
             for probed in self.disk_probes.volumes.lock().values_mut() {
-                probed.history.waited = probed.history.waited.min(HUNG_AFTER);
+                probed.history.cap_wait();
             }
             return;
         }
