@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use quorate_base::env::log;
+use quorate_supervisor::label_line;
 
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 
@@ -30,7 +31,7 @@ static FILLED: Condvar = Condvar::new();
 static WRITTEN: Condvar = Condvar::new();
 
 /// A writer that never blocks. Each write must consist of whole lines.
-pub(super) struct QueuedStderr;
+struct QueuedStderr;
 
 impl Write for QueuedStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -42,6 +43,20 @@ impl Write for QueuedStderr {
             queue.dropped += 1;
             log::count_dropped_lines(1);
         }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The writer of log events, which names the disk of the node that logs.
+pub(super) struct LabelledStderr;
+
+impl Write for LabelledStderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        write_line(&label_line(&String::from_utf8_lossy(line)));
         Ok(line.len())
     }
 

@@ -1,4 +1,4 @@
-//! The `quorate server` command, which runs a node, or the supervisor of a server with several disks.
+//! The `quorate server` command, which runs a node, or either process of a server with several disks.
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use futures_util::future::OptionFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing_subscriber::layer::SubscriberExt;
@@ -15,23 +14,22 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use quorate_base::env::{
-    BLOCKING_THREADS_MAX, BulkThreads, THREAD_KEEP_ALIVE, Tasks, TokioTasks, blocking, log,
-    mark_async_thread,
+    BLOCKING_THREADS_MAX, BulkThreads, THREAD_KEEP_ALIVE, Tasks, blocking, log, mark_async_thread,
 };
 use quorate_base::types::with_causes;
 use quorate_node::config::{
     Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
 };
 use quorate_node::supervision::Supervision;
-use quorate_node::{EmptyDirectory, Reloader, ServeOptions, StopSignals};
+use quorate_node::{Reloader, ServeOptions};
 use quorate_store::raise_descriptor_limit;
 use quorate_supervisor::{
-    Deployment, ERROR_PREFIX, EventLoop, ExistingNode, Link, NodeOptions, Ports, ResolvedConfig,
-    ServerPlan, relevant_variables,
+    Deployment, Ending, ExistingNode, NodeOptions, Outcome, ResolvedConfig, Role, ServerProcess,
+    Start, relevant_variables, supervise,
 };
 
 use super::local_node::{ConfigArgs, local_url, shell_exports};
-use super::log_queue::{self, QueuedStderr};
+use super::log_queue::{self, LabelledStderr};
 use super::minio::MinioFlags;
 use super::report::{Exit, Report};
 use super::terminal::EscapedFields;
@@ -56,9 +54,6 @@ pub(super) struct ServerArgs {
     /// Make the existing node in one of the directories the first disk of a new server
     #[arg(long, env = "QUORATE_ADOPT", value_parser = value_parsers::boolean)]
     adopt: bool,
-    /// Run the node of this disk for the supervisor on standard input
-    #[arg(long, hide = true, value_name = "DIR")]
-    supervised_disk: Option<PathBuf>,
     #[command(flatten)]
     minio: MinioFlags,
 }
@@ -120,32 +115,40 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs the node or the server until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let _flush = log_queue::start().context("cannot start the log thread")?;
-    // A direct write to a blocked stderr would keep a failed node from exiting.
-    launch(args).or_else(|error| {
-        log_queue::write_line(&format!("{ERROR_PREFIX}{}\n", with_causes(error.as_ref())));
-        Ok(Report::text("").exit(Exit::Failed))
+    let outcome = launch(&args).unwrap_or_else(|error| fail(&error));
+    Ok(if outcome == Outcome::Failed {
+        Report::text("").exit(Exit::Failed)
+    } else {
+        Report::text("")
     })
 }
 
-fn launch(args: ServerArgs) -> anyhow::Result<Report> {
-    if let Some(path) = args.supervised_disk.clone() {
-        return run_node(args, NodeRole::Disk(path));
+fn fail(error: &anyhow::Error) -> Outcome {
+    // A direct write to a blocked stderr would keep a failed node from exiting.
+    log_queue::write_line(&format!("error: {}\n", with_causes(error.as_ref())));
+    Outcome::Failed
+}
+
+fn launch(args: &ServerArgs) -> anyhow::Result<Outcome> {
+    let options = args.node_options()?;
+    if let Some(start) = Start::of_this_process() {
+        // A hung disk may hold a thread forever, and the stores have been closed.
+        return with_runtimes(Duration::ZERO, |tasks| host(args, options, start, tasks));
     }
-    let existing = if args.adopt { ExistingNode::Adopt } else { ExistingNode::Reject };
-    match args.node_options()?.source.resolve_for_start()?.checked(existing)? {
-        Deployment::Node(resolved) => run_node(args, NodeRole::Separate(resolved)),
-        Deployment::Server(plan) => run_server(&args, *plan),
+    match options.source.role()? {
+        Role::Node(resolved) => {
+            with_runtimes(EXIT_TIMEOUT, |tasks| serve(args, options, *resolved, tasks))
+        }
+        Role::Supervisor(log) => run_supervisor(&log, &options),
     }
 }
 
-enum NodeRole {
-    /// A node without a supervisor.
-    Separate(Box<ResolvedConfig>),
-    /// The node of the disk in this directory, which its supervisor configures.
-    Disk(PathBuf),
-}
-
-fn run_node(args: ServerArgs, role: NodeRole) -> anyhow::Result<Report> {
+/// Runs `main` on the main thread, with the runtimes that nodes need. Their remaining blocking work
+/// then gets `exit_timeout`.
+fn with_runtimes<F: Future<Output = anyhow::Result<Outcome>>>(
+    exit_timeout: Duration,
+    main: impl FnOnce(Arc<dyn Tasks>) -> F,
+) -> anyhow::Result<Outcome> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(mark_async_thread);
     builder.thread_keep_alive(THREAD_KEEP_ALIVE);
@@ -154,87 +157,109 @@ fn run_node(args: ServerArgs, role: NodeRole) -> anyhow::Result<Report> {
     // The bulk transfer threads must be dropped before the runtime. Variables are dropped in
     // reverse order, so the threads are declared after the runtime.
     let bulk = BulkThreads::start().context("cannot start the bulk transfer threads")?;
-    let result =
-        runtime.block_on(Box::pin(serve(args, role, Arc::new(bulk.beside(runtime.handle())))));
-    bulk.stop(EXIT_TIMEOUT);
-    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    let result = runtime.block_on(Box::pin(main(Arc::new(bulk.beside(runtime.handle())))));
+    bulk.stop(exit_timeout);
+    runtime.shutdown_timeout(exit_timeout);
     result
 }
 
-/// Runs the supervisor on the main thread.
-fn run_server(args: &ServerArgs, plan: ServerPlan) -> anyhow::Result<Report> {
+/// Runs the supervisor on the main thread. It leaves all checks to the server process.
+fn run_supervisor(log: &Log, options: &NodeOptions) -> anyhow::Result<Outcome> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the async runtime")?;
-    let result = runtime.block_on(Box::pin(supervise(args, plan)));
-    // A hung disk may hold a thread forever.
-    runtime.shutdown_background();
-    result.map(|()| Report::text(""))
+    drop(start_logging(log)?);
+    // Connections that have not reached the server process yet count against this limit.
+    raise_descriptor_limit();
+    runtime.context("cannot start the async runtime")?.block_on(async {
+        tokio::select! {
+            biased;
+            closed = terminal_closed(), if options.source.is_development() => closed,
+            outcome = supervise() => outcome,
+        }
+    })
 }
 
-async fn supervise(args: &ServerArgs, plan: ServerPlan) -> anyhow::Result<()> {
-    let watch_hangups =
-        || signal(SignalKind::hangup()).context("cannot install the SIGHUP handler");
-    let (stop, reloads, mut hangup) = (StopSignals::watch()?, watch_hangups()?, watch_hangups()?);
-    start_logging(&plan.resolved.config.log, None)?;
-    raise_descriptor_limit();
-    let (options, mut message) = (args.node_options()?, args.announce(&plan.resolved)?);
+/// Waits for SIGHUP. A development node exits when its terminal closes, like any foreground process.
+async fn terminal_closed() -> anyhow::Result<Outcome> {
+    signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?.recv().await;
+    Ok(Outcome::Stopped)
+}
+
+/// Runs the server process, and tells its supervisor the outcome.
+async fn host(
+    args: &ServerArgs,
+    options: NodeOptions,
+    start: Start,
+    tasks: Arc<dyn Tasks>,
+) -> anyhow::Result<Outcome> {
+    let mut process = ServerProcess::connect(start, Arc::clone(&tasks))?;
+    let outcome = match host_nodes(args, options, &mut process, &tasks).await {
+        Ok(Ending::Stop) => Outcome::Stopped,
+        Ok(Ending::Restart) => Outcome::Restart,
+        Err(error) => fail(&error),
+    };
+    process.announce_exit(outcome).await;
+    Ok(outcome)
+}
+
+async fn host_nodes(
+    args: &ServerArgs,
+    options: NodeOptions,
+    process: &mut ServerProcess,
+    tasks: &Arc<dyn Tasks>,
+) -> anyhow::Result<Ending> {
+    let existing = if args.adopt { ExistingNode::Adopt } else { ExistingNode::Reject };
+    let Deployment::Server(plan) = options.source.resolve_for_start()?.checked(existing)? else {
+        bail!("the configuration no longer lists the disks of a server; restart the service");
+    };
+    let on_reload = Arc::new(start_logging(&plan.resolved.config.log)?);
+    let mut message = args.announce(&plan.resolved)?;
     message.directories = plan.disks().to_vec();
     if options.source.lists_disks() {
         message.env_command += &format!(" --data {}", message.config.node.data_dir.display());
     }
-    let is_dev = plan.resolved.fileless == Some(FilelessMode::Dev);
-    let tasks: Arc<dyn Tasks> = Arc::new(TokioTasks::current());
-    let (ports, (ready, is_ready)) = (Ports::bind(&plan)?, oneshot::channel());
-    let server =
-        EventLoop::new(plan, ports, options, Arc::clone(&tasks), log_queue::write_line, ready)?;
+    let (ready, is_ready) = oneshot::channel();
     tokio::select! {
         biased;
-        Some(()) = hangup.recv(), if is_dev => Ok(()),
-        result = server.run(stop, reloads) => result,
-        failed = message.print_when_ready(is_ready, &tasks) => failed.map(|never| match never {}),
+        ending = process.run(*plan, options, on_reload, ready) => ending,
+        failed = message.print_when_ready(is_ready, tasks) => failed.map(|never| match never {}),
     }
 }
 
-async fn serve(args: ServerArgs, role: NodeRole, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
-    let (resolved, options, supervision) = match role {
-        NodeRole::Separate(resolved) => (*resolved, args.node_options()?, Supervision::default()),
-        NodeRole::Disk(path) => {
-            let (link, options) = Link::open(&path, &*tasks).await?;
-            (options.source.resolve_for_start()?.into_config(), options, Supervision(Some(link)))
-        }
-    };
-    let NodeOptions { source, rebuild, upgrade_hold } = options;
+/// Runs a separate node.
+async fn serve(
+    args: &ServerArgs,
+    options: NodeOptions,
+    resolved: ResolvedConfig,
+    tasks: Arc<dyn Tasks>,
+) -> anyhow::Result<Outcome> {
+    let (empty, is_dev) = (options.empty_directory(), options.source.is_development());
+    let NodeOptions { source, upgrade_hold, .. } = options;
     let reloader = Reloader::new(resolved.config.clone(), move || source.reload());
-    start_logging(&resolved.config.log, Some(&reloader))?;
-    // A supervisor speaks for all of its nodes.
-    let message = supervision.0.is_none().then(|| args.announce(&resolved)).transpose()?;
-    let ResolvedConfig { config, generated, initial_resources, fileless } = resolved;
-    let empty_directory = if rebuild { EmptyDirectory::Lost } else { EmptyDirectory::Unmounted };
-    let is_dev = fileless == Some(FilelessMode::Dev);
+    reloader.subscribe(start_logging(&resolved.config.log)?);
+    let message = args.announce(&resolved)?;
+    let ResolvedConfig { config, generated, initial_resources, .. } = resolved;
     let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
     let (ready, is_ready) = oneshot::channel();
     let options = ServeOptions {
         config,
         generated,
-        empty: empty_directory,
+        empty,
         initial_resources,
         webhooks,
         reloader: Some(reloader),
         upgrade_hold,
-        supervision,
+        supervision: Supervision::default(),
         ready,
         tasks: Arc::clone(&tasks),
     };
-    let printing = OptionFuture::from(message.map(|it| it.print_when_ready(is_ready, &tasks)));
-    let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = quorate_node::serve(options) => result?,
-        Some(failed) = Box::pin(printing) => failed.map(|never| match never {})?,
-        // A development node exits when its terminal closes, like any foreground process.
-        Some(()) = hangup.recv(), if is_dev => {}
+        closed = terminal_closed(), if is_dev => closed,
+        result = quorate_node::serve(options) => result.map(|()| Outcome::Stopped),
+        failed = Box::pin(message.print_when_ready(is_ready, &tasks)) => {
+            failed.map(|never| match never {})
+        }
     }
-    Ok(Report::text(""))
 }
 
 /// Builds the filter of a validated configuration.
@@ -246,11 +271,12 @@ fn log_filter(log: &Log) -> EnvFilter {
     EnvFilter::new(muted.collect::<String>() + &log.filter)
 }
 
-fn start_logging(log: &Log, reloader: Option<&Arc<Reloader>>) -> anyhow::Result<()> {
+/// Starts the log, and returns a function that applies the filter of a reloaded configuration.
+fn start_logging(log: &Log) -> anyhow::Result<impl Fn(&Config) + Send + Sync + use<>> {
     let (filter, handle) = reload::Layer::new(log_filter(log));
     let filtered = tracing_subscriber::registry().with(filter);
     let output = tracing_subscriber::fmt::layer()
-        .with_writer(|| QueuedStderr)
+        .with_writer(|| LabelledStderr)
         // The subscriber would write its own errors directly to stderr, which can block or panic.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
@@ -259,10 +285,8 @@ fn start_logging(log: &Log, reloader: Option<&Arc<Reloader>>) -> anyhow::Result<
         LogFormat::Json => filtered.with(output.json()).try_init(),
     }
     .map_err(|error| anyhow!("cannot initialize logging: {error}"))?;
-    let Some(reloader) = reloader else { return Ok(()) };
     // Replacing the filter fails only if the subscriber is gone, and the global one never is.
-    reloader.subscribe(move |loaded| drop(handle.reload(log_filter(&loaded.log))));
-    Ok(())
+    Ok(move |loaded: &Config| drop(handle.reload(log_filter(&loaded.log))))
 }
 
 /// Message that the node prints once it is ready.

@@ -9,6 +9,7 @@
 
 pub mod compat;
 pub mod config;
+pub mod server;
 
 mod audit;
 mod brokers;
@@ -19,9 +20,11 @@ mod links;
 mod local_node;
 mod metadata_backups;
 mod monitoring;
+mod open;
 mod ports;
 mod process;
 mod release;
+mod running;
 mod serve;
 mod services;
 mod start;
@@ -35,12 +38,14 @@ mod workers;
 pub use cluster::join::PeerLinks;
 pub use cluster::siblings::Siblings;
 pub use monitoring::server_metrics;
+pub use open::OpenedNode;
+pub use ports::listeners::{HttpPort, Listeners, Service};
 pub use process::reloader::Reloader;
 pub use process::signals::StopSignals;
 pub use process::stop_marker::has_stop_marker;
 pub use process::supervision;
 pub use quorate_admin::backend::cipher_of_secret;
-pub use serve::{ServeOptions, serve};
+pub use serve::{ServeOptions, serve, serve_disk};
 pub use services::Services;
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
 pub use startup::minio_volume::minio_drive_fault;

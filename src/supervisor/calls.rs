@@ -1,56 +1,41 @@
-//! The supervisor's handling of messages from its nodes.
+//! The event loop's handling of the calls of its nodes.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::oneshot;
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerDiskChange, ServerDiskState};
-use quorate_base::env::log;
-use quorate_base::types::{SortedMap, SortedSet, with_causes};
+use quorate_base::env::{NodeSlot, log, metrics};
+use quorate_base::types::{SortedMap, with_causes};
 use quorate_node::server_metrics::{self, DiskPage};
 use quorate_node::supervision::{Fitness, MetricsPage, SupervisorCall};
 
-use super::directory::{self, Contents, Inspection};
-use super::event_loop::{Event, EventLoop, TICK};
+use super::directory::{Contents, Inspection};
+use super::event_loop::{Event, EventLoop};
 use super::label::{DiskEntry, Label, Stage};
-use super::protocol::{ToNode, ToSupervisor};
-
-/// The time for which a scrape waits for the pages of the nodes.
-const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
-const SCRAPES_MAX: usize = 4;
 
 /// A call that awaits its reply.
-pub(super) struct Caller {
-    outbox: mpsc::Sender<ToNode>,
-    call: u64,
-}
+pub(super) struct Caller(pub(super) oneshot::Sender<Result<String, AdminError>>);
 
 impl Caller {
     fn reply(self, result: Result<String, AdminError>) {
-        drop(self.outbox.try_send(ToNode::Reply { call: self.call, result }));
+        drop(self.0.send(result));
     }
-}
-
-struct Scrape {
-    caller: Caller,
-    page: MetricsPage,
-    age: Duration,
-    expected: usize,
-    texts: SortedMap<PathBuf, String>,
 }
 
 /// The calls that are in progress.
 #[derive(Default)]
 pub(super) struct PendingCalls {
-    scrapes: SortedMap<u64, Scrape>,
-    last_scrape: u64,
     /// The directories that are being labelled, with their disk numbers.
     claims: SortedMap<PathBuf, u16>,
     /// The callers whose change has not reached all disks yet.
     storing: Vec<Caller>,
-    /// The stopping nodes that wait for the others.
-    idle: Vec<Caller>,
+}
+
+impl PendingCalls {
+    pub(super) fn is_empty(&self) -> bool {
+        self.claims.is_empty() && self.storing.is_empty()
+    }
 }
 
 fn conflict(path: &Path, cause: &str) -> AdminError {
@@ -58,29 +43,9 @@ fn conflict(path: &Path, cause: &str) -> AdminError {
 }
 
 impl EventLoop {
-    pub(super) fn handle_message(&mut self, pid: u32, message: ToSupervisor) {
-        let Some(node) = self.processes_mut().find(|node| node.pid() == pid) else { return };
-        node.silence = Duration::ZERO;
-        match message {
-            ToSupervisor::Heartbeat(condition) => node.condition = condition,
-            ToSupervisor::Page { scrape, text } => {
-                let path = node.disk.path.clone();
-                if let Some(scrape) = self.calls.scrapes.get_mut(&scrape) {
-                    scrape.texts.insert(path, text);
-                }
-                self.finish_scrapes();
-            }
-            ToSupervisor::Call { call, request } => {
-                node.is_idle |= matches!(request, SupervisorCall::AwaitOtherNodes);
-                let caller = Caller { outbox: node.outbox.clone(), call };
-                self.handle_call(caller, request);
-            }
-        }
-    }
-
-    fn handle_call(&mut self, caller: Caller, request: SupervisorCall) {
+    pub(super) fn handle_call(&mut self, caller: Caller, request: SupervisorCall) {
         match request {
-            SupervisorCall::Metrics(page) => self.start_scrape(caller, page),
+            SupervisorCall::Metrics(page) => caller.reply(Ok(self.scrape(page))),
             SupervisorCall::ChangeDisk(change) => match self.change_disk(&change) {
                 Ok(Some((number, entry))) => self.claim(number, entry, Some(caller)),
                 Ok(None) => self.calls.storing.push(caller),
@@ -90,63 +55,34 @@ impl EventLoop {
                 self.inventory.record.update(|record| record.settings = settings);
                 self.calls.storing.push(caller);
             }
-            SupervisorCall::AwaitOtherNodes => {
-                if self.stopping.is_some() {
-                    // The drain is over, so new clients must be refused instead of queued.
-                    self.ports.close();
-                }
-                self.calls.idle.push(caller);
-            }
         }
     }
 
-    /// Replies to the calls that are complete. The nodes must have received the current report.
+    /// Replies to the calls that are complete. The report must be current.
     pub(super) fn advance_calls(&mut self) {
-        self.calls.scrapes.values_mut().for_each(|scrape| scrape.age += TICK);
-        self.finish_scrapes();
         if self.is_record_stored() {
             self.calls.storing.drain(..).for_each(|caller| caller.reply(Ok(String::new())));
         }
-        let is_busy =
-            self.processes().any(|it| !it.is_idle && it.fitness() > Some(Fitness::Starting));
-        if self.stopping.is_none() || !is_busy {
-            self.calls.idle.drain(..).for_each(|caller| caller.reply(Ok(String::new())));
-        }
     }
 
-    fn start_scrape(&mut self, caller: Caller, page: MetricsPage) {
-        if self.calls.scrapes.len() >= SCRAPES_MAX {
-            let busy = AdminError::new(ErrorKind::Unavailable, "too many scrapes are in progress");
-            return caller.reply(Err(busy));
-        }
-        self.calls.last_scrape += 1;
-        let (scrape, mut expected) = (self.calls.last_scrape, 0);
-        for node in self.processes().filter(|it| it.fitness() > Some(Fitness::Starting)) {
-            expected += usize::from(node.outbox.try_send(ToNode::Scrape { scrape, page }).is_ok());
-        }
-        let started =
-            Scrape { caller, page, age: Duration::ZERO, expected, texts: SortedMap::new() };
-        self.calls.scrapes.insert(scrape, started);
-    }
-
-    fn finish_scrapes(&mut self) {
-        for (id, mut scrape) in std::mem::take(&mut self.calls.scrapes) {
-            if scrape.texts.len() < scrape.expected && scrape.age < SCRAPE_TIMEOUT {
-                self.calls.scrapes.insert(id, scrape);
-                continue;
+    /// Returns `page` with the series of all nodes that have started.
+    fn scrape(&self, page: MetricsPage) -> String {
+        let render = match page {
+            MetricsPage::Node => metrics::exposition,
+            MetricsPage::Buckets => metrics::tenant::exposition,
+        };
+        let of_disk = |(number, entry): (u16, &DiskEntry)| {
+            let node = self.slots.get(&number).and_then(|slot| slot.node.as_ref());
+            let has_started = node.is_some_and(|node| node.condition.fitness > Fitness::Starting);
+            let text = has_started.then(|| NodeSlot(number).enter(render));
+            DiskPage { disk: entry.path.display().to_string(), text }
+        };
+        let pages: Vec<DiskPage> = self.inventory.record.active().map(of_disk).collect();
+        match page {
+            MetricsPage::Node => {
+                server_metrics::server_page(pages, NodeSlot::PROCESS.enter(render))
             }
-            let paths: SortedSet<_> =
-                self.inventory.record.active().map(|(_, it)| &it.path).collect();
-            let page = |path: &PathBuf| DiskPage {
-                disk: path.display().to_string(),
-                text: scrape.texts.remove(path),
-            };
-            let pages: Vec<DiskPage> = paths.into_iter().map(page).collect();
-            let text = match scrape.page {
-                MetricsPage::Node => server_metrics::server_page(&pages),
-                MetricsPage::Buckets => server_metrics::merge(&pages),
-            };
-            scrape.caller.reply(Ok(text));
+            MetricsPage::Buckets => server_metrics::merge(&pages),
         }
     }
 
@@ -200,7 +136,7 @@ impl EventLoop {
     }
 
     /// Replaces the disks that are empty at startup, as `--rebuild` requests.
-    pub(super) fn replace_empty_disks(&mut self) {
+    pub fn replace_empty_disks(&mut self) {
         let record = self.inventory.record.clone();
         for (number, entry) in record.active() {
             if let Some((ServerDiskState::Empty, _)) = self.inventory.absence(number, entry) {
@@ -214,8 +150,9 @@ impl EventLoop {
         let (path, mut label) = (entry.path.clone(), Box::new(self.inventory.record.label(number)));
         label.server.disks.insert(number, entry);
         self.calls.claims.insert(path.clone(), number);
+        let machine = std::sync::Arc::clone(&self.machine);
         self.in_background(move || {
-            let result = directory::claim(&path, &label).map(|()| label);
+            let result = machine.claim(&path, &label).map(|()| label);
             Event::Claimed { path, result, caller }
         });
     }

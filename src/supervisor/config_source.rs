@@ -8,16 +8,15 @@ use std::path::PathBuf;
 use anyhow::{anyhow, bail};
 use rustix::process::geteuid;
 use rustix::system::uname;
-use serde::{Deserialize, Serialize};
 
 use quorate_base::env::OsEntropy;
 use quorate_node::config::{
     CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
-    MinioVariables, StartingUser, with_minio_env_file,
+    Log, MinioVariables, StartingUser, with_minio_env_file,
 };
 
+use super::assignment::DiskAssignment;
 use super::directory::reject_server_disk;
-use super::protocol::DiskAssignment;
 use super::startup::{ExistingNode, ServerPlan};
 use super::volumes::names_server;
 
@@ -26,7 +25,7 @@ use super::volumes::names_server;
 const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
 /// Sources of a node's configuration, in addition to environment variables.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
     /// The configuration file.
     config: Option<PathBuf>,
@@ -36,7 +35,7 @@ pub struct ConfigSource {
     data: Option<PathBuf>,
     /// The directories that were given as the positional arguments of `server`.
     positional: Vec<PathBuf>,
-    /// The settings from the supervisor, if this process runs one disk of a server.
+    /// The settings from the server, if this is the source of one of its nodes.
     disk: Option<Box<DiskAssignment>>,
     /// The settings from other flags, as pairs of an environment variable name and its value.
     overrides_from_flags: Vec<(String, String)>,
@@ -56,10 +55,18 @@ pub struct ResolvedConfig {
 
 /// The kind of service that a configuration describes.
 pub enum Deployment {
-    /// A node without a supervisor.
+    /// A separate node.
     Node(Box<ResolvedConfig>),
     /// A server with one node for each disk.
     Server(Box<ServerPlan>),
+}
+
+/// The job of the process that an operator has started.
+pub enum Role {
+    /// The process runs a separate node.
+    Node(Box<ResolvedConfig>),
+    /// The process supervises a server, and logs with these settings.
+    Supervisor(Log),
 }
 
 impl Deployment {
@@ -144,6 +151,12 @@ impl ConfigSource {
         self
     }
 
+    /// Returns whether the node or the server runs in development mode.
+    #[must_use]
+    pub fn is_development(&self) -> bool {
+        self.fileless() == Some(FilelessMode::Dev)
+    }
+
     fn fileless(&self) -> Option<FilelessMode> {
         let fileless = if self.dev { FilelessMode::Dev } else { FilelessMode::Server };
         self.config.is_none().then_some(fileless)
@@ -220,9 +233,31 @@ impl ConfigSource {
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
     pub fn resolve_for_start(&self) -> anyhow::Result<Deployment> {
+        self.complete_for_start(self.read_for_start()?)
+    }
+
+    /// Returns the role of a process that an operator has started. This reads the configuration only
+    /// once, because its file may be a pipe, and reads no disk of a server.
+    ///
+    /// # Errors
+    /// Returns an error if a separate node could not start with this configuration.
+    pub fn role(&self) -> anyhow::Result<Role> {
+        let loaded = self.read_for_start()?;
+        if !loaded.node.volumes.is_empty() {
+            return Ok(Role::Supervisor(loaded.log));
+        }
+        let deployment = self.complete_for_start(loaded)?.checked(ExistingNode::Reject)?;
+        Ok(Role::Node(Box::new(deployment.into_config())))
+    }
+
+    fn read_for_start(&self) -> anyhow::Result<Config> {
+        MinioVariables::new(relevant_variables(std::env::vars_os())?).check()?;
+        self.read(std::env::vars_os())
+    }
+
+    fn complete_for_start(&self, loaded: Config) -> anyhow::Result<Deployment> {
         let minio = MinioVariables::new(relevant_variables(std::env::vars_os())?);
-        minio.check()?;
-        let mut deployment = self.deployment()?;
+        let mut deployment = self.deployment(loaded)?;
         let resolved = match &mut deployment {
             Deployment::Node(resolved) => &mut **resolved,
             Deployment::Server(plan) => &mut plan.resolved,
@@ -247,11 +282,10 @@ impl ConfigSource {
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
     pub fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
-        self.deployment().map(Deployment::into_config)
+        self.deployment(self.read(std::env::vars_os())?).map(Deployment::into_config)
     }
 
-    fn deployment(&self) -> anyhow::Result<Deployment> {
-        let mut loaded = self.read(std::env::vars_os())?;
+    fn deployment(&self, mut loaded: Config) -> anyhow::Result<Deployment> {
         let hostname = uname().nodename().to_string_lossy().into_owned();
         if let Some(disk) = &self.disk {
             disk.apply(&mut loaded)?;

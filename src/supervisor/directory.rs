@@ -1,4 +1,4 @@
-//! The supervisor's access to the directory of a disk. Any call here may block indefinitely, except
+//! The server's access to the directory of a disk. Any call here may block indefinitely, except
 //! for [`in_parallel`].
 //!
 //! Writes use the descriptor through which the label was read, so they cannot reach the file
@@ -12,7 +12,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use rustix::fs::{Mode, OFlags, mkdirat, open, openat, renameat};
+use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, open, openat, renameat, unlinkat};
 
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::SortedMap;
@@ -24,6 +24,7 @@ use super::mounts::reject_unmounted;
 
 const LABEL_FILE: &str = "server.json";
 const TEMPORARY_FILE: &str = ".server.new";
+const PROBE_FILE: &str = ".server.probe";
 /// A file that exists once a node has opened its metadata store.
 const METADATA_FILE: &str = "meta/CURRENT";
 const CERTIFICATE_FILES: [&str; 2] = ["tls/cert.pem", "tls/key.pem"];
@@ -34,12 +35,15 @@ pub(super) type Certificate = [String; 2];
 
 /// The contents of a directory, apart from its label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Contents {
+pub enum Contents {
     /// The directory has not responded.
     #[default]
     Unknown,
+    /// The directory does not exist.
     Missing,
+    /// The directory cannot be read, for this cause.
     Unreadable(String),
+    /// The directory has no files.
     Empty,
     /// The data directory of a node.
     Node,
@@ -49,12 +53,15 @@ pub(super) enum Contents {
 
 /// The result of one look at a directory.
 #[derive(Clone, Default)]
-pub(super) struct Inspection {
-    pub(super) contents: Contents,
-    pub(super) label: Option<Label>,
-    pub(super) certificate: Option<Certificate>,
+pub struct Inspection {
+    /// The files apart from the label.
+    pub contents: Contents,
+    /// The label, if the directory has one.
+    pub label: Option<Label>,
+    /// The self-signed certificate and its key, if the directory has both.
+    pub certificate: Option<[String; 2]>,
     /// The device number and the inode number of the directory.
-    pub(super) inode: Option<(u64, u64)>,
+    pub inode: Option<(u64, u64)>,
 }
 
 impl Contents {
@@ -219,6 +226,16 @@ pub(super) fn prepare_for_node(path: &Path, stage: Stage) -> anyhow::Result<()> 
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),
     }
+}
+
+/// Returns once the disk in `path` has completed or rejected a synced write.
+pub(super) fn probe(path: &Path) -> io::Result<()> {
+    let directory = Directory::open(path)?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::CLOEXEC;
+    let mut file = File::from(openat(&directory.0, PROBE_FILE, flags, Mode::from_raw_mode(0o600))?);
+    let written = file.write_all(b"probe").and_then(|()| file.sync_all());
+    unlinkat(&directory.0, PROBE_FILE, AtFlags::empty())?;
+    written
 }
 
 /// Fails if `path` is a disk of a server, which must not run as a separate node.

@@ -1,55 +1,82 @@
-//! The supervisor's event loop, which watches the disks, runs their nodes and assigns the sockets.
+//! The event loop of a server, which watches the disks, runs their nodes and selects the gateways.
 //!
 //! Waiting times are counted in ticks, so that a pause of the whole server is not taken for a fault.
+//! While all disks are ready and no node is active, the loop rests instead of ticking.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use anyhow::bail;
-use rustix::process::Signal;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, select_all};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use quorate_admin::admin_api::{ServerDisk, ServerDiskState, ServerReport};
-use quorate_base::env::{Clock, OsClock, Tasks, blocking, log};
+use quorate_admin::admin_api::ServerDiskState;
+use quorate_base::env::{Activity, Clock, Tasks, blocking, log};
 use quorate_base::types::{ExponentialBackoff, SortedMap};
 use quorate_macros::boxed;
-use quorate_node::StopSignals;
-use quorate_node::supervision::Fitness;
+use quorate_node::server::{Router, SharedResources};
+use quorate_node::supervision::{Fitness, Progress, SupervisorCall};
 
 use super::calls::{Caller, PendingCalls};
-use super::directory::{self, Certificate, Inspection};
+use super::directory::Inspection;
+use super::hosted_node::{HostedNode, Phase};
 use super::inventory::Inventory;
-use super::label::{DiskEntry, Label, Stage};
-use super::peering::Peering;
-use super::ports::Ports;
-use super::process::{LogWriter, NodeProcess};
-use super::protocol::{DiskAssignment, Duties, NodeOptions, Start, ToSupervisor, View};
-use super::startup::ServerPlan;
+use super::label::{DiskEntry, Label, ServerRecord, Stage};
+use super::link::ServerView;
+use super::machine::{Ending, Machine};
+use super::shutdown::Shutdown;
 
-pub(super) const TICK: Duration = Duration::from_millis(250);
+const TICK: Duration = Duration::from_millis(250);
+/// The longest rest of an idle server. The visit after it is served from the kernel's caches.
+const REST_MAX: Duration = Duration::from_secs(10);
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// The duration of a visit after which nothing waits for its disk.
-const VISIT_TIME_MAX: Duration = Duration::from_secs(5);
-/// The time without a heartbeat after which a node is killed and restarted.
-const FROZEN_AFTER: Duration = Duration::from_secs(60);
+pub(super) const VISIT_TIME_MAX: Duration = Duration::from_secs(5);
 const RESTART_BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_millis(500), Duration::from_secs(30));
 /// The uptime after which the restart delay begins again at its minimum.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
-/// The time for which a server with a ready node stays unready while other nodes are starting.
-const STRAGGLER_WAIT: Duration = Duration::from_secs(15);
-/// The time that nodes get for their final checkpoint, after the drain and their last requests.
-const EXIT_TIME: Duration = Duration::from_secs(25);
+/// The time for which a disk that has returned waits for the requests of its previous node.
+const REQUESTS_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The time for which a disk waits for an ended node to release it, before the process is replaced.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The time after which the node of a replaced disk is restarted if it is not a member.
 const REJOIN_TIME: Duration = Duration::from_secs(25);
 const REJOIN_ATTEMPTS: u32 = 3;
 const EVENTS_MAX: usize = 256;
 
+/// A request from the operator to a running server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Command {
+    /// Stops the server after a drain.
+    Stop,
+    /// Stops the server, and ends the drain at once.
+    StopNow,
+    /// Reloads the configuration and the certificate.
+    Reload,
+}
+
 pub(super) enum Event {
-    Message { pid: u32, message: ToSupervisor },
-    Visited { path: PathBuf, serial: u64, generation: u64, found: Box<Inspection> },
-    Claimed { path: PathBuf, result: anyhow::Result<Box<Label>>, caller: Option<Caller> },
+    /// The report of a node has changed.
+    Changed,
+    Call(Caller, SupervisorCall),
+    Visited {
+        path: PathBuf,
+        serial: u64,
+        generation: u64,
+        found: Box<Inspection>,
+    },
+    Claimed {
+        path: PathBuf,
+        result: anyhow::Result<Box<Label>>,
+        caller: Option<Caller>,
+    },
+    /// The stores of this disk's previous node are closed.
+    Released(u16),
+    ListenersStopped,
 }
 
 /// The state of the periodic visits that inspect and update one directory.
@@ -66,195 +93,217 @@ pub(super) struct Visits {
 /// The node of one disk, across restarts.
 #[derive(Default)]
 pub(super) struct Slot {
-    process: Option<NodeProcess>,
-    restarts: u32,
-    /// The number of consecutive early exits.
+    pub(super) node: Option<HostedNode>,
+    pub(super) restarts: u32,
+    /// The cause of the latest failure, until the node has started again.
+    pub(super) error: Option<String>,
+    /// The number of consecutive early failures.
     failures: u32,
     delay: Duration,
-    /// The cause of the latest exit, until the node has started again.
-    error: Option<String>,
+}
+
+/// The dependencies and the initial state of an [`EventLoop`].
+pub struct ServerSetup {
+    /// The description of the server, which the disks' labels hold.
+    pub record: ServerRecord,
+    /// The configured directories.
+    pub paths: Vec<PathBuf>,
+    /// The contents of the directories that have responded so far.
+    pub found: SortedMap<PathBuf, Inspection>,
+    /// The directories, the network and the nodes.
+    pub machine: Arc<dyn Machine>,
+    /// The clock for ticks.
+    pub clock: Arc<dyn Clock>,
+    /// The spawner on which all nodes run.
+    pub tasks: Arc<dyn Tasks>,
+    /// The front that the listeners call.
+    pub router: Arc<Router>,
+    /// The resources that the nodes share.
+    pub resources: Arc<SharedResources>,
+    /// The longest time that the drain and the last requests may take together.
+    pub stop_time: Duration,
+    /// The channel that is notified when the server becomes ready.
+    pub ready: oneshot::Sender<()>,
 }
 
 /// A running server.
 pub struct EventLoop {
     pub(super) inventory: Inventory,
     pub(super) visits: SortedMap<PathBuf, Visits>,
+    pub(super) slots: SortedMap<u16, Slot>,
     pub(super) calls: PendingCalls,
+    pub(super) machine: Arc<dyn Machine>,
+    pub(super) clock: Arc<dyn Clock>,
     pub(super) tasks: Arc<dyn Tasks>,
-    pub(super) events: mpsc::Sender<Event>,
-    pub(super) ports: Ports,
-    /// The time since the first stop signal.
-    pub(super) stopping: Option<Duration>,
-    inbox: mpsc::Receiver<Event>,
-    slots: SortedMap<u16, Slot>,
-    options: NodeOptions,
-    write_log: LogWriter,
-    peering: Peering,
-    certificate: Option<Certificate>,
-    stop_time: Duration,
-    last_visit: u64,
-    /// The process that accepts the admin port.
-    admin: Option<u32>,
-    report: ServerReport,
+    pub(super) router: Arc<Router>,
+    pub(super) view: Arc<ServerView>,
+    pub(super) shutdown: Option<Shutdown>,
+    pub(super) stop_time: Duration,
     /// The channel that is notified when the server becomes ready.
-    ready: Option<oneshot::Sender<()>>,
+    pub(super) ready: Option<oneshot::Sender<()>>,
     /// The time since the first node became ready.
-    partly_ready: Duration,
-    has_run_a_node: bool,
+    pub(super) partly_ready: Duration,
+    pub(super) has_run_a_node: bool,
+    inbox: mpsc::Receiver<Event>,
+    last_visit: u64,
+    /// The number of events of all nodes and of the admin port at the previous tick.
+    activity_seen: u64,
 }
 
 impl EventLoop {
-    /// Labels the disks if the server is new. `plan` must have passed its check.
-    ///
-    /// # Errors
-    /// Returns an error if the peer addresses are invalid, or if a disk cannot be labelled.
-    pub fn new(
-        mut plan: ServerPlan,
-        ports: Ports,
-        options: NodeOptions,
-        tasks: Arc<dyn Tasks>,
-        write_log: LogWriter,
-        ready: oneshot::Sender<()>,
-    ) -> anyhow::Result<Self> {
-        let peering = plan.peering()?;
-        plan.initialize()?;
-        let (certificate, node) = (plan.certificate()?, &plan.resolved.config.node);
+    /// Creates the loop of a server whose disks have their labels.
+    #[must_use]
+    pub fn new(setup: ServerSetup) -> Self {
         let (events, inbox) = mpsc::channel(EVENTS_MAX);
-        Ok(Self {
-            stop_time: node.drain_time.saturating_add(node.stop_timeout).saturating_add(EXIT_TIME),
-            inventory: Inventory::new(plan.record, plan.volumes.local, plan.found),
+        let (report, has_started) = (Mutex::default(), AtomicBool::new(false));
+        Self {
+            inventory: Inventory::new(setup.record, setup.paths, setup.found),
             visits: SortedMap::new(),
-            calls: PendingCalls::default(),
-            tasks,
-            events,
-            ports,
-            stopping: None,
-            inbox,
             slots: SortedMap::new(),
-            options,
-            write_log,
-            peering,
-            certificate,
-            last_visit: 0,
-            admin: None,
-            report: ServerReport::default(),
-            ready: Some(ready),
+            calls: PendingCalls::default(),
+            machine: setup.machine,
+            clock: setup.clock,
+            tasks: setup.tasks,
+            router: setup.router,
+            view: Arc::new(ServerView { resources: setup.resources, report, has_started, events }),
+            shutdown: None,
+            stop_time: setup.stop_time,
+            ready: Some(setup.ready),
             partly_ready: Duration::ZERO,
             has_run_a_node: false,
-        })
+            inbox,
+            last_visit: 0,
+            activity_seen: 0,
+        }
     }
 
-    /// Runs the server until it is told to stop.
+    /// Runs the server until it has stopped, and returns the reason.
     ///
     /// # Errors
     /// Returns an error if no node can start.
     #[boxed]
-    pub async fn run(
-        mut self,
-        mut stop: StopSignals,
-        mut hangups: tokio::signal::unix::Signal,
-    ) -> anyhow::Result<()> {
-        if self.options.rebuild {
-            self.replace_empty_disks();
-        }
-        let clock = OsClock::new();
-        let mut tick = clock.sleep(Duration::ZERO);
-        while !self.has_stopped() {
-            tokio::select! {
+    pub async fn run(mut self, mut commands: mpsc::Receiver<Command>) -> anyhow::Result<Ending> {
+        let (mut tick, mut is_resting) = (self.clock.sleep(Duration::ZERO), false);
+        loop {
+            let elapsed = tokio::select! {
                 biased;
-                () = stop.received() => {
-                    self.stopping.get_or_insert_default();
-                    self.processes_mut().for_each(|node| node.signal(Signal::TERM));
+                Some(command) = commands.recv() => {
+                    self.obey(command);
+                    None
                 }
-                Some(()) = hangups.recv() => {
-                    // The signal would kill a node that has not installed its handler yet.
-                    let started = self.processes_mut().filter(|it| it.condition.fitness > Fitness::Starting);
-                    started.for_each(|node| node.signal(Signal::HUP));
-                }
-                () = &mut tick => {
-                    tick = clock.sleep(TICK);
-                    self.tick()?;
-                }
-                Some(event) = self.inbox.recv() => self.handle(event),
+                () = &mut tick => Some(if is_resting { VISIT_INTERVAL } else { TICK }),
+                Some(event) = self.inbox.recv() => match self.handle(event) {
+                    true => None,
+                    false => continue,
+                },
+            };
+            self.advance(elapsed.unwrap_or_default())?;
+            if let Some(ending) = self.ending() {
+                self.router.route_to(Vec::new());
+                log::info!("server stopped");
+                return Ok(ending);
+            }
+            if elapsed.is_some() || is_resting {
+                let rest = self.rest().filter(|_| elapsed.is_some());
+                is_resting = rest.is_some();
+                tick = rest.unwrap_or_else(|| self.clock.sleep(TICK));
             }
         }
-        self.processes_mut().for_each(|node| node.signal(Signal::KILL));
-        log::info!("server stopped");
-        Ok(())
     }
 
-    fn has_stopped(&self) -> bool {
-        let is_done =
-            || self.processes().all(|it| it.is_killed || it.silence >= VISIT_TIME_MAX * 2);
-        self.stopping.is_some_and(|time| time >= self.stop_time || is_done())
+    /// Returns the wait for the next activity, if nothing has happened or is pending.
+    fn rest(&mut self) -> Option<BoxFuture<'static, ()>> {
+        let nodes = self.nodes().filter_map(HostedNode::gateway).map(|it| it.activity());
+        let sources = nodes.chain([self.router.admin_requests()]);
+        let counted: Vec<(u64, Arc<Activity>)> = sources.map(|it| (it.count(), it)).collect();
+        let total = counted.iter().map(|(count, _)| count).sum();
+        let is_idle = std::mem::replace(&mut self.activity_seen, total) == total;
+        let is_ready = |node: &HostedNode| node.condition.fitness == Fitness::Ready;
+        let is_steady = self.shutdown.is_none()
+            && self.ready.is_none()
+            && self.calls.is_empty()
+            && self.visits.values().all(|visits| visits.running.is_none())
+            && counted.len() > self.inventory.record.active().count()
+            && self.nodes().all(|node| node.phase == Phase::Running && is_ready(node))
+            && self.is_record_stored();
+        (is_idle && is_steady).then(|| {
+            let active = |(count, source): (u64, Arc<Activity>)| {
+                async move { source.exceeds(count).await }.boxed()
+            };
+            let waits = counted.into_iter().map(active).chain([self.clock.sleep(REST_MAX)]);
+            select_all(waits).map(drop).boxed()
+        })
     }
 
-    pub(super) fn processes(&self) -> impl Iterator<Item = &NodeProcess> {
-        self.slots.values().filter_map(|slot| slot.process.as_ref())
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &HostedNode> {
+        self.slots.values().filter_map(|slot| slot.node.as_ref())
     }
 
-    pub(super) fn processes_mut(&mut self) -> impl Iterator<Item = &mut NodeProcess> {
-        self.slots.values_mut().filter_map(|slot| slot.process.as_mut())
+    fn obey(&mut self, command: Command) {
+        match command {
+            Command::Stop => self.begin_shutdown(Ending::Stop),
+            Command::StopNow => {
+                self.begin_shutdown(Ending::Stop);
+                self.end_drain();
+            }
+            Command::Reload => {
+                self.nodes().for_each(|it| it.link.orders.send_modify(|it| it.reloads += 1));
+            }
+        }
     }
 
-    fn handle(&mut self, event: Event) {
+    /// Applies `event`, and returns whether the loop must react before its next tick.
+    fn handle(&mut self, event: Event) -> bool {
         match event {
-            Event::Message { pid, message } => self.handle_message(pid, message),
+            Event::Changed => {}
+            Event::Call(caller, request) => self.handle_call(caller, request),
             Event::Claimed { path, result, caller } => self.finish_claim(&path, result, caller),
+            Event::Released(number) => self.slots.entry(number).or_default().node = None,
+            Event::ListenersStopped => self.finish_requests(),
             Event::Visited { path, serial, generation, found } => {
-                if let Some(visits) =
-                    self.visits.get_mut(&path).filter(|it| it.running == Some(serial))
-                {
-                    (visits.running, visits.generation) = (None, generation);
-                    self.inventory.observe(path, *found);
-                }
+                let visits = self.visits.get_mut(&path).filter(|it| it.running == Some(serial));
+                let Some(visits) = visits else { return false };
+                let has_changed = visits.generation != generation;
+                (visits.running, visits.generation) = (None, generation);
+                self.inventory.observe(path, *found);
+                return has_changed;
             }
         }
+        true
     }
 
-    fn tick(&mut self) -> anyhow::Result<()> {
-        self.stopping = self.stopping.map(|time| time + TICK);
-        if self.peering.follow_address() {
-            log::warn!(address = %self.peering.host(), "restarted the nodes at a new address");
-            self.processes_mut().for_each(|node| node.signal(Signal::TERM));
-        }
+    /// Brings all state up to date, `elapsed` after the previous call.
+    fn advance(&mut self, elapsed: Duration) -> anyhow::Result<()> {
+        self.machine.follow(&self.inventory.record);
         for (number, entry) in self.inventory.record.disks.clone() {
             let mut slot = self.slots.remove(&number).unwrap_or_default();
+            slot.delay = slot.delay.saturating_sub(elapsed);
             self.watch_node(number, &entry, &mut slot);
-            if slot.process.is_none() && slot.delay.is_zero() && self.may_start(number, &entry) {
-                match self.spawn(number, entry) {
-                    Ok(process) => slot.process = Some(process),
-                    Err(error) => slot.fail(format!("cannot start the node: {error}")),
+            let is_wanted = slot.delay.is_zero() && self.may_start(number, &entry);
+            match &mut slot.node {
+                Some(node) if node.phase > Phase::Running => {
+                    node.awaited += if is_wanted { elapsed } else { Duration::ZERO };
+                    self.dismantle(number, node);
                 }
+                None if is_wanted => slot.node = Some(self.start_node(number, entry)),
+                Some(_) | None => {}
             }
             self.slots.insert(number, slot);
         }
-        self.inventory.paths().into_iter().for_each(|path| self.visit(path));
+        self.inventory.paths().into_iter().for_each(|path| self.visit(path, elapsed));
         self.update_report();
-        self.update_readiness();
-        self.assign_sockets();
+        self.update_readiness(elapsed);
+        self.update_routes();
         self.advance_calls();
-        let is_hopeless = !self.has_run_a_node && self.stopping.is_none();
-        let disks = &self.report.disks;
-        if is_hopeless
-            && disks
-                .iter()
-                .all(|it| !matches!(it.state, ServerDiskState::Starting | ServerDiskState::Hung))
-        {
-            let causes = disks.iter().map(|disk| format!("{}: {}", disk.path, disk.reason));
-            bail!(
-                "no disk of this server can start:\n  {}",
-                causes.collect::<Vec<_>>().join("\n  ")
-            );
-        }
-        Ok(())
+        self.advance_shutdown(elapsed);
+        self.check_for_hope()
     }
 
     /// Starts a visit of `path` if one is due.
-    fn visit(&mut self, path: PathBuf) {
+    fn visit(&mut self, path: PathBuf, elapsed: Duration) {
         let record = &self.inventory.record;
         let visits = self.visits.entry(path.clone()).or_default();
-        visits.age += TICK;
+        visits.age += elapsed;
         let is_outdated = visits.generation != record.generation;
         let is_urgent = is_outdated && self.inventory.found_at(&path).is_some();
         if visits.running.is_some() || (visits.age < VISIT_INTERVAL && !is_urgent) {
@@ -262,15 +311,15 @@ impl EventLoop {
         }
         self.last_visit += 1;
         (visits.running, visits.age) = (Some(self.last_visit), Duration::ZERO);
-        let (serial, record, certificate) =
-            (self.last_visit, record.clone(), self.certificate.clone());
+        let (serial, record, machine) =
+            (self.last_visit, record.clone(), Arc::clone(&self.machine));
         self.in_background(move || {
-            let found = Box::new(directory::inspect(&path));
+            let found = Box::new(machine.inspect(&path));
             let is_own = found.label.as_ref().is_some_and(|label| record.owns(label));
             // A full disk must not keep its node from starting.
             if is_own
                 && is_outdated
-                && let Err(error) = directory::update(&path, &record, certificate.as_ref())
+                && let Err(error) = machine.update(&path, &record)
             {
                 log::warn!(disk = %path.display(), %error, "failed to update the disk's label");
             }
@@ -281,7 +330,7 @@ impl EventLoop {
 
     /// Runs `work`, which may block, and delivers its event.
     pub(super) fn in_background(&self, work: impl FnOnce() -> Event + Send + 'static) {
-        let (tasks, events) = (Arc::clone(&self.tasks), self.events.clone());
+        let (tasks, events) = (Arc::clone(&self.tasks), self.view.events.clone());
         let deliver = async move {
             if let Some(event) = blocking(&tasks, work).await {
                 drop(events.send(event).await);
@@ -290,7 +339,7 @@ impl EventLoop {
         self.tasks.spawn("disk visit", Box::pin(deliver)).detach();
     }
 
-    fn is_hung(&self, path: &Path) -> bool {
+    pub(super) fn is_hung(&self, path: &Path) -> bool {
         self.visits.get(path).is_some_and(|it| it.running.is_some() && it.age >= VISIT_TIME_MAX)
     }
 
@@ -304,41 +353,64 @@ impl EventLoop {
         })
     }
 
-    /// Reaps the node of a disk, or kills it if the disk is gone or the node is frozen.
+    /// Notices the progress and the failure of a disk's node, and retires it if its disk is gone.
     fn watch_node(&mut self, number: u16, entry: &DiskEntry, slot: &mut Slot) {
         // After a read error, the node may still be able to serve most of its data.
-        let is_gone =
-            self.inventory.absence(number, entry).is_some_and(|it| it.0 != ServerDiskState::Failed);
-        slot.delay = slot.delay.saturating_sub(TICK);
-        if is_gone {
+        let absence = self.inventory.absence(number, entry);
+        let absence = absence.filter(|(state, _)| *state != ServerDiskState::Failed);
+        if absence.is_some() {
             slot.forget_failures();
         }
-        let Some(node) = &mut slot.process else { return };
-        (node.silence, node.uptime) = (node.silence + TICK, node.uptime + TICK);
-        let is_obsolete = is_gone
-            || entry.stage == Stage::Forgotten
-            || (&node.disk.id, &node.disk.path) != (&entry.id, &entry.path);
-        // A replacement whose query no member answered in time has started with a new identity.
-        let has_missed_rebuild = entry.awaits_rebuild()
-            && node.condition.fitness == Fitness::Waiting
-            && node.uptime >= REJOIN_TIME
-            && slot.failures < REJOIN_ATTEMPTS;
-        if is_obsolete || has_missed_rebuild || node.silence >= FROZEN_AFTER {
-            node.signal(Signal::KILL);
-        } else if entry.stage == Stage::New && node.condition.fitness > Fitness::Waiting {
-            self.inventory.record.update_disk(number, |entry| entry.stage = Stage::Joined);
+        let Some(node) = &mut slot.node else { return };
+        let was_running = node.phase == Phase::Running;
+        node.refresh();
+        if !was_running {
+            return;
         }
-        if node.condition.fitness > Fitness::Starting {
+        let is_exchanged = entry.stage == Stage::Forgotten
+            || (&node.disk.id, &node.disk.path) != (&entry.id, &entry.path);
+        let exchange = || is_exchanged.then(|| "the disk was moved or replaced".to_owned());
+        if let Some(reason) = absence.map(|(_, reason)| reason).or_else(exchange) {
+            return node.retire(&reason);
+        }
+        let (fitness, uptime) =
+            (node.condition.fitness, self.clock.monotonic().since(node.started));
+        if fitness > Fitness::Starting {
             (self.has_run_a_node, slot.error) = (true, None);
         }
-        if node.uptime >= STABLE_AFTER && !entry.awaits_rebuild() {
+        if uptime >= STABLE_AFTER && !entry.awaits_rebuild() {
             slot.failures = 0;
         }
-        if let Some(cause) = node.exit_cause() {
-            slot.process = None;
-            if !is_obsolete {
-                slot.fail(cause);
-            }
+        // A replacement whose query no member answered in time has started with a new identity.
+        let has_missed_rebuild = entry.awaits_rebuild()
+            && fitness == Fitness::Waiting
+            && uptime >= REJOIN_TIME
+            && slot.failures < REJOIN_ATTEMPTS;
+        let missed = || has_missed_rebuild.then(|| "the node has not rejoined yet".to_owned());
+        if let Some(cause) = node.failure().or_else(missed) {
+            node.retire(&cause);
+            slot.fail(cause);
+        } else if entry.stage == Stage::New && fitness > Fitness::Waiting {
+            self.inventory.record.update_disk(number, |entry| entry.stage = Stage::Joined);
+        }
+    }
+
+    /// Moves a node that has left service toward the release of its disk.
+    fn dismantle(&mut self, number: u16, node: &mut HostedNode) {
+        if let Some(close) = node.closing_work() {
+            return self.in_background(move || {
+                close();
+                Event::Released(number)
+            });
+        }
+        let limit = if node.has_requests() { REQUESTS_WAIT_MAX } else { RELEASE_WAIT_MAX };
+        let is_hung = self.is_hung(&node.disk.path);
+        if node.phase == Phase::Retiring && node.awaited >= REQUESTS_WAIT_MAX {
+            node.end();
+        } else if node.phase > Phase::Retiring && node.awaited >= limit && !is_hung {
+            let disk = node.disk.path.display();
+            log::error!(%disk, "restarted the server because a stopped node still uses the disk");
+            self.begin_shutdown(Ending::Restart);
         }
     }
 
@@ -350,123 +422,42 @@ impl EventLoop {
     fn may_start(&self, number: u16, entry: &DiskEntry) -> bool {
         let is_present =
             |number, entry: &DiskEntry| self.inventory.found_at(&entry.path) == Some(number);
+        let is_member =
+            |it: &HostedNode| it.phase == Phase::Running && it.condition.fitness > Fitness::Waiting;
         // A replacement that reaches no member would start with a new identity.
         let awaits_member = entry.awaits_rebuild()
-            && self.processes().all(|node| node.fitness() <= Some(Fitness::Waiting))
+            && !self.nodes().any(is_member)
             && self
                 .inventory
                 .record
                 .active()
                 .any(|(it, entry)| entry.stage == Stage::Joined && is_present(it, entry));
-        self.stopping.is_none()
+        self.shutdown.is_none()
             && entry.stage != Stage::Forgotten
             && is_present(number, entry)
             && self.visits.get(&entry.path).is_some_and(|visits| visits.generation > 0)
             && !awaits_member
     }
 
-    fn spawn(&self, number: u16, entry: DiskEntry) -> std::io::Result<NodeProcess> {
-        let record = &self.inventory.record;
-        let has_cluster = record.disks.values().any(|disk| disk.stage != Stage::New);
-        let assignment = DiskAssignment {
-            server: record.name.clone(),
-            node: record.node_name(number),
-            number,
-            path: entry.path.clone(),
-            siblings: record.active().map(|(it, _)| it).filter(|it| *it != number).collect(),
-            host: self.peering.host(),
-            seeds: self.peering.added_seeds(entry.stage),
-            expect: if has_cluster { 0 } else { self.peering.expect },
-            settings: record.settings.clone(),
+    fn start_node(&self, number: u16, entry: DiskEntry) -> HostedNode {
+        let (machine, tasks) = (Arc::clone(&self.machine), Arc::clone(&self.tasks));
+        let (record, now) = (&self.inventory.record, self.clock.monotonic());
+        HostedNode::start(machine, Arc::clone(&self.view), tasks, record, (number, entry), now)
+    }
+
+    /// Gives the requests to the fittest nodes. If no node is ready, they explain why.
+    fn update_routes(&self) {
+        let rank = |node: &HostedNode| {
+            let limit = if self.is_hung(&node.disk.path) { Fitness::Hung } else { Fitness::Ready };
+            // The node that begins its drain last must not get every request.
+            let ceiling = if self.shutdown.is_some() { Fitness::Unready } else { Fitness::Ready };
+            Some((node.condition.fitness.min(limit).min(ceiling), node.gateway()?))
         };
-        let options = NodeOptions {
-            source: self.options.source.clone().for_disk(assignment),
-            rebuild: self.options.rebuild || entry.awaits_rebuild(),
-            upgrade_hold: self.options.upgrade_hold,
-        };
-        let start = Start { options, stage: entry.stage, ports: self.ports.inherited.clone() };
-        let nodes = record.active().count();
-        NodeProcess::spawn(entry, start, nodes, &*self.tasks, self.events.clone(), self.write_log)
-    }
-
-    fn state_of(&self, number: u16, entry: &DiskEntry) -> (ServerDiskState, String) {
-        match (self.inventory.absence(number, entry), self.slots.get(&number)) {
-            _ if self.is_hung(&entry.path) => {
-                (ServerDiskState::Hung, "the disk does not respond".to_owned())
-            }
-            // The first visit of the directory is still in progress.
-            (Some((ServerDiskState::Hung, _)), _) | (None, None) => Slot::default().state(),
-            (Some(absence), _) => absence,
-            (None, Some(slot)) => slot.state(),
-        }
-    }
-
-    fn update_report(&mut self) {
-        let (inventory, text) = (&self.inventory, |path: &Path| path.display().to_string());
-        let used = inventory.record.active().map(|(number, entry)| {
-            let (state, reason) = self.state_of(number, entry);
-            ServerDisk {
-                path: text(&entry.path),
-                node: inventory.record.node_name(number),
-                state,
-                reason,
-                restarts: self.slots.get(&number).map_or(0, |slot| slot.restarts),
-                shares_device_with: inventory.shares_device_with(&entry.path).map(text),
-            }
-        });
-        let unused = inventory.paths().into_iter().filter(|it| inventory.expected_at(it).is_none());
-        let unused = unused.map(|path| ServerDisk {
-            path: text(&path),
-            node: String::new(),
-            state: ServerDiskState::Unused,
-            reason: format!("{}; 'quorate disk add' adds an empty disk", inventory.describe(&path)),
-            restarts: 0,
-            shares_device_with: None,
-        });
-        let disks: Vec<ServerDisk> = used.chain(unused).collect();
-        for disk in disks.iter().filter(|_| self.stopping.is_none()) {
-            log_change(self.report.disks.iter().find(|it| it.path == disk.path), disk);
-        }
-        self.report = ServerReport { name: inventory.record.name.clone(), disks };
-    }
-
-    fn update_readiness(&mut self) {
-        let any = |state| self.report.disks.iter().any(|disk| disk.state == state);
-        if self.ready.is_none() || !any(ServerDiskState::Ready) {
-            return;
-        }
-        let has_straggler = any(ServerDiskState::Starting) || any(ServerDiskState::Unready);
-        self.partly_ready += TICK;
-        if (!has_straggler || self.partly_ready >= STRAGGLER_WAIT)
-            && self.is_record_stored()
-            && let Some(ready) = self.ready.take()
-        {
-            let _receiver_may_be_gone = ready.send(());
-        }
-    }
-
-    /// Divides the sockets among the fittest nodes. If no node is ready, they explain why.
-    fn assign_sockets(&mut self) {
-        // The node that begins its drain last must not get every client.
-        let ceiling = if self.stopping.is_some() { Fitness::Unready } else { Fitness::Ready };
-        let rank = |node: &NodeProcess| {
-            let limit = if self.is_hung(&node.disk.path) { Fitness::Hung } else { ceiling };
-            node.fitness().map(|fitness| fitness.min(limit))
-        };
-        let best = self.processes().map(rank).max().flatten();
-        let fittest = self.processes().filter(|node| rank(node) == best && !node.is_killed);
-        let fittest: Vec<u32> = fittest.map(NodeProcess::pid).collect();
-        if fittest.is_empty() && self.has_run_a_node {
-            self.ports.reject_queued();
-        }
-        self.admin = self.admin.filter(|pid| fittest.contains(pid)).or(fittest.first().copied());
-        let (admin, report, has_started) = (self.admin, self.report.clone(), self.ready.is_none());
-        for node in self.processes_mut() {
-            let share =
-                fittest.iter().position(|it| *it == node.pid()).map(|it| (it, fittest.len()));
-            let duties = Duties { share, has_admin_port: admin == Some(node.pid()) };
-            node.show(View { report: report.clone(), has_started, duties });
-        }
+        let serving = self.nodes().filter(|node| node.report.progress >= Progress::Serving);
+        let ranked: Vec<_> = serving.filter_map(rank).collect();
+        let best = ranked.iter().map(|(rank, _)| *rank).max();
+        let fittest = ranked.into_iter().filter(|(rank, _)| Some(*rank) == best);
+        self.router.route_to(fittest.map(|(_, gateway)| gateway).collect());
     }
 }
 
@@ -479,39 +470,5 @@ impl Slot {
 
     fn forget_failures(&mut self) {
         (self.delay, self.error, self.failures) = (Duration::ZERO, None, 0);
-    }
-
-    fn state(&self) -> (ServerDiskState, String) {
-        if let Some(error) = &self.error {
-            return (ServerDiskState::Failed, error.clone());
-        }
-        let starting = (ServerDiskState::Starting, "the node is starting".to_owned());
-        let Some(node) = &self.process else { return starting };
-        let state = match node.fitness() {
-            None if node.is_killed && node.silence < VISIT_TIME_MAX => return starting,
-            None => {
-                return (ServerDiskState::Hung, format!("process {} does not respond", node.pid()));
-            }
-            Some(Fitness::Starting) => return starting,
-            Some(Fitness::Waiting) => ServerDiskState::Waiting,
-            Some(Fitness::Hung) => ServerDiskState::Hung,
-            Some(Fitness::Failed) => ServerDiskState::Failed,
-            Some(Fitness::Unready) => ServerDiskState::Unready,
-            Some(Fitness::Changing | Fitness::Ready) => ServerDiskState::Ready,
-        };
-        (state, node.condition.reason.clone())
-    }
-}
-
-fn log_change(before: Option<&ServerDisk>, now: &ServerDisk) {
-    let (disk, reason) = (now.path.as_str(), now.reason.as_str());
-    if let Some(other) = now.shares_device_with.as_deref().filter(|_| before.is_none()) {
-        log::warn!(disk, other, "found two disks on one device, which will fail together");
-    }
-    match now.state {
-        _ if before.is_some_and(|before| before.state == now.state) => {}
-        ServerDiskState::Starting | ServerDiskState::Waiting | ServerDiskState::Unready => {}
-        ServerDiskState::Ready => log::info!(disk, "disk became ready"),
-        state => log::warn!(disk, state = state.name(), reason, "found a disk out of service"),
     }
 }

@@ -1,4 +1,4 @@
-//! The supervisor's knowledge of which disk is in which directory. This module performs no I/O.
+//! The server's knowledge of which disk is in which directory. This module performs no I/O.
 
 use std::path::{Path, PathBuf};
 

@@ -13,16 +13,17 @@ pub(super) const FORMAT: u16 = 1;
 
 /// The contents of a label file. The type does not implement `Debug`, because it holds secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Label {
+pub struct Label {
     pub(super) format: u16,
     /// The number of the disk that has this label.
-    pub(super) disk: u16,
-    pub(super) server: ServerRecord,
+    pub disk: u16,
+    /// The server to which the disk belongs.
+    pub server: ServerRecord,
 }
 
 /// The description of a whole server.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ServerRecord {
+pub struct ServerRecord {
     pub(super) id: String,
     pub(super) name: String,
     /// The number of changes. It is 0 until the first start has labelled every disk.
@@ -34,11 +35,11 @@ pub(super) struct ServerRecord {
 
 /// One disk of a server.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct DiskEntry {
+pub struct DiskEntry {
     /// The ID that distinguishes the disk from those that it replaced.
     pub(super) id: String,
     /// The directory in which the disk was last seen.
-    pub(super) path: PathBuf,
+    pub path: PathBuf,
     pub(super) replacements: u32,
     pub(super) stage: Stage,
 }
@@ -46,10 +47,12 @@ pub(super) struct DiskEntry {
 /// The stages in the life of a disk, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Stage {
+pub enum Stage {
     /// No member of the cluster has run on the disk yet.
     New,
+    /// The disk holds the data of a member.
     Joined,
+    /// The disk is no longer part of the server.
     Forgotten,
 }
 

@@ -1,183 +1,92 @@
-//! A node's connection to its supervisor. This is the part of the supervisor that runs in the node.
+//! The state that a node shares with the event loop of its server.
 
-use std::io;
-use std::os::fd::{AsFd, FromRawFd, RawFd};
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
-use anyhow::{Context, bail};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use rustix::process::{Signal, set_parent_process_death_signal};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerReport};
-use quorate_base::env::{Clock, OsClock, Tasks, log, metrics};
-use quorate_base::types::SortedMap;
-use quorate_macros::boxed;
-use quorate_network::http::SharedPort;
-use quorate_node::supervision::{MetricsPage, NodeCondition, Supervisor, SupervisorCall};
+use quorate_node::server::{Gateway, SharedResources};
+use quorate_node::supervision::{Orders, Progress, Supervisor, SupervisorCall};
 
-use super::directory::prepare_for_node;
-use super::ports::{InheritedPort, is_administrative};
-use super::protocol::{Duties, Inbox, NodeOptions, Start, ToNode, ToSupervisor, View, connect};
+use super::calls::Caller;
+use super::event_loop::Event;
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-
-type Reply = Result<String, AdminError>;
-type ConditionSource = Box<dyn Fn() -> NodeCondition + Send + Sync>;
-
-struct Port {
-    inherited: InheritedPort,
-    sockets: Vec<std::net::TcpListener>,
-    /// Copies of the assigned sockets. Only they are polled, so other connections wake no thread.
-    assigned: watch::Sender<Arc<[TcpListener]>>,
+/// The state of the whole server that its nodes can read.
+pub(super) struct ServerView {
+    pub(super) resources: Arc<SharedResources>,
+    pub(super) report: Mutex<ServerReport>,
+    pub(super) has_started: AtomicBool,
+    pub(super) events: mpsc::Sender<Event>,
 }
 
-impl Port {
-    fn new(inherited: InheritedPort) -> Self {
-        let sockets = inherited.descriptors.iter().copied().map(take_inherited).collect();
-        Self { inherited, sockets, assigned: watch::channel(Arc::default()).0 }
-    }
-
-    fn assign(&self, duties: Duties) -> io::Result<()> {
-        let share = match is_administrative(&self.inherited.listener) {
-            true => duties.has_admin_port.then_some((0, 1)),
-            false => duties.share,
-        };
-        let own = share
-            .into_iter()
-            .flat_map(|(first, nodes)| self.sockets.iter().skip(first).step_by(nodes.max(1)));
-        let copies = own.map(|socket| TcpListener::from_std(socket.try_clone()?));
-        self.assigned.send_replace(copies.collect::<io::Result<Vec<_>>>()?.into());
-        Ok(())
-    }
+/// The state that a node has reported.
+#[derive(Clone, Default)]
+pub(super) struct NodeReport {
+    pub(super) progress: Progress,
+    pub(super) gateway: Weak<Gateway>,
+    /// The result of the node's main task, once it has ended.
+    pub(super) exit: Option<Result<(), String>>,
 }
 
-#[expect(unsafe_code, reason = "the standard library cannot take an inherited descriptor safely")]
-fn take_inherited(descriptor: RawFd) -> std::net::TcpListener {
-    // SAFETY: The supervisor kept this socket open across `exec` and names it only once, so nothing
-    // else in this process owns the descriptor.
-    unsafe { std::net::TcpListener::from_raw_fd(descriptor) }
-}
-
-/// The supervisor of this process.
-pub struct Link {
-    outbox: mpsc::Sender<ToSupervisor>,
-    ports: Vec<Port>,
-    view: Mutex<View>,
-    condition: OnceLock<ConditionSource>,
-    next_call: AtomicU64,
-    pending: Mutex<SortedMap<u64, oneshot::Sender<Reply>>>,
+/// The link of one node.
+pub(super) struct Link {
+    server: Arc<ServerView>,
+    pub(super) orders: watch::Sender<Orders>,
+    pub(super) report: Mutex<NodeReport>,
+    /// The node's stores. Closing one may block, so the last reference must be dropped from here.
+    pub(super) storage: Mutex<Vec<Arc<dyn Send + Sync>>>,
 }
 
 impl Link {
-    /// Connects to the supervisor, and returns the options of the node for the disk in `path`. Call
-    /// this on the main thread.
-    ///
-    /// # Errors
-    /// Returns an error if standard input is not a supervisor, or if the disk cannot be prepared.
-    #[boxed]
-    pub async fn open(path: &Path, tasks: &dyn Tasks) -> anyhow::Result<(Arc<Self>, NodeOptions)> {
-        // Unlike the end of the socket pair, the signal also ends a frozen node.
-        set_parent_process_death_signal(Some(Signal::KILL))?;
-        // Process listings would otherwise show the name `exe`.
-        drop(std::fs::write("/proc/self/comm", "quorate"));
-        let socket = io::stdin().as_fd().try_clone_to_owned()?;
-        let (outbox, mut inbox) =
-            connect(socket.into(), tasks).context("cannot connect to the supervisor")?;
-        let Some(ToNode::Start(start)) = inbox.next().await else {
-            bail!("the supervisor sent no configuration");
-        };
-        let Start { options, stage, ports } = *start;
-        let link = Arc::new(Self {
-            outbox,
-            ports: ports.into_iter().map(Port::new).collect(),
-            view: Mutex::default(),
-            condition: OnceLock::new(),
-            next_call: AtomicU64::new(0),
-            pending: Mutex::default(),
-        });
-        tasks.spawn("supervisor link", Box::pin(Arc::clone(&link).receive(inbox))).detach();
-        prepare_for_node(path, stage)?;
-        tasks.spawn("heartbeat", Box::pin(Arc::clone(&link).send_heartbeats())).detach();
-        Ok((link, options))
+    pub(super) fn new(server: Arc<ServerView>) -> Arc<Self> {
+        let orders = watch::channel(Orders::default()).0;
+        Arc::new(Self { server, orders, report: Mutex::default(), storage: Mutex::default() })
     }
 
-    async fn send_heartbeats(self: Arc<Self>) {
-        let clock = OsClock::new();
-        loop {
-            let condition = self.condition.get().map(|read| read()).unwrap_or_default();
-            drop(self.outbox.send(ToSupervisor::Heartbeat(condition)).await);
-            clock.sleep(HEARTBEAT_INTERVAL).await;
-        }
-    }
-
-    async fn receive(self: Arc<Self>, mut inbox: Inbox) {
-        while let Some(message) = inbox.next().await {
-            if let Err(error) = self.handle(message) {
-                log::error!(%error, "failed to take over listening sockets");
-                break;
-            }
-        }
-        // Acknowledged writes are durable, and exit handlers would race with the node's threads.
-        let _ends_here = rustix::process::kill_process(rustix::process::getpid(), Signal::KILL);
-    }
-
-    fn handle(&self, message: ToNode) -> io::Result<()> {
-        match message {
-            ToNode::Start(_) => {}
-            ToNode::View(view) => {
-                let duties = view.duties;
-                if std::mem::replace(&mut *self.view.lock(), view).duties != duties {
-                    self.ports.iter().try_for_each(|port| port.assign(duties))?;
-                }
-            }
-            ToNode::Reply { call, result } => {
-                if let Some(caller) = self.pending.lock().remove(&call) {
-                    drop(caller.send(result));
-                }
-            }
-            ToNode::Scrape { scrape, page } => {
-                let text = match page {
-                    MetricsPage::Node => metrics::exposition(),
-                    MetricsPage::Buckets => metrics::tenant::exposition(),
-                };
-                drop(self.outbox.try_send(ToSupervisor::Page { scrape, text }));
-            }
-        }
-        Ok(())
+    /// Changes the node's report, and lets the event loop react to it.
+    pub(super) fn update(&self, change: impl FnOnce(&mut NodeReport)) {
+        change(&mut self.report.lock());
+        // If the queue is full, the loop is awake and sees the change at its next tick.
+        drop(self.server.events.try_send(Event::Changed));
     }
 }
 
 impl Supervisor for Link {
-    fn port(&self, listener: &str) -> Option<SharedPort> {
-        let port = self.ports.iter().find(|port| port.inherited.listener == listener)?;
-        Some(SharedPort::new(port.inherited.address, port.assigned.subscribe()))
+    fn shared(&self) -> &SharedResources {
+        &self.server.resources
     }
 
     fn report(&self) -> ServerReport {
-        self.view.lock().report.clone()
+        self.server.report.lock().clone()
     }
 
     fn is_starting(&self) -> bool {
-        !self.view.lock().has_started
+        !self.server.has_started.load(Ordering::Relaxed)
     }
 
-    fn follow(&self, condition: ConditionSource) {
-        drop(self.condition.set(condition));
+    fn orders(&self) -> watch::Receiver<Orders> {
+        self.orders.subscribe()
     }
 
-    fn call(&self, request: SupervisorCall) -> BoxFuture<'_, Reply> {
+    fn offer(&self, gateway: Weak<Gateway>) {
+        self.update(|report| (report.progress, report.gateway) = (Progress::Serving, gateway));
+    }
+
+    fn report_progress(&self, progress: Progress) {
+        self.update(|report| report.progress = progress);
+    }
+
+    fn hold(&self, storage: Arc<dyn Send + Sync>) {
+        self.storage.lock().push(storage);
+    }
+
+    fn call(&self, request: SupervisorCall) -> BoxFuture<'_, Result<String, AdminError>> {
         Box::pin(async move {
-            let call = self.next_call.fetch_add(1, Ordering::Relaxed);
             let (sender, reply) = oneshot::channel();
-            self.pending.lock().retain(|_, caller| !caller.is_closed());
-            self.pending.lock().insert(call, sender);
-            drop(self.outbox.send(ToSupervisor::Call { call, request }).await);
+            drop(self.server.events.send(Event::Call(Caller(sender), request)).await);
             let stopping =
                 |_| Err(AdminError::new(ErrorKind::Unavailable, "the server is stopping"));
             reply.await.unwrap_or_else(stopping)

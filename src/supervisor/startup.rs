@@ -101,6 +101,10 @@ impl ServerPlan {
         &self.volumes.local
     }
 
+    pub(super) fn disk_count(&self) -> usize {
+        self.record.active().count()
+    }
+
     /// Checks that the server can start.
     pub(super) fn check(&self, existing: ExistingNode) -> anyhow::Result<()> {
         let (config, name) = (&self.resolved.config, &self.record.name);

@@ -1,15 +1,16 @@
-//! Tests of the supervisor's rules. `tests/e2e/test_supervisor.py` tests its processes.
+//! Tests of a server's rules. `tests/e2e/test_supervisor.py` tests its processes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_admin::admin_api::ServerDiskState;
+use quorate_base::env::NodeSlot;
 use quorate_node::config::Config;
 
 use super::directory::{claim, initialize, inspect, prepare_for_node, update};
 use super::inventory::Inventory;
 use super::label::Stage;
-use super::process::{ERROR_PREFIX, forward_log, labelled};
+use super::node_log::{label_line, set_disk};
 use super::volumes::{Volumes, expand, names_server};
 use super::{ConfigSource, ExistingNode, ServerPlan, mounts};
 
@@ -140,15 +141,11 @@ fn disks_share_a_mount_only_if_none_has_its_own() {
 }
 
 #[test]
-fn log_lines_keep_their_format() {
-    assert_eq!(labelled(r#"{"a":1}"#, "/d\"").unwrap(), "{\"disk\":\"/d\\\"\",\"a\":1}\n");
-    assert_eq!(labelled("12:00Z  INFO a", "/d").unwrap(), "12:00Z [/d]  INFO a\n");
-    assert_eq!(labelled("error: no space", "/d"), None);
-}
+fn log_lines_keep_their_format_and_name_the_disk_of_their_node() {
+    let labelled = |line| NodeSlot(7).enter(|| label_line(line).into_owned());
+    NodeSlot(7).enter(|| set_disk("/d\"".to_owned()));
 
-#[test]
-fn the_last_error_of_a_node_is_the_cause_of_its_exit() {
-    let stderr = format!("{ERROR_PREFIX}first\n{ERROR_PREFIX}no space\n12:00Z  INFO stopped\n");
-
-    assert_eq!(forward_log(stderr.as_bytes(), "/d", |_| {}), "no space");
+    assert_eq!(labelled("{\"a\":1}\n"), "{\"disk\":\"/d\\\"\",\"a\":1}\n");
+    assert_eq!(labelled("12:00Z  INFO a\n"), "12:00Z [/d\\\"]  INFO a\n");
+    assert_eq!(label_line("12:00Z  INFO a\n"), "12:00Z  INFO a\n");
 }

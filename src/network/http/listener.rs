@@ -22,8 +22,8 @@ use quorate_macros::boxed;
 use super::bulk::BulkState;
 use super::connection::Connection;
 use super::limits::Limits;
+use super::passed::PassedPort;
 use super::request_limiter::RequestLimiter;
-use super::shared::SharedPort;
 use super::slots::Slots;
 use super::tls::Tls;
 
@@ -101,14 +101,14 @@ pub struct Listener {
 
 enum Socket {
     Exclusive(TcpListener),
-    Shared(SharedPort),
+    Passed(PassedPort),
 }
 
 impl Socket {
-    async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<TcpStream> {
         match self {
-            Self::Exclusive(socket) => socket.accept().await,
-            Self::Shared(port) => port.accept().await,
+            Self::Exclusive(socket) => Ok(socket.accept().await?.0),
+            Self::Passed(port) => port.accept().await,
         }
     }
 }
@@ -146,11 +146,11 @@ impl Listener {
         Ok(Self { name, socket: Socket::Exclusive(socket), address, limits, tls })
     }
 
-    /// Creates a listener on a port that another process has bound.
+    /// Creates a listener on a port on which another process listens.
     #[doc(hidden)]
     #[must_use]
-    pub fn shared(name: &'static str, port: SharedPort, limits: Limits, tls: Option<Tls>) -> Self {
-        Self { name, address: port.address, socket: Socket::Shared(port), limits, tls }
+    pub fn passed(name: &'static str, port: PassedPort, limits: Limits, tls: Option<Tls>) -> Self {
+        Self { name, address: port.address, socket: Socket::Passed(port), limits, tls }
     }
 
     /// Serves every request with `service` until the returned server is stopped or dropped.
@@ -277,7 +277,7 @@ impl AcceptLoop {
                 accepted = self.listener.socket.accept() => accepted,
             };
             match accepted {
-                Ok((stream, _)) => self.admit(stream, service.clone()),
+                Ok(stream) => self.admit(stream, service.clone()),
                 Err(error) => {
                     // The process is out of file descriptors, or a queued connection was reset.
                     // Sleep and retry, so that the loop neither exits nor spins.

@@ -92,13 +92,36 @@ impl Tls {
     /// # Errors
     /// Returns a [`TlsError`] that names the missing or unusable file.
     pub fn from_files(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
-        let chain = CertificateDer::pem_slice_iter(&read(certificate)?)
+        let chain = Self::parse_chain(certificate, &read(certificate)?)?;
+        Self::new(certificate, chain, parse_key(key, &read(key)?)?)
+    }
+
+    /// Loads the result of [`Self::generate_pem`].
+    #[doc(hidden)]
+    pub fn from_generated([certificate, key]: &[String; 2]) -> Result<Self, TlsError> {
+        let (certificate_path, key_path) = (Path::new("tls/cert.pem"), Path::new("tls/key.pem"));
+        let chain = Self::parse_chain(certificate_path, certificate.as_bytes())?;
+        Self::new(certificate_path, chain, parse_key(key_path, key.as_bytes())?)
+    }
+
+    fn parse_chain(
+        certificate: &Path,
+        text: &[u8],
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let chain = CertificateDer::pem_slice_iter(text)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| pem_error(certificate, "certificate", &error.to_string()))?;
         if chain.is_empty() {
             return Err(pem_error(certificate, "certificate", "no CERTIFICATE section found"));
         }
-        let private = read_key(key)?;
+        Ok(chain)
+    }
+
+    fn new(
+        certificate: &Path,
+        chain: Vec<CertificateDer<'static>>,
+        private: PrivateKeyDer<'static>,
+    ) -> Result<Self, TlsError> {
         let unusable = |source| TlsError::Unfit { path: certificate.to_owned(), source };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let certified = CertifiedKey::from_der(chain, private, &provider).map_err(unusable)?;
@@ -195,14 +218,13 @@ impl Tls {
     }
 }
 
-/// Reads a private key. rustls reports every key that it cannot use as unparsable, so this function
+/// Parses a private key. rustls reports every key that it cannot use as unparsable, so this function
 /// finds the cause.
-fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+fn parse_key(path: &Path, text: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
     let contains = |bytes: &[u8], part: &[u8]| bytes.windows(part.len()).any(|it| it == part);
     let unsupported = |reason: &str| pem_error(path, "private key of a supported type", reason);
-    let text = read(path)?;
-    let key = PrivateKeyDer::from_pem_slice(&text).map_err(|error| {
-        if contains(&text, b"ENCRYPTED") {
+    let key = PrivateKeyDer::from_pem_slice(text).map_err(|error| {
+        if contains(text, b"ENCRYPTED") {
             return unsupported(
                 "a key with a passphrase is unsupported; decrypt it with \
                  'openssl pkey -in FILE -out NEW_FILE'",

@@ -52,6 +52,9 @@ impl Config {
         let share = |total: ByteCount, min| ByteCount(total.0 / nodes.max(1)).max(total.min(min));
         let optional = |total: Option<ByteCount>| total.map(|it| share(it, ByteCount::mib(1)));
         let budget = self.limits.memory.unwrap_or_else(|| default_budget().max(BUDGET_MIN));
+        // The listeners belong to the whole server, and any node may receive all of their requests.
+        self.limits.requests = self.clone().with_memory_shares().limits.requests;
+        self.unset.requests = false;
         self.limits.memory = Some(share(budget, BUDGET_MIN));
         self.limits.read_cache = optional(self.limits.read_cache);
         self.store.block_cache = optional(self.store.block_cache);

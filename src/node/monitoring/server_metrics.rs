@@ -1,7 +1,8 @@
 //! The metrics page of a server, merged from the pages of its disks. This module performs no I/O.
 //!
-//! Each series gains the label `disk`. Nothing is summed, because a sum of counters would fall when
-//! one disk restarts, and many gauges describe the whole cluster.
+//! Each series gains the label `disk`, which is empty for the parts that all disks share. Nothing is
+//! summed, because a sum of counters would fall while a disk is absent, and many gauges describe the
+//! whole cluster.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use quorate_base::env::metrics::gauges;
 static DISK_UP: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_up",
-        "Whether the node of each disk of a server responded to this scrape (1) or not (0). The \
+        "Whether the node of each disk of a server is running (1) or not (0). The \
          disk label is the disk's directory.",
         &["disk"],
     )
@@ -25,7 +26,7 @@ static DISK_UP: PerNode<IntGaugeVec> = PerNode::new(|| {
 pub struct DiskPage {
     /// The disk's directory.
     pub disk: String,
-    /// The page in the Prometheus text format, or `None` if the disk's node did not respond.
+    /// The page in the Prometheus text format, or `None` if the disk's node is not running.
     pub text: Option<String>,
 }
 
@@ -70,14 +71,16 @@ pub fn merge(pages: &[DiskPage]) -> String {
     text
 }
 
-/// Works like [`merge`], and also reports which disks responded.
+/// Works like [`merge`], and adds the page of the `shared` parts and the disks whose nodes are running.
 #[must_use]
-pub fn server_page(pages: &[DiskPage]) -> String {
-    let mut text = merge(pages);
+pub fn server_page(mut pages: Vec<DiskPage>, shared: String) -> String {
+    pages.push(DiskPage { disk: String::new(), text: Some(shared) });
+    let mut text = merge(&pages);
+    pages.pop();
     for description in DISK_UP.desc() {
         let (name, help) = (&description.fq_name, &description.help);
         text += &format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
-        for page in pages {
+        for page in &pages {
             text += &format!("{name}{{{}}} {}\n", page.label(), u8::from(page.text.is_some()));
         }
     }
@@ -116,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_silent_disk_is_reported_under_its_escaped_path() {
-        let text = server_page(&[page("/1", Some("")), page("/\"\\\n", None)]);
+        let text = server_page(vec![page("/1", Some("")), page("/\"\\\n", None)], String::new());
 
         let samples: Vec<&str> = text.lines().skip(2).collect();
         assert_eq!(

@@ -21,7 +21,6 @@ use quorate_sync::sites::Sites;
 
 use crate::config::Config;
 use crate::start::Node;
-use crate::storage::sizes::max_concurrent_bodies;
 use crate::sync::placements::SiteFrontends;
 use quorate_base::types::{ByteCount, boxed_future};
 
@@ -51,7 +50,12 @@ impl S3Port {
         health: Arc<dyn Health>,
         federation: Arc<Federation>,
     ) -> Self {
-        node.blobs.reader().set_cache_size(config.limits.read_cache.unwrap_or(READ_CACHE));
+        let supervision = node.supervision.get().cloned().unwrap_or_default();
+        let cache_size = config.limits.read_cache.unwrap_or(READ_CACHE);
+        match supervision.shared() {
+            Some(shared) => node.blobs.reader().share_cache(&shared.read_cache),
+            None => node.blobs.reader().set_cache_size(cache_size),
+        }
         node.catalog.abort_uploads_after(config.s3.abort_uploads_after);
         if config.s3.private_buckets {
             node.registry().create_private_buckets();
@@ -72,7 +76,7 @@ impl S3Port {
                 clock: Arc::clone(&clock),
                 entropy: Arc::clone(entropy),
                 requests_max: limits.requests_max,
-                bodies_max: max_concurrent_bodies(config),
+                bodies_max: supervision.bodies_max(config),
             },
         )
         .with_ignored_headers(config.s3.ignored_headers.clone())

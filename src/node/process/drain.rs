@@ -38,17 +38,12 @@ impl Drain {
         self.0.load(Ordering::Relaxed).then(|| "the node is stopping".to_owned())
     }
 
-    /// Makes `response` the last one on its connection during the drain.
-    pub(crate) fn mark(&self, version: Version, response: Response<Body>) -> Response<Body> {
-        if self.0.load(Ordering::Relaxed) { mark_last(version, response) } else { response }
+    /// Makes `response` the last one on its connection during the drain. Closing an idle connection
+    /// later would race with the client's next request. HTTP/2 has no such race.
+    pub(crate) fn mark(&self, version: Version, mut response: Response<Body>) -> Response<Body> {
+        if self.0.load(Ordering::Relaxed) && version <= Version::HTTP_11 {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
-}
-
-/// Makes `response` the last one on its connection. Closing an idle connection later would race
-/// with the client's next request. HTTP/2 has no such race.
-pub(crate) fn mark_last(version: Version, mut response: Response<Body>) -> Response<Body> {
-    if version <= Version::HTTP_11 {
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-    }
-    response
 }

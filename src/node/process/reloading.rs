@@ -1,39 +1,41 @@
-//! Wiring of reloads: the components that follow the configuration, and the handler of SIGHUP.
+//! Wiring of reloads: the components that follow the configuration, and the handling of requests.
 
 use std::sync::Arc;
 
-use futures_util::FutureExt;
-use tokio::signal::unix::Signal;
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
 
 use quorate_base::env::blocking;
-use quorate_network::http::Server;
 
 use super::control::NodeProcess;
 use crate::ports::certificates;
-use crate::ports::listeners::http_limits;
 
-/// Subscribes the node and its listeners to reloads, and starts to handle SIGHUP.
-pub(crate) fn start(process: &Arc<NodeProcess>, servers: &[Server], hangups: Signal) {
-    let node = Arc::clone(&process.node);
-    let listeners: Vec<_> = servers.iter().map(Server::live_limits).collect();
+/// Subscribes the node to reloads.
+pub(crate) fn subscribe(process: &NodeProcess) {
+    let node = Arc::downgrade(&process.node);
     process.reloader.subscribe(move |loaded| {
+        let Some(node) = node.upgrade() else { return };
         node.blobs.set_fetch_rate(loaded.repair.fetch_rate);
         node.topology.set_rebuild_after(loaded.repair.rebuild_after);
         node.topology.configure_healing(loaded.repair.healing());
-        listeners.iter().for_each(|listener| listener.set(&http_limits(loaded)));
+        node.coordinator.context().activity().note();
     });
-    let task = handle_hangups(Arc::clone(process), hangups);
-    process.node.environment().tasks.spawn("reload", task.boxed()).detach();
 }
 
-/// Reloads the settings and the certificate on each SIGHUP, and the certificate also periodically.
-async fn handle_hangups(process: Arc<NodeProcess>, mut hangups: Signal) {
+/// Reloads the settings and the certificate on each of `requests`, and the certificate also
+/// periodically.
+pub(crate) async fn follow(process: Arc<NodeProcess>, mut requests: BoxStream<'static, ()>) {
     let environment = process.node.environment();
+    // Only an operator's files change, and reading a self-signed certificate could wake a disk.
+    let is_renewed = process.reloader.initial.s3.tls_cert.is_some();
     loop {
         let is_requested = tokio::select! {
             biased;
-            _ = hangups.recv() => true,
-            () = environment.clock.sleep(certificates::RELOAD_INTERVAL) => false,
+            request = requests.next() => match request {
+                Some(()) => true,
+                None => return,
+            },
+            () = environment.clock.sleep(certificates::RELOAD_INTERVAL), if is_renewed => false,
         };
         let process = Arc::clone(&process);
         // Both steps log their failures. They are independent, because a mistake in the

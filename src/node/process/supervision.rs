@@ -1,9 +1,9 @@
-//! The interface between a node and the supervisor of a server, which runs one node for each disk.
+//! The interface between a node and the server that runs it, with one node for each disk.
 //!
-//! The supervisor serves no requests itself. The node that accepts the admin port checks the token,
-//! writes the audit log, and calls the supervisor for anything that concerns the whole server.
+//! The node that receives the requests of the admin port checks the token, writes the audit log, and
+//! calls the server for anything that concerns all disks.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,25 +11,26 @@ use axum::response::IntoResponse;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, header};
-use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerDiskChange, ServerReport};
 use quorate_admin::console::Api;
 use quorate_base::env::blocking;
 use quorate_cluster::membership::{GossipConfig, Liveness, PeerState, facts};
-use quorate_network::http::SharedPort;
 
 use super::control::NodeProcess;
-use crate::config::GeneratedSettings;
+use crate::config::{Config, GeneratedSettings};
+use crate::server::{Gateway, SharedResources};
+use crate::storage::sizes::max_concurrent_bodies;
 
 /// The number of disks for which a server's gossip interval grows by the default interval.
 const DISKS_PER_GOSSIP_STEP: usize = 4;
 const GOSSIP_STEPS_MAX: usize = 4;
 
 /// The fitness of a node for clients, from worst to best.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fitness {
-    /// Only the admin port is open.
+    /// The node serves no requests yet.
     #[default]
     Starting,
     /// The node is not a member.
@@ -47,7 +48,7 @@ pub enum Fitness {
 }
 
 /// The state that a node reports to its supervisor.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct NodeCondition {
     /// The node's fitness.
     pub fitness: Fitness,
@@ -56,7 +57,7 @@ pub struct NodeCondition {
 }
 
 /// A page of metrics.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug)]
 pub enum MetricsPage {
     /// The page at `/metrics`.
     Node,
@@ -65,7 +66,6 @@ pub enum MetricsPage {
 }
 
 /// A request from a node to its supervisor.
-#[derive(Serialize, Deserialize)]
 pub enum SupervisorCall {
     /// Returns this page, merged from all nodes.
     Metrics(MetricsPage),
@@ -73,14 +73,57 @@ pub enum SupervisorCall {
     ChangeDisk(ServerDiskChange),
     /// Stores these settings on all disks.
     StoreSettings(GeneratedSettings),
-    /// Returns once the other stopping nodes have finished their requests, which need this node.
-    AwaitOtherNodes,
 }
 
-/// The supervisor, as one of its nodes sees it.
+/// The steps in the life of a node, as it reports them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Progress {
+    /// The disk has not completed a write yet.
+    #[default]
+    Probing,
+    /// The node recovers its state.
+    Starting,
+    /// The node has offered its gateway.
+    Serving,
+    /// The drain of a stopping node is over.
+    Drained,
+    /// The request logs of a stopping node have been delivered.
+    Flushed,
+    /// The node accepts no further requests, and ends after its last one.
+    Withdrawn,
+}
+
+/// The steps of a server's shutdown, which all of its nodes take together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StopStep {
+    /// The server is not stopping.
+    #[default]
+    None,
+    /// The nodes still serve, but report that they are unready.
+    Drain,
+    /// The drain ends early.
+    EndDrain,
+    /// The last request has ended.
+    FlushLogs,
+    /// No node needs the others any longer.
+    Close,
+}
+
+/// The orders of a server to one of its nodes.
+#[derive(Clone, Debug, Default)]
+pub struct Orders {
+    /// The step that the shutdown has reached.
+    pub stop: StopStep,
+    /// The reason why the node must give up its disk, and end after its last request.
+    pub lost_disk: Option<String>,
+    /// The number of reloads that were requested.
+    pub reloads: u64,
+}
+
+/// The server, as one of its nodes sees it.
 pub trait Supervisor: Send + Sync {
-    /// Returns the port of the listener with this name, such as `s3.tls`.
-    fn port(&self, listener: &str) -> Option<SharedPort>;
+    /// Returns the resources that all nodes of the server share.
+    fn shared(&self) -> &SharedResources;
 
     /// Returns the latest state of the disks, which includes the effects of all completed calls.
     fn report(&self) -> ServerReport;
@@ -88,8 +131,18 @@ pub trait Supervisor: Send + Sync {
     /// Returns whether the server is still waiting for the first start of its nodes.
     fn is_starting(&self) -> bool;
 
-    /// Sets the function from which the supervisor learns the node's condition.
-    fn follow(&self, condition: Box<dyn Fn() -> NodeCondition + Send + Sync>);
+    /// Returns the orders for this node.
+    fn orders(&self) -> watch::Receiver<Orders>;
+
+    /// Reports that the node has started, and can serve requests through `gateway`.
+    fn offer(&self, gateway: Weak<Gateway>);
+
+    /// Reports any other step of the node.
+    fn report_progress(&self, progress: Progress);
+
+    /// Keeps a store of the node open until nothing else refers to it. The next node of the disk
+    /// starts only after all stores have been closed.
+    fn hold(&self, storage: Arc<dyn Send + Sync>);
 
     /// Sends a request. The result is empty unless the request describes one.
     fn call(&self, call: SupervisorCall) -> BoxFuture<'_, Result<String, AdminError>>;
@@ -100,8 +153,20 @@ pub trait Supervisor: Send + Sync {
 pub struct Supervision(pub Option<Arc<dyn Supervisor>>);
 
 impl Supervision {
-    pub(crate) fn port(&self, listener: &str) -> Option<SharedPort> {
-        self.0.as_ref()?.port(listener)
+    pub(crate) fn shared(&self) -> Option<&SharedResources> {
+        Some(self.0.as_ref()?.shared())
+    }
+
+    /// Returns the number of streamed uploads that the whole process admits.
+    pub(crate) fn bodies_max(&self, config: &Config) -> usize {
+        self.shared().map_or_else(|| max_concurrent_bodies(config), |shared| shared.bodies_max)
+    }
+
+    /// Shares a store that the node has opened with its server, if it has one.
+    pub(crate) fn hold<T: Send + Sync + 'static>(&self, storage: T) -> Arc<T> {
+        let storage = Arc::new(storage);
+        self.0.iter().for_each(|supervisor| supervisor.hold(Arc::clone(&storage) as _));
+        storage
     }
 
     fn require(&self) -> Result<&dyn Supervisor, AdminError> {
@@ -141,12 +206,6 @@ impl Supervision {
         is_starting.then(|| "other disks of this server are still starting".to_owned())
     }
 
-    pub(crate) async fn await_other_nodes(&self) {
-        if let Some(supervisor) = &self.0 {
-            drop(supervisor.call(SupervisorCall::AwaitOtherNodes).await);
-        }
-    }
-
     /// Makes the metrics pages of `admin` cover the whole server.
     pub(crate) fn with_server_metrics(&self, admin: Api) -> Api {
         let Some(supervisor) = self.0.clone() else { return admin };
@@ -179,16 +238,7 @@ impl Supervision {
 }
 
 impl NodeProcess {
-    /// Starts to report this node's condition. Call this once all listeners are open.
-    pub(crate) fn report_to_supervisor(self: &Arc<Self>) {
-        let Some(supervisor) = &self.supervision.0 else { return };
-        let process = Arc::downgrade(self);
-        supervisor.follow(Box::new(move || {
-            process.upgrade().map(|process| process.supervised_condition()).unwrap_or_default()
-        }));
-    }
-
-    fn supervised_condition(&self) -> NodeCondition {
+    pub(crate) fn supervised_condition(&self) -> NodeCondition {
         let (node, reason) = (&self.node, self.own_unready_reason());
         let (layout, id) = (node.membership.holder().current(), node.coordinator.context().node);
         let is_changing = layout.is_some_and(|layout| layout.target().member(id).is_none())

@@ -1,0 +1,116 @@
+//! The request handlers of a node. Every port gets its handler from here, so that the audit log sees
+//! every request.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use axum::body::Body;
+use futures_util::FutureExt;
+use http::{Request, Response};
+
+use quorate_access::audit::{self, Recorder};
+use quorate_admin::backend::AdminBackend;
+use quorate_admin::console::Api;
+use quorate_api::s3::WebsiteFrontend;
+use quorate_network::http::{Proxies, router};
+
+use super::console::{self, ConsoleBackends};
+use super::listeners::{Service, http_limits};
+use super::s3_port::S3Port;
+use crate::config::{Config, Secret};
+use crate::process::control::NodeProcess;
+use crate::process::drain::Drain;
+use crate::process::readiness::HealthProbes;
+
+/// The handler of each [`Service`].
+#[derive(Clone)]
+pub(crate) struct Handlers {
+    s3: Api,
+    kv: Api,
+    website: Api,
+    admin: Api,
+    console: Api,
+}
+
+impl Handlers {
+    /// Creates the frontends, and starts the workers of the identity providers.
+    pub(crate) fn new(
+        config: &Config,
+        process: &NodeProcess,
+        backend: &Arc<AdminBackend>,
+        recorder: &Recorder,
+    ) -> anyhow::Result<Self> {
+        let (node, proxies) = (&process.node, Proxies::new(&config.s3.trusted_proxies));
+        let federation = crate::federation::start(config, node)?;
+        let health = Arc::new(HealthProbes(Arc::clone(backend)));
+        let port = S3Port::new(node, config, &http_limits(config), health, Arc::clone(&federation));
+        let frontends = Arc::clone(&port.frontends);
+        frontends.follow_limits(&process.reloader);
+        // Websites share no port with the console or the APIs.
+        let domains = &config.website.root_domains;
+        let website = WebsiteFrontend::new(port.s3.clone(), node.registry().clone(), domains);
+        let website = proxies.unveil(move |request| website.clone().handle(request));
+        let port = Arc::new(port);
+        let s3 = proxies.unveil(move |request| Arc::clone(&port).handle(request));
+        let kv = proxies.unveil(move |request| {
+            let frontends = Arc::clone(&frontends);
+            async move { frontends.handle_kv(request).await }
+        });
+
+        let admin_token = config.admin.token.as_ref().context("admin.token is missing")?.reveal();
+        let read_only_token = config.admin.read_only_token.as_ref().map(Secret::reveal);
+        let tokens = process.secrets.admin_token(admin_token).with_read_only(read_only_token);
+        let admin = Api::new(router(Arc::clone(backend).router(tokens)));
+        let backends = ConsoleBackends {
+            admin: process.supervision.with_server_metrics(admin),
+            admin_token,
+            s3: Api::new(s3.clone()),
+            kv: Api::new(kv.clone()),
+            recorder: recorder.clone(),
+            federation,
+        };
+        let console = console::handlers(config, node, backends);
+        let (with_admin, console_only) = (console.with_admin, console.console_only);
+        let drain = Some(&process.drain);
+        Ok(Self {
+            s3: recorded(recorder, audit::Api::S3, drain, s3),
+            kv: recorded(recorder, audit::Api::Kv, drain, kv),
+            website: recorded(recorder, audit::Api::Website, drain, website),
+            admin: recorded(recorder, audit::Api::Admin, None, move |it| with_admin.call(it)),
+            console: recorded(recorder, audit::Api::Console, drain, move |it| {
+                console_only.call(it)
+            }),
+        })
+    }
+
+    pub(crate) const fn of(&self, service: Service) -> &Api {
+        match service {
+            Service::S3 => &self.s3,
+            Service::Kv => &self.kv,
+            Service::Website => &self.website,
+            Service::Admin => &self.admin,
+            Service::Console => &self.console,
+        }
+    }
+}
+
+/// Records the requests of `service` as those of `api`. During `drain`, its clients are asked to
+/// reconnect.
+fn recorded<F>(
+    recorder: &Recorder,
+    api: audit::Api,
+    drain: Option<&Drain>,
+    service: impl Fn(Request<Body>) -> F + Send + Sync + 'static,
+) -> Api
+where
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
+    let (recorder, drain) = (recorder.clone(), drain.cloned());
+    Api::new(move |request: Request<Body>| {
+        let (drain, version) = (drain.clone(), request.version());
+        recorder.serve(api, request, &service).map(move |response| match drain {
+            Some(drain) => drain.mark(version, response),
+            None => response,
+        })
+    })
+}
