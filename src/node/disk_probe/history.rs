@@ -27,12 +27,29 @@ const SPIN_DOWN_AFTER: Duration = Duration::from_secs(300);
 /// The time that such a disk has in addition to [`HUNG_AFTER`], until its first probe ends.
 const SPIN_UP_TIME: Duration = Duration::from_secs(20);
 
+/// The number of times that one probe waits for a CPU.
+const CPU_WAITS_PER_PROBE: u32 = 4;
+
+/// The delay of a tick from which the process was stopped, and not merely short of CPU time.
+const CPU_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The recent time for which this node's tasks wait for a CPU, according to the delays of its ticks.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CpuWait(Duration);
+
+impl CpuWait {
+    pub(super) fn observe_tick(&mut self, since_last_tick: Duration) {
+        let delay = Some(since_last_tick.saturating_sub(TICK)).filter(|it| *it < CPU_WAIT_MAX);
+        self.0 = (self.0 * 3 / 4).max(delay.unwrap_or_default());
+    }
+}
+
 /// The recent responsiveness of one disk.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ProbeHistory {
     /// The time for which the oldest unfinished operation has been seen waiting.
     pub(super) waited: Duration,
-    /// The duration of the last probe.
+    /// The duration of the last probe, without its waits for a CPU.
     pub(super) latency: Duration,
     pub(super) is_slow: bool,
     /// The end of the first of the consecutive slow probes, and their number.
@@ -53,10 +70,10 @@ impl ProbeHistory {
         self.spin_up = if pause >= SPIN_DOWN_AFTER { SPIN_UP_TIME } else { Duration::ZERO };
     }
 
-    pub(super) fn record_probe(&mut self, started: Monotonic, now: Monotonic) {
+    pub(super) fn record_probe(&mut self, started: Monotonic, now: Monotonic, cpu: CpuWait) {
         self.waited = self.overdue();
         self.spin_up = Duration::ZERO;
-        self.latency = now.since(started);
+        self.latency = now.since(started).saturating_sub(cpu.0 * CPU_WAITS_PER_PROBE);
         if self.latency < SLOW_PROBE {
             // The second fast probe in a row clears the state.
             self.is_slow &= self.slow_run.take().is_some();
@@ -79,5 +96,27 @@ impl ProbeHistory {
 
     pub(super) fn is_hung(&self) -> bool {
         self.overdue() >= HUNG_AFTER
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CpuWait, Duration, Monotonic, ProbeHistory, TICK};
+
+    #[test]
+    fn slow_probes_are_not_blamed_on_the_disk_while_the_ticks_are_late_too() {
+        let is_slow = |tick_delay, probe| {
+            let (mut history, mut cpu) = (ProbeHistory::default(), CpuWait::default());
+            for second in 0..30 {
+                let started = Monotonic(Duration::from_secs(second));
+                cpu.observe_tick(TICK + Duration::from_millis(tick_delay));
+                history.record_probe(started, started + Duration::from_millis(probe), cpu);
+            }
+            history.is_slow
+        };
+
+        assert!(is_slow(0, 600));
+        assert!(!is_slow(150, 600));
+        assert!(is_slow(150, 2_000));
     }
 }

@@ -29,7 +29,7 @@ use quorate_base::types::{DiskId, SortedMap};
 use quorate_store::{Batch, Durability, Family, Rows, StoreError};
 
 use crate::start::Node;
-use history::{FAILED_AFTER, ProbeHistory, STALLED_AFTER, TICK};
+use history::{CpuWait, FAILED_AFTER, ProbeHistory, STALLED_AFTER, TICK};
 
 /// The interval between the probes of an additional disk, which may be unmounted unnoticed.
 const DISK_INTERVAL: Duration = Duration::from_secs(2);
@@ -62,16 +62,18 @@ struct ProbedVolume {
 #[derive(Default)]
 pub(crate) struct DiskProbes {
     volumes: Arc<Mutex<SortedMap<Volume, ProbedVolume>>>,
+    cpu_wait: Arc<Mutex<CpuWait>>,
     report: Mutex<StallReport>,
 }
 
 impl Node {
     pub(crate) fn disk_prober(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, Monotonic)> = |(node, last)| {
+        let step: Step<(Weak<Self>, Option<Monotonic>)> = |(node, last)| {
             async move {
                 let node = node.upgrade()?;
                 let now = node.environment().clock.monotonic();
-                let elapsed = now.since(std::mem::replace(last, now));
+                // The first tick after a rest counts as punctual.
+                let elapsed = last.take().map_or(TICK, |last| now.since(last));
                 let next = NextStep::called(&node.blobs.segments().troubled());
                 let next =
                     next.within(TICK.saturating_sub(PROBE_PAUSE_MIN)).gathering(PROBE_PAUSE_MIN);
@@ -79,13 +81,14 @@ impl Node {
                     let idleness = node.coordinator.context().idleness();
                     return Some(next.unless_idle_for(idleness.until_window()));
                 }
+                *last = Some(now);
+                node.disk_probes.cpu_wait.lock().observe_tick(elapsed);
                 node.act_on_waits(&node.advance_probes(now, elapsed));
                 Some(next)
             }
             .boxed()
         };
-        let state = (Arc::downgrade(self), self.environment().clock.monotonic());
-        Worker::new("disk probe", NextStep::now(), state, step)
+        Worker::new("disk probe", NextStep::now(), (Arc::downgrade(self), None), step)
     }
 
     /// Returns whether the disks rest, and none of them is busy or suspect.
@@ -156,13 +159,14 @@ impl Node {
         let (rows, disks) =
             (self.coordinator.replica().rows().clone(), self.blobs.segments().clone());
         let volumes = Arc::clone(&self.disk_probes.volumes);
+        let cpu_wait = Arc::clone(&self.disk_probes.cpu_wait);
         let probe = async move {
             match volume {
                 Volume::Metadata => probe_metadata(&rows, &tasks).await,
                 Volume::Data(disk) => disks.probe(disk).await,
             }
             if let Some(probed) = volumes.lock().get_mut(&volume) {
-                probed.history.record_probe(started, clock.monotonic());
+                probed.history.record_probe(started, clock.monotonic(), *cpu_wait.lock());
                 (probed.running, probed.since) = (None, Some(clock.monotonic()));
             }
             drop(done);
