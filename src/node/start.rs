@@ -521,6 +521,7 @@ impl Node {
             log::error!(%error, "failed to store the list of corrupt rows during shutdown");
         }
         self.membership.flush_witness().await;
+        self.membership.flush_time().await;
         if let Err(error) = self.blobs.segments().checkpoint().await {
             log::error!(%error, "failed to checkpoint the segments during shutdown");
         }

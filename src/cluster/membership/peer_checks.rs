@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
-use quorate_base::env::{NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
+use quorate_base::env::{Idleness, NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
 use quorate_base::types::NodeId;
 use quorate_store::StoreError;
 
@@ -53,6 +53,10 @@ impl Membership {
     fn next_run(&self) -> NextStep {
         let is_confirmed = *self.confirmed.borrow() && !self.awaits_first_time();
         NextStep::after(if is_confirmed { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL })
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.idleness().is_some_and(Idleness::is_idle)
     }
 
     async fn round(self: &Arc<Self>, round: u64, writes: &mut PendingWrites) {
@@ -117,10 +121,12 @@ impl Membership {
             && !is_rolled_back
             && !self.may_be_clone();
         let (markers, book) = (Arc::clone(&self.state.signs), Arc::clone(&self.state.book));
-        let wall = self.env.clock.wall().0;
+        let (wall, is_idle) = (self.env.clock.wall().0, self.is_idle());
         let marker_time = blocking(&self.env.tasks, move || {
             book.save()?;
             match is_confirmed {
+                // The last marker is later than the last commit, so a rollback to it loses nothing.
+                true if is_idle => Ok(None),
                 true => markers.give(wall).map(Some),
                 false => Ok(is_compared.then(|| markers.last())),
             }

@@ -161,7 +161,20 @@ impl Membership {
         self.report_time(keeper);
     }
 
-    /// Stores the time if it has advanced, or if the system clock has jumped.
+    /// Stores the time before a shutdown, because an idle node may have stored it many hours ago.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn flush_time(&self) {
+        let keeper = self.timekeeper.get().filter(|it| it.stored.lock().is_some());
+        if let Some(keeper) = keeper
+            && let Err(error) = self.store_time(keeper, Durability::Derived).await
+        {
+            log::warn!(%error, "failed to store the cluster time");
+        }
+    }
+
+    /// Stores the time if it has advanced, or if the system clock has jumped. A node becomes idle
+    /// later than one checkpoint after its last commit, so the stored time covers all its rows.
     pub(super) async fn checkpoint_time(&self) {
         let keeper = self.timekeeper.get().filter(|_| self.holder.current().is_some());
         let Some(keeper) = keeper else { return };
@@ -170,6 +183,7 @@ impl Membership {
         let durability = match stored {
             Some((_, before)) if (error - before).abs() > TOLERANCE_MS => Durability::Synced,
             Some((before, _)) if time.0.abs_diff(before.0) < CHECKPOINT_INTERVAL_MS => return,
+            Some(_) if keeper.idleness.do_disks_rest() => return,
             // Losing this write only makes the next downtime look longer.
             _ => Durability::Derived,
         };
