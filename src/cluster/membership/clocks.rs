@@ -19,6 +19,9 @@ pub(super) const PEERS_MIN: usize = 2;
 /// adjusted since.
 const READING_AGE_MAX: Duration = Duration::from_secs(30);
 
+/// The largest change of the local clocks, in milliseconds, at which a reading may be used again.
+const RENEWAL_TOLERANCE_MS: i64 = 50;
+
 /// One response of a peer to a request for its time.
 #[derive(Clone, Copy)]
 pub(super) struct Sample {
@@ -58,6 +61,22 @@ impl PeerClocks {
         });
         let lead = peers.get(&peer).and_then(|it| it.lead);
         peers.insert(peer, Peer { latest, lead });
+    }
+
+    /// Counts the last reading of a peer on this machine as a vote again, if it still equals this
+    /// node's `own` clocks. Returns whether it does.
+    pub(super) fn renew(&self, peer: NodeId, own: Reading, now: Monotonic) -> bool {
+        let is_near = |one: i64, other: i64| (one - other).abs() <= RENEWAL_TOLERANCE_MS;
+        let mut peers = self.peers.write();
+        let Some(Peer { latest, .. }) = peers.get_mut(&peer) else { return false };
+        let Reading { system, agreed, uncertainty } = latest.reading;
+        let is_valid = is_near(system, own.system)
+            && agreed.zip(own.agreed).is_some_and(|(theirs, ours)| is_near(theirs, ours))
+            && uncertainty <= RENEWAL_TOLERANCE_MS;
+        if is_valid {
+            (latest.taken_at, latest.is_vote) = (now, true);
+        }
+        is_valid
     }
 
     /// Returns the votes of the current round.
@@ -168,6 +187,21 @@ mod tests {
 
         clocks.end_round(&clocks.votes(), 1_000);
         assert_eq!(clocks.lead(peer), None);
+    }
+
+    #[test]
+    fn reading_is_renewed_only_while_it_equals_the_own_clocks() {
+        let (clocks, peer) = (PeerClocks::default(), NodeId::from_bytes([1; 16]));
+        let (own, later) = (vote(Some(1_005)).reading, NOW + Duration::from_secs(60));
+        clocks.record(peer, vote(Some(1_005)));
+        clocks.end_round(&clocks.votes(), 1_000);
+
+        assert!(!clocks.renew(peer, Reading { system: 12_000, ..own }, later));
+        assert!(!clocks.renew(peer, Reading { agreed: Some(2_000), ..own }, later));
+        assert!(clocks.votes().is_empty());
+
+        assert!(clocks.renew(peer, own, later));
+        assert_eq!((clocks.votes().len(), clocks.ahead(peer, later)), (1, Some(8_000)));
     }
 
     #[test]

@@ -72,8 +72,15 @@ impl Membership {
             |it| async move { it.upgrade()?.report_own_votes().await }.boxed();
         let save: Step<Weak<Self>> = |it| {
             async move {
-                let saved = it.upgrade()?.save_witnessed().await;
-                Some(NextStep::after(SAVE_INTERVAL).with_error_of(&saved))
+                let membership = it.upgrade()?;
+                let saved = membership.save_witnessed().await;
+                let next = match membership.witness().filter(|_| membership.is_idle()) {
+                    Some(witness) => {
+                        NextStep::called(&witness.changed()).within(SAVE_INTERVAL).unless_idle()
+                    }
+                    None => NextStep::after(SAVE_INTERVAL),
+                };
+                Some(next.with_error_of(&saved))
             }
             .boxed()
         };

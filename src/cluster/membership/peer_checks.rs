@@ -21,6 +21,8 @@ use super::incarnations::{LivenessMarker, StartupState};
 /// The interval between rounds once the peers have confirmed that the data directory was not rolled
 /// back.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// That interval on an idle node whose peers respond. A confirmation of the time outlasts two of them.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(12);
 /// The interval between rounds until the data directory is confirmed. It is short so that clock
 /// skew or a rollback is detected early.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,9 +43,11 @@ impl Membership {
         let step: Step<(Weak<Self>, u64, PendingWrites)> = |(membership, round, writes)| {
             async move {
                 let membership = membership.upgrade()?;
-                membership.round(*round, writes).await;
+                let have_all_responded = membership.round(*round, writes).await;
                 *round += 1;
-                Some(membership.next_run())
+                let next = membership.next_run();
+                let may_rest = have_all_responded && writes.is_none() && membership.is_idle();
+                Some(if may_rest { next.unless_idle_for(IDLE_CHECK_INTERVAL) } else { next })
             }
             .boxed()
         };
@@ -59,7 +63,8 @@ impl Membership {
         self.idleness().is_some_and(Idleness::is_idle)
     }
 
-    async fn round(self: &Arc<Self>, round: u64, writes: &mut PendingWrites) {
+    /// Runs one round, and returns whether all live peers responded.
+    async fn round(self: &Arc<Self>, round: u64, writes: &mut PendingWrites) -> bool {
         let me = self.identity().node;
         let peers = self.env.gossip.peers();
         self.log_foreign_nodes(&peers);
@@ -67,7 +72,7 @@ impl Membership {
         let started = self.env.clock.monotonic();
         // Check the peers' records of this node first, because publishing a new marker would change
         // those records.
-        join_all(up.map(|peer| self.read_clock(me, peer))).await;
+        let responses = join_all(up.map(|peer| self.read_clock(me, peer))).await;
         self.agree_on_time(started);
         let is_newly_confirmed = self.confirm_data_directory().await;
         if let Some(idleness) = self.idleness().filter(|_| is_newly_confirmed) {
@@ -86,10 +91,14 @@ impl Membership {
         if timeout_at(clock, deadline_in(clock, WRITE_WAIT), pending).await.is_some() {
             *writes = None;
         }
+        responses.iter().all(Option::is_some)
     }
 
     /// Reads one peer's clock, and checks its records of this node.
     async fn read_clock(&self, me: NodeId, peer: &PeerState) -> Option<()> {
+        if self.renew_local_vote(peer.node) {
+            return Some(());
+        }
         let clock = &self.env.clock;
         let sent = (self.time_vote().0, clock.monotonic());
         let deadline = deadline_in(&**clock, CLOCK_READ_TIMEOUT);

@@ -149,6 +149,18 @@ impl Membership {
         ahead_ms
     }
 
+    /// Lets an idle node use the last vote of a peer in its own process again, because they share
+    /// their clocks. Returns false if the peer must be asked.
+    pub(super) fn renew_local_vote(&self, peer: NodeId) -> bool {
+        let Some(keeper) = self.timekeeper.get() else { return false };
+        let ((system, agreed), now) = (keeper.clock.vote(), keeper.clock.monotonic());
+        let origin = |time| origin_of(time, now);
+        let own = Reading { system: origin(system), agreed: agreed.map(origin), uncertainty: 0 };
+        self.env.transport.is_local(peer)
+            && keeper.idleness.is_idle()
+            && keeper.clock.peers().renew(peer, own, now)
+    }
+
     /// Updates the time from the readings of the round that began at `started`.
     pub(super) fn agree_on_time(&self, started: Monotonic) {
         let Some(keeper) = self.timekeeper.get() else { return };

@@ -54,6 +54,8 @@ pub struct Witness {
 struct State {
     peers: SortedMap<NodeId, WitnessedCommits>,
     unsaved: BTreeSet<NodeId>,
+    /// Notified when a peer is added to `unsaved`.
+    changed: Arc<Notify>,
     /// The record of this node's new address, which is stored once a clone is ruled out.
     new_address: Option<Batch>,
     /// The commit number after the last vote for this node's own proposal.
@@ -67,8 +69,8 @@ impl State {
         let known = self.peers.entry(peer).or_default();
         let before = *known;
         change(known);
-        if *known != before {
-            self.unsaved.insert(peer);
+        if *known != before && self.unsaved.insert(peer) {
+            self.changed.notify_one();
         }
     }
 }
@@ -211,6 +213,11 @@ impl Witness {
     pub(super) fn peer_to_notify(&self, number: u64) -> Option<NodeId> {
         let delivered = self.state.lock().delivered;
         delivered.filter(|(known, _)| *known < number).map(|(_, peer)| peer)
+    }
+
+    /// Returns the signal that there are commits to store.
+    pub(super) fn changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.state.lock().changed)
     }
 
     pub(super) fn has_unsaved(&self) -> bool {
