@@ -192,7 +192,8 @@ impl Repair {
     ) -> ResponseResult {
         match operation {
             RepairOperation::RecordVerification { verification } => {
-                self.verifications.record(scope.partition, verification).await?;
+                let changes = self.coordinator.replica().change_count(scope.partition);
+                self.verifications.record(scope.partition, verification, changes).await?;
                 without_attachment(RepairReply::Done)
             }
             RepairOperation::Fence { fence } => {

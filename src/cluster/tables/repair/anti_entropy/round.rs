@@ -143,8 +143,9 @@ impl Repair {
             )
         });
         let responses = futures_util::future::join_all(requests);
+        let changes = self.coordinator.replica().change_count(scope.partition);
         let (stored, _) = futures_util::future::join(
-            self.verifications.record(scope.partition, verification.clone()),
+            self.verifications.record(scope.partition, verification.clone(), changes),
             responses,
         )
         .await;

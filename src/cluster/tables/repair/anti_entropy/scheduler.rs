@@ -36,6 +36,9 @@ const CONCURRENT_LATE_ROUNDS_MAX: u64 = 16;
 /// The interval at which the schedule is checked when nothing wakes the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The number of checks per repair interval on an idle node, where only time makes a round due.
+const IDLE_POLLS_PER_INTERVAL: u32 = 20;
+
 /// The number of partitions for which the survey is postponed by one [`POLL_INTERVAL`]. This keeps
 /// the cost of an idle scheduler independent of the number of partitions.
 const PARTITIONS_PER_POLL: usize = 512;
@@ -73,7 +76,8 @@ impl Repair {
         if let Some(pause) = self.start_next_round(observed) {
             return NextStep::after(pause);
         }
-        NextStep::called(&self.wake).within(POLL_INTERVAL)
+        let next = NextStep::called(&self.wake).within(POLL_INTERVAL);
+        self.context().idleness().rest_for(next, self.settings.interval / IDLE_POLLS_PER_INTERVAL)
     }
 
     /// Runs the survey, which is the part of the scheduler's work that visits every partition.

@@ -104,6 +104,8 @@ pub struct Repair {
     pub(super) roots: RootCache,
     /// The last summary of each partition, which may be outdated.
     pub(super) summaries: Mutex<BTreeMap<Partition, Arc<TreeSummary>>>,
+    /// An activity count at which no missing extent was unflagged.
+    pub(super) all_flagged_at: Mutex<Option<u64>>,
     pub(super) journal_cutoffs: Mutex<Option<Arc<JournalCutoffs>>>,
     pub(super) schedule: Mutex<RepairSchedule>,
     pub(super) wake: Arc<Notify>,
@@ -191,6 +193,7 @@ impl Repair {
             verifications: VerificationStore::open(rows)?,
             roots: RootCache::default(),
             summaries: Mutex::default(),
+            all_flagged_at: Mutex::default(),
             journal_cutoffs: Mutex::default(),
             schedule: Mutex::default(),
             wake: Arc::default(),

@@ -68,18 +68,28 @@ impl Repair {
         Ok(self.missing_rows_of(vec![partition]).await?.into_values().sum())
     }
 
+    /// Returns whether this node may lack extents that are not flagged. An idle node reads nothing.
+    async fn has_unflagged_extents(&self) -> Result<bool, ReplicationError> {
+        let count = Some(self.context().activity().count());
+        if *self.all_flagged_at.lock() == count && self.context().idleness().is_idle() {
+            return Ok(false);
+        }
+        let has_unflagged = self.rows().scan_with(has_unflagged_missing_extents).await?;
+        *self.all_flagged_at.lock() = count.filter(|_| !has_unflagged);
+        Ok(has_unflagged)
+    }
+
     /// Works like [`Repair::missing_rows`] for several partitions.
     pub(super) async fn missing_rows_of(
         &self,
         partitions: Vec<Partition>,
     ) -> Result<BTreeMap<Partition, u64>, ReplicationError> {
         // Read this first, because it is cleared only after all rows of a failed disk are flagged.
-        let unflagged = self
-            .rows()
-            .scan_with(|meta| has_unflagged_missing_extents(meta).map(u64::from))
-            .await?;
+        let unflagged = u64::from(self.has_unflagged_extents().await?);
         let cached = |partition| (partition, self.cached_summary(partition).map(|it| it.missing));
         let cached: Vec<(Partition, Option<u64>)> = partitions.into_iter().map(cached).collect();
+        let known: Option<BTreeMap<Partition, u64>> =
+            cached.iter().map(|(partition, rows)| Some((*partition, (*rows)?))).collect();
         let flagged = self.rows().scan_with(move |meta| {
             let mut flagged = BTreeMap::new();
             for (partition, cached) in cached {
@@ -88,7 +98,10 @@ impl Repair {
             }
             Ok(flagged)
         });
-        let mut missing: BTreeMap<Partition, u64> = flagged.await?;
+        let mut missing: BTreeMap<Partition, u64> = match known {
+            Some(known) => known,
+            None => flagged.await?,
+        };
         for (partition, rows) in &mut missing {
             *rows = self.hints.referenced(*partition, rows.saturating_add(unflagged));
         }

@@ -115,6 +115,9 @@ fn has_exchanged(complete: &BTreeSet<(NodeId, NodeId)>, one: NodeId, other: Node
 pub(super) struct VerificationStore {
     rows: Rows,
     by_partition: Mutex<BTreeMap<Partition, VerificationState>>,
+    /// Each partition's change count when its verification was last stored, and that verification
+    /// without its time.
+    stored: Mutex<BTreeMap<Partition, (u64, Verification)>>,
 }
 
 impl VerificationStore {
@@ -130,7 +133,7 @@ impl VerificationStore {
             }
             Visit::Next
         })?;
-        Ok(Self { rows, by_partition: Mutex::new(by_partition) })
+        Ok(Self { rows, by_partition: Mutex::new(by_partition), stored: Mutex::default() })
     }
 
     /// Calls `inspect` with the verification state of a partition.
@@ -150,16 +153,23 @@ impl VerificationStore {
     /// Drops the verifications whose start time satisfies `is_wrong`, so that any other
     /// verification can replace them.
     pub(super) fn forget(&self, is_wrong: impl Fn(HybridTime) -> bool) {
-        self.by_partition.lock().retain(|_, state| !is_wrong(state.last.at));
+        let mut by_partition = self.by_partition.lock();
+        for (partition, _) in by_partition.extract_if(.., |_, state| is_wrong(state.last.at)) {
+            self.stored.lock().remove(&partition);
+        }
     }
 
-    /// Stores a verification durably, unless a later one is already known.
+    /// Records a verification, unless a later one is already known. `changes` is the partition's
+    /// change count. A verification that only repeats the stored one stays in memory, because a
+    /// restart invalidates it anyway.
     #[boxed]
     pub(super) async fn record(
         &self,
         partition: Partition,
         verification: Verification,
+        changes: u64,
     ) -> Result<(), ReplicationError> {
+        let outcome = (changes, Verification { at: HybridTime::default(), ..verification.clone() });
         let value = {
             let mut by_partition = self.by_partition.lock();
             let before = by_partition.get(&partition);
@@ -172,9 +182,14 @@ impl VerificationStore {
             by_partition.insert(partition, state);
             value
         };
+        if self.stored.lock().get(&partition) == Some(&outcome) {
+            return Ok(());
+        }
         let mut batch = Batch::new();
         batch.put(Family::Local, [PREFIX, &partition.to_be_bytes()].concat(), value);
-        Ok(self.rows.commit(batch).await?)
+        self.rows.commit(batch).await?;
+        self.stored.lock().insert(partition, outcome);
+        Ok(())
     }
 }
 
