@@ -67,12 +67,22 @@ impl TestCluster {
             world.nodes().into_iter().filter_map(|id| self.cluster.node(id)).collect();
         let now = nodes[0].coordinator.context().now();
         let has_passed = |partition| {
+            // The watermark of a partition without unchecked extents rises only on request.
+            nodes.iter().for_each(|it| it.coordinator.replica().request_purge(partition));
             nodes
                 .iter()
                 .any(|it| it.coordinator.replica().local_status().floors.of(partition).purged > now)
         };
         let deadline = world.time().elapsed() + Duration::from_secs(6 * 3_600);
-        while !nodes[0].topology.layout().unwrap().all_partitions().all(has_passed) {
+        while nodes[0]
+            .topology
+            .layout()
+            .unwrap()
+            .all_partitions()
+            .filter(|it| !has_passed(*it))
+            .count()
+            > 0
+        {
             assert!(world.time().elapsed() < deadline, "the purge watermarks do not advance");
             world.time().sleep(Duration::from_secs(60)).await;
         }

@@ -231,6 +231,8 @@ impl Catalog {
         partition: Partition,
         bounds_changes: u64,
     ) -> HybridTime {
+        // The caller waits for the watermark, which does not rise by itself in an unused partition.
+        self.coordinator.replica().request_purge(partition);
         let watermark = self.coordinator.replica().local_status().of(partition).ground.purged;
         let layout = self.coordinator.layout();
         let is_covered = layout.is_ok_and(|layout| layout.splits().changes <= bounds_changes);

@@ -87,6 +87,7 @@ fn responses() {
                 missing: 1,
                 differing: vec![TREE],
                 has_journal: true,
+                is_settled: None,
                 quorum_status: state,
             },
             RepairReply::Keys {

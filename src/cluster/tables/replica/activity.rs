@@ -14,6 +14,8 @@ struct PartitionActivity {
     changes: u64,
     /// Whether the partition is known to store no rows of deleted buckets.
     is_swept: bool,
+    /// Whether a job has waited for the purge watermark since the last purge.
+    is_purge_requested: bool,
 }
 
 /// The state of all partitions.
@@ -47,6 +49,20 @@ impl Activity {
     /// rows behind must call [`Activity::request_sweep`].
     pub(in crate::tables) fn begin_sweep(&self, partition: Partition) -> bool {
         self.with(partition, |state| !std::mem::replace(&mut state.is_swept, true))
+    }
+
+    pub(super) fn request_purge(&self, partition: Partition) {
+        self.with(partition, |state| state.is_purge_requested = true);
+    }
+
+    /// Records that the purge watermark has risen.
+    pub(in crate::tables) fn record_purge(&self, partition: Partition) {
+        self.with(partition, |state| state.is_purge_requested = false);
+    }
+
+    /// Returns whether a job or a sweep waits for the next purge.
+    pub(in crate::tables) fn awaits_purge(&self, partition: Partition) -> bool {
+        self.with(partition, |state| state.is_purge_requested || !state.is_swept)
     }
 
     /// Records that the partition may store rows of deleted buckets.

@@ -24,6 +24,12 @@ impl Replica {
         self.activity.changes(partition)
     }
 
+    /// Makes the purge watermark of a local partition rise once more, even without tombstones.
+    #[doc(hidden)]
+    pub fn request_purge(&self, partition: Partition) {
+        self.activity.request_purge(partition);
+    }
+
     /// Waits until scans see all changes that were counted so far. An idle node does not write.
     pub(in crate::tables) async fn await_counted_changes(&self) -> Result<(), StoreError> {
         if self.rows.waiting() == 0 { Ok(()) } else { self.rows.barrier().await }

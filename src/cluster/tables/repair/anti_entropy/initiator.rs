@@ -139,11 +139,13 @@ impl Repair {
             missing,
             differing: differing_trees,
             has_journal,
+            is_settled,
             quorum_status,
         } = reply
         else {
             return Err(unexpected(&reply));
         };
+        self.purge_demand.lock().record((partition, peer), is_settled);
         if self.purge_watermarks(partition) != local_watermark {
             // The watermark sent to the peer no longer matches the roots that the peer compared.
             return Err(unavailable(

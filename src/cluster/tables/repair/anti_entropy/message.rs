@@ -187,6 +187,9 @@ pub(crate) enum RepairReply {
         /// Whether the responder understands `Journal` and `Sample` requests.
         #[serde(default, rename = "j")]
         has_journal: bool,
+        /// Whether the responder waits for no purge, apart from tombstones. Earlier releases omit it.
+        #[serde(default, rename = "q", skip_serializing_if = "Option::is_none")]
+        is_settled: Option<bool>,
         #[serde(default = "counted")]
         #[serde(rename = "standing")]
         quorum_status: QuorumStatus,

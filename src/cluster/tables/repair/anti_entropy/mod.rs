@@ -66,6 +66,7 @@ mod metrics;
 mod open_exchanges;
 mod priority;
 mod purge;
+mod purge_demand;
 mod rebuild_leaves;
 mod responder;
 mod root_cache;

@@ -81,6 +81,8 @@ impl Repair {
     ) -> Result<u64, ReplicationError> {
         let before = self.purge_watermarks(partition);
         self.local_status().floors.raise_watermarks(partition, watermarks).await?;
+        self.coordinator.replica().activity.record_purge(partition);
+        self.context().activity().note();
         probe::crash_point("purge watermark raised, nothing erased yet");
         let mut erased = 0;
         let trees = self.tree_summary(partition).await?;
@@ -125,6 +127,16 @@ impl Repair {
         Ok(is_erased)
     }
 
+    /// Marks the partitions of the buckets that were deleted since the previous call.
+    pub(super) fn request_sweeps(&self) -> Result<(), ReplicationError> {
+        if let Some(buckets) = self.buckets.get() {
+            for partition in buckets.take_deleted_buckets(&*self.coordinator.layout()?) {
+                self.coordinator.replica().activity.request_sweep(partition);
+            }
+        }
+        Ok(())
+    }
+
     /// Erases the rows of deleted buckets, unless the partition is known to store none.
     async fn purge_deleted_buckets(
         &self,
@@ -132,10 +144,7 @@ impl Repair {
         watermarks: PurgeWatermarks,
     ) -> Result<u64, ReplicationError> {
         let activity = &self.coordinator.replica().activity;
-        if let Some(buckets) = self.buckets.get() {
-            let affected = buckets.take_deleted_buckets(&*self.coordinator.layout()?);
-            affected.into_iter().for_each(|partition| activity.request_sweep(partition));
-        }
+        self.request_sweeps()?;
         if !activity.begin_sweep(partition) {
             return Ok(0);
         }

@@ -254,6 +254,7 @@ impl Repair {
             });
         };
         let partition = scope.partition;
+        let is_settled = self.is_settled(scope).await?.then_some(true);
         let missing = self.missing_rows(partition).await?;
         let trees = self.read_trees(scope).await?;
         let local_watermark = self.purge_watermarks(partition);
@@ -269,6 +270,7 @@ impl Repair {
             missing,
             differing,
             has_journal: true,
+            is_settled,
             quorum_status,
         })
     }

@@ -153,8 +153,7 @@ impl Repair {
     }
 
     /// Returns the fence for a purge if one is worthwhile now. That is the case if there are
-    /// tombstones, or if the watermark is so old that orphaned extents may be waiting for it to
-    /// rise before they can be freed.
+    /// tombstones, or if the watermark is old and a replica [waits for it](super::purge_demand).
     pub(super) async fn purge_fence_if_due(
         &self,
         partition: Partition,
@@ -165,6 +164,7 @@ impl Repair {
             // An outgoing or incoming replica may not have received the deletes.
             return Ok(None);
         }
+        let are_all_settled = self.are_all_settled(&PartitionScope { layout, partition }).await?;
         let lag = u64::try_from(self.settings.purge_lag.as_millis()).unwrap_or(u64::MAX);
         let now = self.present().millis().min(self.context().confirmed_time().get().0);
         let fence = HybridTime::from_millis(now.saturating_sub(lag));
@@ -176,7 +176,7 @@ impl Repair {
         }
         let old = fence.millis().saturating_sub(limits.purged.millis()) > lag;
         // Under writes, a summary is never cached, and reads all leaves.
-        let is_due = old
+        let is_due = (old && !are_all_settled)
             || self.coordinator.replica().tombstones.rows(partition) > 0
             || !self.tree_summary(partition).await?.tables_with_tombstones.is_empty();
         Ok(is_due.then_some(fence))

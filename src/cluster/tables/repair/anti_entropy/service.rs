@@ -36,6 +36,7 @@ use super::message::{REPAIR_SERVICE, RepairOperation, RepairReply, RepairRequest
 use super::metrics;
 use super::open_exchanges::OpenExchanges;
 use super::priority::RepairSchedule;
+use super::purge_demand::PurgeDemand;
 use super::root_cache::RootCache;
 use super::tree_summary::TreeSummary;
 use super::verification::VerificationStore;
@@ -121,6 +122,7 @@ pub struct Repair {
     started_at: HybridTime,
     pub(super) requested_at: Mutex<Option<HybridTime>>,
     pub(super) fence_state: Mutex<FenceState>,
+    pub(super) purge_demand: Mutex<PurgeDemand>,
     /// The registry, which is connected after this service is opened.
     pub(super) buckets: OnceLock<Arc<dyn BucketView>>,
     /// Returns the replication factors in use.
@@ -204,6 +206,7 @@ impl Repair {
             counters: RepairCounters::default(),
             requested_at: Mutex::new(None),
             fence_state: Mutex::default(),
+            purge_demand: Mutex::default(),
             buckets: OnceLock::new(),
             replication_factors,
             exchanged: Mutex::default(),
