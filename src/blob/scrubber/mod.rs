@@ -16,6 +16,8 @@
 //!   for fetched data atomically with the deletion, so the fetched data is never deleted.
 //! - *The node stores terabytes.* The round is spread evenly over the interval, and the time
 //!   spent on reading counts toward the pauses.
+//! - *The cluster has no clients.* Steps wait for the maintenance window and catch up there. If the
+//!   window is too short for that, each step runs one day late.
 
 mod pass;
 
@@ -26,7 +28,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics};
+use quorate_base::env::{Idleness, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::types::{DiskId, ExtentId};
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{
@@ -313,7 +315,8 @@ impl Scrubber {
 }
 
 fn planned(interval: Duration) -> Duration {
-    interval / 100 * PLANNED_PERCENT
+    let in_time = interval.saturating_sub(Idleness::postponement_max(interval));
+    (interval / 100 * PLANNED_PERCENT).min(in_time)
 }
 
 /// Returns the rows in one page whose extents are missing locally, and the key at which the next

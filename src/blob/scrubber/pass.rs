@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_base::env::Monotonic;
+use quorate_base::env::{Idleness, Monotonic};
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, StoreError, Visit};
 
@@ -26,6 +26,10 @@ pub(super) struct Pass<'a> {
     due: Monotonic,
     /// The position of the next step, which is empty at first and `None` after the last step.
     cursor: Option<Vec<u8>>,
+    /// The time by which a step may be late because it waits for the maintenance window.
+    postponement: Duration,
+    /// The share of the round's time that the last step had.
+    last_share: Duration,
 }
 
 impl<'a> Pass<'a> {
@@ -43,7 +47,8 @@ impl<'a> Pass<'a> {
             None => (0, Some(Vec::new())),
         };
         let pause = Duration::from_millis(due.saturating_sub(clock.wall().0)).min(interval);
-        Ok(Self { context, key, due: clock.monotonic() + pause, cursor })
+        let (due, postponement) = (clock.monotonic() + pause, Idleness::postponement_max(interval));
+        Ok(Self { context, key, due, cursor, postponement, last_share: Duration::ZERO })
     }
 
     /// Returns the round in progress, or waits for the next round and begins it.
@@ -75,7 +80,13 @@ impl<'a> Pass<'a> {
     pub(super) async fn next(&self) -> Option<Vec<u8>> {
         let cursor = self.cursor.clone()?;
         let pause = self.time_left().max(self.context.pause_after(0, 1)).max(PAUSE_MIN);
-        self.context.clock().sleep(pause).await;
+        let (clock, idleness) =
+            (self.context.clock(), self.context.coordinator.context().idleness());
+        let deadline = self.due + self.postponement;
+        // A client that wakes the node must not compete with all the postponed steps at once.
+        let slack = deadline.since(clock.monotonic()).min(idleness.until_window());
+        clock.sleep(pause.max(slack.min(self.last_share / 2))).await;
+        idleness.await_maintenance(deadline).await;
         Some(cursor)
     }
 
@@ -85,7 +96,7 @@ impl<'a> Pass<'a> {
         cursor: Option<Vec<u8>>,
         share: Duration,
     ) -> Result<(), ReplicationError> {
-        (self.cursor, self.due) = (cursor, self.due + share);
+        (self.cursor, self.due, self.last_share) = (cursor, self.due + share, share);
         self.save(Batch::new()).await
     }
 

@@ -39,7 +39,7 @@ use crate::tables::replica::read::RowContents;
 use crate::tables::replica::row_format::{RowFlags, record_of};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
+use quorate_base::env::{Idleness, Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_store::{Family, KeyRange, MetaStore, Visit, next_prefix};
@@ -325,7 +325,7 @@ impl Coordinator {
     }
 
     /// Returns the worker that scrubs this node's small objects, object versions and KV values, with
-    /// a pause of `interval` between two scrubs.
+    /// a pause of up to `interval` between two scrubs.
     fn row_scrubber(&self, interval: Duration) -> Worker {
         let step: Step<(Self, Duration, Option<ScrubProgress>)> =
             |(coordinator, interval, progress)| {
@@ -344,7 +344,10 @@ impl Coordinator {
         let mut delay = interval / FIRST_SCRUB_DIVISOR;
         let mut result: Result<(), ReplicationError> = Ok(());
         if let Some(from) = progress.take() {
-            (delay, result) = (interval, self.scrub_rows(from).await);
+            // The next scrub is due early enough to wait for the maintenance window.
+            let postponement = Idleness::postponement_max(interval);
+            result = self.scrub_rows(from, clock.monotonic() + postponement).await;
+            delay = interval.saturating_sub(postponement);
         } else if let Some(stored) = ScrubProgress::load(rows).await {
             // A longer delay comes from a clock that was ahead, or from an earlier setting.
             let remaining = stored.delay(clock.wall());
@@ -362,15 +365,23 @@ impl Coordinator {
         NextStep::after(delay).with_error_of(&result)
     }
 
-    async fn scrub_rows(&self, from: ScrubProgress) -> Result<(), ReplicationError> {
+    /// Finishes a scrub, which pauses outside the maintenance window until `deadline`.
+    async fn scrub_rows(
+        &self,
+        from: ScrubProgress,
+        deadline: Monotonic,
+    ) -> Result<(), ReplicationError> {
         let (mut at, mut pages) = (ScrubProgress { due: 0, ..from }, 0_u64);
-        while self.scrub_next_page(&mut at).await? {
+        loop {
+            self.context.idleness().await_maintenance(deadline).await;
+            if !self.scrub_next_page(&mut at).await? {
+                return Ok(());
+            }
             pages += 1;
             if pages.is_multiple_of(CHECKPOINT_PAGES) {
                 at.store(self.replica.rows()).await;
             }
         }
-        Ok(())
     }
 
     /// Verifies the page at `at` and advances it. Returns false if no page is left.

@@ -2,7 +2,8 @@
 //! leaves if necessary, expires the journal, and checks the leaves and indexes against the rows.
 //!
 //! The check is the only routine scan of anti-entropy. It visits one partition at a time and
-//! stores its position, so a restart neither repeats nor postpones it.
+//! stores its position, so a restart neither repeats nor postpones it. Without clients, it waits for
+//! the maintenance window and catches up there.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -12,7 +13,7 @@ use futures_util::FutureExt;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::{NextStep, Step, UnixMillis, Worker, log};
+use quorate_base::env::{Idleness, NextStep, Step, UnixMillis, Worker, log};
 use quorate_base::ring::{Layout, Partition};
 use quorate_store::{Batch, Family};
 
@@ -32,7 +33,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 struct CheckCursor {
     /// The lowest partition that the current cycle has not visited.
     next: Partition,
-    /// The time at which the check of the previous partition started.
+    /// The time at which the check of the previous partition was due.
     time: UnixMillis,
 }
 
@@ -59,7 +60,8 @@ impl Repair {
                     log::warn!(%error, "failed to maintain the Merkle leaves and indexes; will retry");
                     PAUSE_MAX
                 });
-                Some(NextStep::after(pause.clamp(PAUSE_MIN, PAUSE_MAX)).with_error_of(&result))
+                let next = NextStep::after(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+                Some(repair.context().idleness().rest_for(next, pause).with_error_of(&result))
             }.boxed()
         };
         Worker::new("count of leaves", NextStep::now(), (Arc::downgrade(self), None), step)
@@ -98,8 +100,16 @@ impl Repair {
             let partitions = u32::try_from(layout.all_partitions().count()).unwrap_or(u32::MAX);
             // A time in the future comes from a clock that was ahead, and must not stall the check.
             let elapsed = Duration::from_millis(now.0.abs_diff(time.0));
-            if let Some(remaining) = (CHECK_CYCLE / partitions.max(1)).checked_sub(elapsed) {
+            let share = CHECK_CYCLE / partitions.max(1);
+            if let Some(remaining) = share.checked_sub(elapsed) {
                 return Ok(remaining);
+            }
+            let postponement = self.context().idleness().until_maintenance();
+            if !postponement.is_zero() {
+                return Ok(postponement);
+            }
+            if time < now && elapsed <= share + Idleness::postponement_max(CHECK_CYCLE) {
+                advanced.time.0 = time.0.saturating_add(share.as_secs() * 1_000);
             }
             let partition = layout.all_partitions().find(|it| *it >= next).unwrap_or(Partition(0));
             // Advance even after a failure, so that one unreadable block does not stop the cycle.
