@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use quorate_base::env::{NextStep, Step, Worker, blocking, log};
+use quorate_base::env::{Idleness, NextStep, Step, Worker, blocking, log};
 use quorate_catalog::PackSettings;
 
 use super::cluster::gossip_events;
@@ -19,7 +19,16 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which this node publishes its disk usage and updates its metrics.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Interval at which an idle node refreshes the measurements that need no disk I/O, such as the free
+/// space that other programs may use up.
+pub(super) const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
 impl Node {
+    /// Returns the judgment of whether this node is idle.
+    pub(super) fn idleness(&self) -> &Arc<Idleness> {
+        self.coordinator.context().idleness()
+    }
+
     /// Starts every background worker. The workers run for as long as the node exists.
     pub(super) fn start_workers(self: &Arc<Self>) {
         let (context, gossip) = (self.coordinator.context(), Arc::clone(self.membership.gossip()));
@@ -66,11 +75,16 @@ impl Node {
     fn checkpointer(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
-                let result = node.upgrade()?.blobs.segments().checkpoint().await;
+                let node = node.upgrade()?;
+                let result = node.blobs.segments().checkpoint().await;
                 if let Err(error) = &result {
                     log::error!(%error, "failed to checkpoint the segments");
                 }
-                Some(NextStep::after(CHECKPOINT_INTERVAL).with_error_of(&result))
+                Some(
+                    node.idleness()
+                        .rest(NextStep::after(CHECKPOINT_INTERVAL))
+                        .with_error_of(&result),
+                )
             }
             .boxed()
         };
@@ -78,29 +92,41 @@ impl Node {
     }
 
     fn stats_publisher(self: &Arc<Self>) -> Worker {
-        let step: Step<Weak<Self>> = |node| {
+        let step: Step<(Weak<Self>, u64)> = |(node, log_bytes)| {
             async move {
-                node.upgrade()?.publish_stats().await;
-                Some(NextStep::after(PUBLISH_INTERVAL))
+                let node = node.upgrade()?;
+                node.publish_stats(log_bytes).await;
+                Some(
+                    node.idleness()
+                        .rest_for(NextStep::after(PUBLISH_INTERVAL), IDLE_REFRESH_INTERVAL),
+                )
             }
             .boxed()
         };
-        Worker::new("facts", NextStep::now(), Arc::downgrade(self), step)
+        Worker::new("facts", NextStep::now(), (Arc::downgrade(self), 0), step)
     }
 
-    async fn publish_stats(&self) {
+    /// Publishes the statistics. `last_log_bytes` spares an idle node the listing of its log files.
+    async fn publish_stats(&self, last_log_bytes: &mut u64) {
         metrics::update_identities(self.registry());
         self.update_rebalance_metrics();
         self.admin().publish_backlogs();
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
+        let known = self.idleness().is_idle().then_some(*last_log_bytes);
         let measure = move || {
             meta.tune();
             meta.update_metrics();
-            (disks.space(), meta.log_bytes(), disks.stats(), meta.figures())
+            (
+                disks.space(),
+                known.unwrap_or_else(|| meta.log_bytes()),
+                disks.stats(),
+                meta.figures(),
+            )
         };
         if let Some((Ok(space), log_bytes, segments, meta)) =
             blocking(&self.environment().tasks, measure).await
         {
+            *last_log_bytes = log_bytes;
             let gossip = self.membership.gossip();
             metrics::update_resources(&meta, &segments, space, &self.peers());
             let used = segments.bytes.saturating_add(meta.disk_bytes);

@@ -108,12 +108,13 @@ fn fault_publisher(node: &Arc<Node>, destinations: Vec<Arc<Destination>>) -> Wor
         async move {
             let faults = publisher.destinations.iter().filter_map(|it| it.fault());
             let fault = faults.collect::<Vec<_>>().join("; it also ");
+            let node = publisher.node.upgrade()?;
             if publisher.published.as_ref() != Some(&fault) {
-                let node = publisher.node.upgrade()?;
                 node.membership.gossip().publish(facts::AUDIT_FAULT, fault.clone());
                 publisher.published = Some(fault);
             }
-            Some(NextStep::after(FAULT_CHECK_INTERVAL))
+            let next = NextStep::after(FAULT_CHECK_INTERVAL);
+            Some(node.idleness().rest_for(next, crate::workers::IDLE_REFRESH_INTERVAL))
         }
         .boxed()
     };

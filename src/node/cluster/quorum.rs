@@ -14,6 +14,7 @@ use quorate_cluster::membership::facts;
 
 use crate::monitoring::metrics;
 use crate::start::Node;
+use crate::workers::IDLE_REFRESH_INTERVAL;
 use quorate_admin::backend::NodeAbility;
 use quorate_admin::backend::published::CONFIRMED;
 
@@ -27,8 +28,12 @@ impl Node {
     pub(crate) fn quorum_watcher(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, Monotonic)> = |(node, started)| {
             async move {
-                node.upgrade()?.check_quorums(*started).await;
-                Some(NextStep::after(CHECK_INTERVAL))
+                let node = node.upgrade()?;
+                node.check_quorums(*started).await;
+                Some(
+                    node.idleness()
+                        .rest_for(NextStep::after(CHECK_INTERVAL), IDLE_REFRESH_INTERVAL),
+                )
             }
             .boxed()
         };

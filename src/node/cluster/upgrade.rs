@@ -100,8 +100,9 @@ impl Node {
     pub(crate) fn upgrade_worker(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, Option<u32>)> = |(node, stored)| {
             async move {
-                let result = node.upgrade()?.follow_hold(stored).await;
-                Some(NextStep::after(STEP_INTERVAL).with_error_of(&result))
+                let node = node.upgrade()?;
+                let result = node.follow_hold(stored).await;
+                Some(node.idleness().rest(NextStep::after(STEP_INTERVAL)).with_error_of(&result))
             }
             .boxed()
         };

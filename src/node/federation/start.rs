@@ -47,7 +47,12 @@ pub(crate) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federati
     let federation = Arc::new(Federation { issuers, refresh_interval, console, directory });
     for (provider, _) in providers.into_iter().filter(|(_, is_configured)| *is_configured) {
         let gossip = Arc::clone(node.membership.gossip());
-        node.workers.start([watcher(provider, Arc::clone(&federation), gossip)]);
+        node.workers.start([watcher(
+            provider,
+            Arc::clone(&federation),
+            gossip,
+            Arc::clone(node.idleness()),
+        )]);
     }
     Ok(federation)
 }

@@ -83,7 +83,7 @@ impl UsageExporter {
                 None => drop(CLUSTER_BYTES.remove_label_values(&[kind])),
             }
         }
-        Some(NextStep::after(STEP_INTERVAL))
+        Some(node.idleness().rest_for(NextStep::after(STEP_INTERVAL), COUNT_PAUSE_MIN))
     }
 
     fn publish_changes(&mut self, node: &Node) {

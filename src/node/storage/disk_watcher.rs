@@ -28,6 +28,7 @@ use quorate_store::{DiskSpace, StoreError};
 
 use super::full_disk_detector::{FullDiskDetector, Usage};
 use crate::start::Node;
+use crate::workers::IDLE_REFRESH_INTERVAL;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -88,7 +89,10 @@ impl Node {
                     if was_urgent != (full_nodes > 0) {
                         node.coordinator.context().activity().note();
                     }
-                    Some(NextStep::after(CHECK_INTERVAL))
+                    Some(
+                        node.idleness()
+                            .rest_for(NextStep::after(CHECK_INTERVAL), IDLE_REFRESH_INTERVAL),
+                    )
                 }
                 .boxed()
             };

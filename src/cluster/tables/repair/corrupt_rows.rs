@@ -69,6 +69,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause before the reads of corrupt blocks are repeated.
 const BLOCK_RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// The interval at which an idle node looks for reads that have hit a corrupt block.
+const IDLE_BLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
 /// An upper bound on the time for which an `Accept` can be in flight.
 const ACCEPT_FLIGHT_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -163,7 +166,11 @@ impl Coordinator {
             *blocks_due = now + BLOCK_RETRY_DELAY;
             self.replica.repeat_corrupt_reads().await;
         }
-        queue.next(RETRY_DELAY).within(RETRY_DELAY).with_error_of(&result)
+        let next = queue.next(RETRY_DELAY).within(RETRY_DELAY).with_error_of(&result);
+        if queue.count() > 0 || queue.dropped() > 0 || !self.replica.corrupt_reads().is_empty() {
+            return next;
+        }
+        self.context.idleness().rest_for(next, IDLE_BLOCK_CHECK_INTERVAL)
     }
 
     async fn repair_queued_rows(&self) -> Result<(), ReplicationError> {

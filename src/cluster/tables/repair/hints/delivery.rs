@@ -129,7 +129,9 @@ impl Hints {
                     log::error!(%error, "failed to count the stored hints");
                 }
                 hints.start_deliveries();
-                Some(NextStep::after(POLL_INTERVAL).with_error_of(&counted))
+                let next = NextStep::after(POLL_INTERVAL).with_error_of(&counted);
+                let idleness = hints.coordinator.context().idleness();
+                Some(if hints.stats().is_empty() { idleness.rest(next) } else { next })
             }
             .boxed()
         };
