@@ -24,10 +24,12 @@ use prometheus::IntGauge;
 
 use quorate_admin::backend::published::BACKUP_FAULT;
 use quorate_base::env::metrics::gauge;
-use quorate_base::env::{NextStep, PerNode, Step, Worker, blocking, deadline_in, log, timeout_at};
+use quorate_base::env::{
+    Idleness, NextStep, PerNode, Step, Worker, blocking, deadline_in, log, timeout_at,
+};
 use quorate_base::types::SortSmall;
 use quorate_cluster::membership::IDENTITY_FILE;
-use quorate_store::{DiskCondition, StoreError};
+use quorate_store::{CommitId, DiskCondition, StoreError};
 
 use super::config::Config;
 use super::start::Node;
@@ -63,6 +65,17 @@ struct Settings {
     /// The time between backups, or `None` if they are off.
     interval: Option<Duration>,
     age_max: Duration,
+}
+
+/// What the earlier checks found, so that an idle node need not look at its disks again.
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    /// The last commit that a backup is known to contain.
+    saved: Option<CommitId>,
+    /// The time of the newest backup in Unix seconds, or `None` if this node makes no backups.
+    newest: Option<u64>,
+    /// Whether the last check succeeded.
+    has_succeeded: bool,
 }
 
 /// The rule for keeping backups. Times are in Unix seconds.
@@ -114,16 +127,26 @@ pub(super) fn worker(node: &Arc<Node>, config: &Config) -> Worker {
         interval: interval.map(|it| it.clamp(INTERVAL_MIN, age_max / 2)),
         age_max,
     };
-    let step: Step<(Weak<Node>, Settings)> = |(node, settings)| {
+    let step: Step<(Weak<Node>, Settings, Progress)> = |(node, settings, progress)| {
         async move {
             let round = Round { node: node.upgrade()?, settings: settings.clone() };
-            let result = round.run().await;
+            if round.may_skip(*progress) {
+                return Some(settings.next_check());
+            }
+            let result = round.run(progress).await;
+            progress.has_succeeded = result.is_ok();
             round.report(result.as_ref().err().map(|error| format!("{error:#}")));
             Some(settings.next_check().with_error_of(&result))
         }
         .boxed()
     };
-    Worker::new("metadata backup", settings.next_check(), (Arc::downgrade(node), settings), step)
+    let first = settings.next_check();
+    Worker::new(
+        "metadata backup",
+        first,
+        (Arc::downgrade(node), settings, Progress::default()),
+        step,
+    )
 }
 
 impl Settings {
@@ -145,27 +168,56 @@ struct Round {
 }
 
 impl Round {
-    async fn run(&self) -> anyhow::Result<()> {
+    fn latest_commit(&self) -> Option<CommitId> {
+        self.node.membership.witness().map(|witness| witness.history().latest())
+    }
+
+    /// Returns the age in seconds at which the newest backup is replaced. An idle node that has not
+    /// changed since that backup only keeps it from expiring.
+    fn age_limit(&self, progress: Progress) -> Option<u64> {
+        let is_saved = self.node.idleness().is_idle() && progress.saved == self.latest_commit();
+        self.settings
+            .interval
+            .map(|it| if is_saved { self.settings.age_max / 2 } else { it }.as_secs())
+    }
+
+    /// Returns whether the disks rest, and the check can wait for the maintenance window.
+    fn may_skip(&self, progress: Progress) -> bool {
+        let now = self.node.environment().clock.wall().0 / 1_000;
+        let ages = progress.newest.map(|time| time.abs_diff(now)).zip(self.age_limit(progress));
+        self.node.idleness().do_disks_rest()
+            && !Idleness::postponement_max(self.settings.age_max).is_zero()
+            && progress.has_succeeded
+            && ages.is_none_or(|(age, limit)| age < limit)
+    }
+
+    async fn run(&self, progress: &mut Progress) -> anyhow::Result<()> {
         let (replica, context) = (self.node.coordinator.replica(), self.node.coordinator.context());
         let is_sole = self.node.admin().is_sole_storage_node();
-        let interval = self.settings.interval.filter(|_| is_sole);
+        let interval = self.age_limit(*progress).filter(|_| is_sole);
         let mut destinations = self.destinations().await?;
         destinations.retain(|it| it.accepts_backups);
         let now = self.node.environment().clock.wall().0 / 1_000;
         let is_due = !destinations.is_empty()
             && interval.is_some_and(|interval| {
                 let mut times = destinations.iter().flat_map(Destination::times);
-                times.all(|time| time.abs_diff(now) >= interval.as_secs())
+                times.all(|time| time.abs_diff(now) >= interval)
             });
         if replica.rows().stopped().is_some() || !replica.corrupt_reads().is_empty() {
             anyhow::ensure!(!is_due, "the metadata store is damaged, so its backups are preserved");
             return Ok(());
         }
+        let (commit, makes_backups) = (self.latest_commit(), is_sole && !destinations.is_empty());
         let created = if is_due { self.back_up(destinations, now).await } else { Ok(()) };
+        if is_due && created.is_ok() {
+            progress.saved = commit;
+        }
         let confirmed = context.confirmed_time().get().0 / 1_000;
         let cutoff = confirmed.saturating_sub(self.settings.age_max.as_secs());
         let retention = Retention { now, cutoff, count_min: interval.is_some().into() };
         let newest = self.expire(retention).await;
+        progress.newest =
+            makes_backups.then(|| newest.as_ref().ok().copied().flatten().unwrap_or(0));
         if matches!(newest, Ok(Some(time)) if retention.is_expired(time)) {
             let cause = created.err().unwrap_or_else(|| anyhow::anyhow!("no disk accepts backups"));
             anyhow::bail!(
