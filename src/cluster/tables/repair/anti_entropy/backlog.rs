@@ -41,6 +41,9 @@ pub(crate) struct OutageReport {
     down: BTreeSet<NodeId>,
     /// The partitions that the node drives, and has not verified since a replica returned.
     unverified: Vec<Partition>,
+    /// Those of them whose last full verification predates a return that the node saw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) outdated: Vec<Partition>,
 }
 
 /// The unfinished repair in the partitions of some nodes.
@@ -60,9 +63,16 @@ pub struct RepairBacklog {
 impl Repair {
     pub(super) fn outage_report(&self, layout: &Layout) -> OutageReport {
         let mut unverified: Vec<Partition> = self.driven_partitions(layout).collect();
-        let schedule = self.schedule.lock();
+        let (factor, schedule) = (self.max_replication_factor(), self.schedule.lock());
         unverified.retain(|partition| schedule.had_outage(*partition));
-        OutageReport { down: schedule.down.clone(), unverified }
+        let is_outdated = |partition: &Partition| {
+            let replica_set = ReplicaSet::of(layout, *partition);
+            let returned =
+                replica_set.owners(factor).iter().filter_map(|it| schedule.returned.get(it));
+            self.verifications.inspect(*partition, |state| state?.full) < returned.max().copied()
+        };
+        let outdated = unverified.iter().copied().filter(is_outdated).collect();
+        OutageReport { down: schedule.down.clone(), unverified, outdated }
     }
 
     /// Asks all live members for the unfinished repair in the partitions of `nodes`.

@@ -77,7 +77,7 @@ pub struct PartitionRedundancy {
     /// The start time of the last verification, or `None` if there is none.
     pub proven_at: Option<HybridTime>,
     /// The start time of the last verification that covered all replicas, unless a replica has
-    /// restarted since.
+    /// restarted or returned since.
     pub fully_proven_at: Option<HybridTime>,
     /// Whether any verification has ever covered all replicas.
     pub ever_proven: bool,
@@ -130,9 +130,11 @@ impl Inventory {
         let mut full_verifications: BTreeMap<(Partition, u8), Option<HybridTime>> = BTreeMap::new();
         let mut responded = BTreeSet::new();
         let mut nodes = BTreeMap::new();
+        let mut outdated = BTreeSet::new();
         for (node, report) in reports {
             responded.insert(node);
             nodes.insert(node, report.repair);
+            outdated.extend(report.outages.into_iter().flat_map(|it| it.outdated));
             for partition in report.partitions {
                 let missing_total = missing.entry(partition.0).or_default();
                 *missing_total = missing_total.saturating_add(partition.5);
@@ -159,7 +161,8 @@ impl Inventory {
             PartitionRedundancy {
                 partition,
                 proven_at: report.map(|report| report.1).filter(|at| *at > HybridTime::default()),
-                fully_proven_at: full.filter(|at| Some(*at) >= awake_since),
+                fully_proven_at: full
+                    .filter(|at| Some(*at) >= awake_since && !outdated.contains(&partition)),
                 ever_proven: full.is_some(),
                 copies: report.map_or(0, |report| report.3.0),
                 wanted,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_base::causality::HybridTime;
 use quorate_base::env::Monotonic;
 use quorate_base::ring::Partition;
 use quorate_base::types::{ExponentialBackoff, NodeId};
@@ -45,6 +46,8 @@ pub(super) struct RepairSchedule {
     entries: BTreeMap<Partition, Entry>,
     /// The members that were down when the scheduler last looked for returning replicas.
     pub(super) down: BTreeSet<NodeId>,
+    /// The time at which the scheduler last saw each member return.
+    pub(super) returned: BTreeMap<NodeId, HybridTime>,
 }
 
 impl RepairSchedule {

@@ -420,6 +420,8 @@ impl Repair {
                 observed.next_survey = None;
             }
             if before == Some(false) && now {
+                let time = self.present();
+                self.schedule.lock().returned.insert(node, time);
                 self.expedite_shared_with(node);
             }
         }
