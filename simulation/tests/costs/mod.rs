@@ -8,6 +8,7 @@ mod collection;
 mod fetches;
 mod fragments;
 mod frontends;
+mod idle;
 mod jobs;
 mod lifetime;
 mod media;
