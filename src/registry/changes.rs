@@ -398,6 +398,8 @@ impl Registry {
                 return Ok(RegistryReply::Digest { digest: digest.to_le_bytes().to_vec() });
             }
             RegistryRequest::Rows { table, after, known } => {
+                // The peer has found a difference, so this node's exchange must not rest.
+                self.coordinator.context().activity().note();
                 let page = move |contents: FullTable| contents.differing_from(&known).page(&after);
                 let rows = self.full_table(table, page).await?;
                 return Ok(RegistryReply::Rows { rows });

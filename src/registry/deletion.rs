@@ -241,7 +241,8 @@ impl Registry {
         let step: Step<(Self, BTreeSet<BucketName>)> = |(registry, pending)| {
             async move {
                 *pending = registry.finish_deletions(pending).await;
-                Some(NextStep::after(RECOVERY_INTERVAL))
+                let next = NextStep::after(RECOVERY_INTERVAL);
+                Some(if pending.is_empty() { next.unless_idle() } else { next })
             }
             .boxed()
         };

@@ -6,6 +6,9 @@
 //! Members also exchange accepted Paxos values. A committed change therefore survives even the loss
 //! of the only member that knew of the commit. A member acts only on values that are known to be
 //! committed.
+//!
+//! If all members run in this process, an idle member rests. It then compares its tables with all
+//! voters often enough to stay fresh, and at once when it becomes active.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,6 +44,12 @@ use super::service::Registry;
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between exchanges until this node has caught up for the first time.
 const INITIAL_EXCHANGE_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum number of exchanges without activity before a member rests.
+const IDLE_TURNS_MIN: usize = 30;
+/// The longest rest, which is also limited to a quarter of the maximum staleness.
+const REST_MAX: Duration = Duration::from_secs(600);
+/// The longest delay between new activity and the exchange that ends a rest.
+const WAKE_DELAY: Duration = Duration::from_millis(20);
 /// Target size in bytes of the rows in one message. It is well below the message size limit.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
@@ -172,6 +181,11 @@ struct ExchangeState {
     peer_index: usize,
     /// Rows that were still uncommitted at the previous exchange.
     pending: BTreeSet<(TableId, Bytes)>,
+    /// The node's activity at the previous exchange, and the number of exchanges since it changed.
+    activity: u64,
+    idle_turns: usize,
+    /// Whether the worker has rested since the previous exchange.
+    has_rested: bool,
 }
 
 /// Returns the metadata voters against which freshness is measured. During a change of the voter
@@ -253,12 +267,29 @@ impl Registry {
                     true => Box::pin(registry.sync_after_restart()).await,
                     false => registry.exchange_next(exchange_state).await,
                 }
-                Some(registry.next_exchange())
+                exchange_state.has_rested = registry.may_rest(exchange_state);
+                let rest = REST_MAX.min(registry.freshness.max_staleness / 4);
+                Some(match exchange_state.has_rested {
+                    true => NextStep::after(WAKE_DELAY).unless_idle_for(rest),
+                    false => registry.next_exchange(),
+                })
             }
             .boxed()
         };
         let state = (self.clone(), ExchangeState::default());
         Worker::new("full copy exchange", self.next_exchange(), state, step)
+    }
+
+    /// Returns whether only the activity of this process can change the registry, and whether this
+    /// node has had a turn with every peer since its last activity.
+    fn may_rest(&self, state: &ExchangeState) -> bool {
+        let Ok(layout) = self.coordinator.layout() else { return false };
+        let (me, transport) = (self.coordinator.context().node, self.coordinator.transport());
+        let is_nearby = |node| transport.is_local(node) && self.coordinator.is_live(node);
+        state.idle_turns >= IDLE_TURNS_MIN.max(layout.members().len())
+            && state.pending.is_empty()
+            && self.freshness.has_synced()
+            && layout.members().iter().all(|it| it.node == me || is_nearby(it.node))
     }
 
     fn next_exchange(&self) -> NextStep {
@@ -275,7 +306,9 @@ impl Registry {
     async fn exchange_next(&self, exchange_state: &mut ExchangeState) {
         let Ok(layout) = self.coordinator.layout() else { return };
         let context = self.coordinator.context();
-        let me = context.node;
+        let (me, activity) = (context.node, context.activity().count());
+        let is_idle = std::mem::replace(&mut exchange_state.activity, activity) == activity;
+        exchange_state.idle_turns = if is_idle { exchange_state.idle_turns + 1 } else { 0 };
         let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
         let is_up = |node: &NodeId| self.coordinator.peers().liveness(*node) == Liveness::Up;
         let peers: Vec<NodeId> =
@@ -287,7 +320,10 @@ impl Registry {
             peers.iter().copied().partition(|peer| voters.contains(peer));
         let turn = exchange_state.peer_index;
         // A wide erasure code adds voters, of which a majority must be reached in the same time.
-        let voters_per_turn = voters.len().div_ceil(METADATA_VOTERS_MAX);
+        let voters_per_turn = match exchange_state.has_rested {
+            true => voters.len(),
+            false => voters.len().div_ceil(METADATA_VOTERS_MAX),
+        };
         let chosen = in_turn(&voting, turn, voters_per_turn).chain(in_turn(&others, turn, 1));
         join_all(chosen.map(|peer| self.compare_with(peer))).await;
         exchange_state.pending =
@@ -301,11 +337,16 @@ impl Registry {
             probe::sometimes("a joining node waits until registry changes in flight are committed");
             return;
         }
-        let (freshness, now) = (Arc::clone(&self.freshness), context.clock.wall());
-        let result = blocking(&context.tasks, move || freshness.update(&voters, me, now)).await;
-        if let Some(Err(error)) = result {
-            log::warn!(%error, "failed to store the time of the last registry sync");
+        self.freshness.record_comparison(me, context.clock.wall());
+        let Some(time) = self.freshness.majority_time(&voters) else { return };
+        if (!is_idle || !self.freshness.has_synced()) && self.freshness.should_persist(time) {
+            let freshness = Arc::clone(&self.freshness);
+            let result = blocking(&context.tasks, move || freshness.persist(time)).await;
+            if let Some(Err(error)) = result {
+                log::warn!(%error, "failed to store the time of the last registry sync");
+            }
         }
+        self.freshness.advance(time);
     }
 
     /// Merges all fully replicated tables from `peer`. Returns whether this node now has all

@@ -3,35 +3,37 @@
 //! The *freshness time* is the last time at which the local replica had all rows of a majority of
 //! the metadata voters. Only voters count, because other members may have just joined and may lack
 //! the same rows as this node.
+//!
+//! An idle node does not store that time. After a restart without a majority, it therefore measures
+//! its staleness from its last activity, which errs on the safe side.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use quorate_base::causality::HybridTime;
-use quorate_base::env::{IoMutex, UnixMillis};
+use quorate_base::env::UnixMillis;
 use quorate_base::types::{NodeId, SortedMap};
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 /// Key under which the freshness time is stored in the node's local metadata.
 const FRESHNESS_KEY: &[u8] = b"full_copies_compared";
-/// Minimum change of the freshness time, in milliseconds, before it is stored again.
-const PERSIST_INTERVAL_MS: u64 = 60_000;
-
-#[derive(Default)]
-struct State {
-    /// Time of the last comparison with each member.
-    last_comparisons: SortedMap<NodeId, UnixMillis>,
-    stored: u64,
-}
+/// Minimum change of the freshness time before it is stored again, and the same as a fraction of the
+/// maximum staleness.
+const PERSIST_INTERVAL_MIN: Duration = Duration::from_secs(60);
+const PERSIST_DIVISOR: u32 = 100;
 
 /// Tracker for the staleness of the local replica of the registry.
 pub(super) struct Freshness {
     meta: Arc<dyn MetaStore>,
-    max_staleness: Duration,
-    state: IoMutex<State>,
+    pub(super) max_staleness: Duration,
+    /// Time of the last comparison with each member.
+    last_comparisons: Mutex<SortedMap<NodeId, UnixMillis>>,
+    /// The freshness time on disk.
+    stored: AtomicU64,
     /// Freshness time in Unix milliseconds, or zero if this node has never synced with a majority.
-    /// Every request reads it, so it is outside of `state`, which stays locked during an fsync.
     fresh_as_of: AtomicU64,
     /// Whether this node is still fetching the changes that it missed while it was down.
     is_restarting: AtomicBool,
@@ -50,9 +52,16 @@ impl Freshness {
         let stored = stored
             .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
             .unwrap_or_default();
-        let state = IoMutex::new(State { stored, ..State::default() });
         let (fresh_as_of, is_restarting) = (AtomicU64::new(stored), AtomicBool::new(stored > 0));
-        Ok(Arc::new(Self { meta, max_staleness, state, fresh_as_of, is_restarting }))
+        let (last_comparisons, stored) = (Mutex::default(), AtomicU64::new(stored));
+        Ok(Arc::new(Self {
+            meta,
+            max_staleness,
+            last_comparisons,
+            stored,
+            fresh_as_of,
+            is_restarting,
+        }))
     }
 
     pub(super) fn is_restarting(&self) -> bool {
@@ -65,46 +74,43 @@ impl Freshness {
 
     /// Returns whether this node has compared its replica with that of `peer` since it started.
     pub(super) fn has_compared(&self, peer: NodeId) -> bool {
-        self.state.lock().last_comparisons.contains_key(&peer)
+        self.last_comparisons.lock().contains_key(&peer)
     }
 
     /// Records that the local replica held everything that `peer` held at `now`.
     pub(super) fn record_comparison(&self, peer: NodeId, now: UnixMillis) {
-        self.state.lock().last_comparisons.insert(peer, now);
+        self.last_comparisons.lock().insert(peer, now);
     }
 
-    /// Recomputes the freshness time for `voters`, counting `me` as synced at `now`. Stores that
-    /// time periodically, so this call may block.
+    /// Returns the freshness time for `voters`, unless no majority of them has been compared.
+    pub(super) fn majority_time(&self, voters: &[NodeId]) -> Option<UnixMillis> {
+        let comparisons = self.last_comparisons.lock();
+        let mut times: Vec<u64> =
+            voters.iter().filter_map(|it| Some(comparisons.get(it)?.0)).collect();
+        times.sort_unstable_by(|a, b| b.cmp(a));
+        times.get(voters.len() / 2).copied().map(UnixMillis)
+    }
+
+    /// Sets the freshness time in memory.
+    pub(super) fn advance(&self, time: UnixMillis) {
+        self.fresh_as_of.store(time.0, Ordering::Release);
+    }
+
+    /// Returns whether `time` is so far from the stored time that it should be stored.
+    pub(super) fn should_persist(&self, time: UnixMillis) -> bool {
+        let change = Duration::from_millis(time.0.abs_diff(self.stored.load(Ordering::Acquire)));
+        change >= PERSIST_INTERVAL_MIN.max(self.max_staleness / PERSIST_DIVISOR)
+    }
+
+    /// Stores `time`. This call blocks.
     ///
     /// # Errors
-    /// Returns an error if the time cannot be stored. The new time still applies until the node
-    /// restarts.
-    pub(super) fn update(
-        &self,
-        voters: &[NodeId],
-        me: NodeId,
-        now: UnixMillis,
-    ) -> Result<(), StoreError> {
-        let mut state = self.state.lock();
-        state.last_comparisons.insert(me, now);
-        let times = voters.iter().filter_map(|member| state.last_comparisons.get(member));
-        let mut times: Vec<u64> = times.map(|time| time.0).collect();
-        times.sort_unstable_by(|a, b| b.cmp(a));
-        let Some(&time) = times.get(voters.len() / 2) else { return Ok(()) };
-        let result = self.persist(&mut state, time);
-        self.fresh_as_of.store(time, Ordering::Release);
-        result
-    }
-
-    /// Stores `time`, unless it is close to the stored time.
-    fn persist(&self, state: &mut State, time: u64) -> Result<(), StoreError> {
-        if time.abs_diff(state.stored) < PERSIST_INTERVAL_MS {
-            return Ok(());
-        }
+    /// Returns an error if the metadata store cannot be written.
+    pub(super) fn persist(&self, time: UnixMillis) -> Result<(), StoreError> {
         let mut batch = Batch::new();
-        batch.put(Family::Local, FRESHNESS_KEY, time.to_le_bytes().to_vec());
+        batch.put(Family::Local, FRESHNESS_KEY, time.0.to_le_bytes().to_vec());
         self.meta.write(&[batch], Durability::Synced)?;
-        state.stored = time;
+        self.stored.store(time.0, Ordering::Release);
         Ok(())
     }
 

@@ -159,18 +159,24 @@ impl Registry {
                 if registry.change_coordinator().is_ok_and(|node| node == me) {
                     registry.advance_level_transitions().await;
                 }
-                Some(NextStep::after(TRANSITION_INTERVAL))
+                let next = NextStep::after(TRANSITION_INTERVAL);
+                Some(if registry.in_transition().is_empty() { next.unless_idle() } else { next })
             }
             .boxed()
         };
         Worker::new("levels", NextStep::after(TRANSITION_INTERVAL), self.clone(), step)
     }
 
-    async fn advance_level_transitions(&self) {
+    /// Returns the buckets whose transition from a sloppy level is incomplete.
+    fn in_transition(&self) -> Vec<BucketName> {
         let was_sloppy = |row: &BucketRow| !row.level.is_sloppy() && row.sloppy_until.is_some();
         let is_in_transition =
             |row: &BucketRow| row.state == BucketState::Active && was_sloppy(row);
-        for name in self.cache.unsettled_buckets_where(is_in_transition) {
+        self.cache.unsettled_buckets_where(is_in_transition)
+    }
+
+    async fn advance_level_transitions(&self) {
+        for name in self.in_transition() {
             if let Err(error) = self.advance_level_transition(&name).await {
                 log::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
