@@ -5,9 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_admin::backend::LocalNode;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::types::{ByteCount, Key};
-use quorate_catalog::{CatalogLimits, DeletionRequest, GcSettings, NewObject, WriteCondition};
+use quorate_catalog::{
+    CatalogLimits, DeletionRequest, GcSettings, KvChange, KvWrite, ListUploads, NewObject,
+    WriteCondition,
+};
 use quorate_cluster::tables::Level;
 use quorate_node::config::Config;
 use quorate_registry::BucketRecord;
@@ -150,6 +154,89 @@ fn jobs_read_nothing_while_idle_and_only_the_changes_otherwise() {
     });
     assert_jobs_flat("a reboot", &small.0, &large.0);
     assert_jobs_flat("a trickle of writes", &small.1, &large.1);
+}
+
+/// Returns the number of steps of each job on all nodes.
+fn steps(harness: &TestCluster) -> BTreeMap<&'static str, u64> {
+    let mut steps = BTreeMap::new();
+    for index in 0..harness.cluster.founders().len() {
+        for state in LocalNode::workers(&*harness.node(index)).states() {
+            if JOBS.contains(&state.name) {
+                *steps.entry(state.name).or_default() += state.steps;
+            }
+        }
+    }
+    steps
+}
+
+/// Asserts that no job runs from the 600th to the 800th second of this call.
+async fn assert_jobs_rest(harness: &TestCluster) {
+    harness.sleep(600).await;
+    let before = steps(harness);
+    assert!(before["collector"] > 0);
+    harness.sleep(200).await;
+    assert_eq!(steps(harness), before);
+}
+
+#[test]
+fn a_resting_node_deletes_a_value_when_it_expires() {
+    super::run(ClusterOptions { nodes: 1, ..options() }, async |harness| {
+        let (node, bucket) = (harness.node(0), harness.bucket("data", Level::Quorum).await);
+        let put = KvChange::Put { value: Bytes::from_static(b"v"), content_type: None };
+        let mut write = KvWrite::new(put, Level::Quorum);
+        write.ttl = Some(Duration::from_secs(900));
+        Box::pin(node.catalog.kv().write(&bucket, &key(0), write)).await.unwrap();
+        let entries = || {
+            let rows = harness.cluster.rows(harness.cluster.founders()[0]);
+            rows.keys().filter(|(_, key)| key.starts_with(b"kv-expiry/")).count()
+        };
+
+        assert_jobs_rest(harness).await;
+        assert_eq!(entries(), 1);
+        harness.sleep(110).await;
+        assert_eq!(entries(), 0);
+    });
+}
+
+#[test]
+fn a_resting_node_expires_objects_and_aborts_uploads() {
+    let mut options = ClusterOptions { nodes: 1, ..options() };
+    options.collection.lifecycle_day = Duration::from_secs(100);
+    super::run(options, async |harness| {
+        let (catalog, bucket) =
+            (&harness.node(0).catalog, harness.bucket("data", Level::Strong).await);
+        catalog.abort_uploads_after(Duration::from_secs(900));
+        expire(harness, &bucket, &[("", 12)]).await;
+        harness.put(&bucket, 0..1, 2_000).await;
+        catalog.uploads().create(&bucket, key(1), NewObject::default()).await.unwrap();
+        let left = async || {
+            let request = ListUploads { max: 10, ..ListUploads::default() };
+            let uploads = catalog.uploads().list(&bucket, &request).await.unwrap().uploads;
+            (usage(harness, &bucket).await.objects, uploads.len())
+        };
+
+        assert_jobs_rest(harness).await;
+        harness.sleep(150).await;
+        assert_eq!(left().await, (1, 0));
+        harness.sleep(600).await;
+        assert_eq!(left().await, (0, 0));
+        let rows = harness.cluster.rows(harness.cluster.founders()[0]);
+        assert!(!rows.keys().any(|(family, _)| *family == Family::Extents), "the body remains");
+    });
+}
+
+#[test]
+fn resting_nodes_pack_objects_when_they_come_of_age() {
+    let mut config = Config::default();
+    config.packing.age = Duration::from_secs(900);
+    run_configured(coded(3, "2+1"), &config, async |harness| {
+        let bucket = harness.bucket("data", Level::Strong).await;
+        put_packable(harness, &bucket, 16).await;
+
+        assert_jobs_rest(harness).await;
+        harness.sleep(120).await;
+        assert!(harness.node(0).catalog.packing_status(&bucket).await.packed.objects > 0);
+    });
 }
 
 #[test]

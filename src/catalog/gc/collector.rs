@@ -244,7 +244,10 @@ impl GarbageCollector {
         let rest = state.interval.saturating_sub(self.catalog.monotonic().since(started));
         // A queue that takes long to search or that keeps failing must not keep a core busy.
         let rest = if state.report.is_saturated { rest } else { rest.max(state.interval / 4) };
-        NextStep::after(rest).with_error_of(&collected)
+        // Free space is watched during a grace period, because a shortage ends that period early.
+        let due = self.catalog.time_until(self.catalog.jobs.garbage.first_due());
+        let idle = due.saturating_sub(settings.read_grace);
+        NextStep::after(rest).unless_idle_for(idle).with_error_of(&collected)
     }
 
     fn report_backlog(&self, report: BacklogReport) {

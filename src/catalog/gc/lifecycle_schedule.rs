@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -113,6 +114,9 @@ struct LifecycleWorker {
     /// The start of the pass that is running.
     pass_started: Option<Monotonic>,
     next_pass: Monotonic,
+    /// The node's activity at the start of the last pass, and a lower bound of the scheduled times.
+    activity: u64,
+    first_due: AtomicU64,
 }
 
 impl GarbageCollector {
@@ -129,6 +133,8 @@ impl GarbageCollector {
             scheduled_at: self.catalog.monotonic(),
             pass_started: None,
             next_pass: self.catalog.monotonic(),
+            activity: 0,
+            first_due: AtomicU64::new(0),
         };
         Worker::new("lifecycle", NextStep::after(first), worker, step)
     }
@@ -137,8 +143,9 @@ impl GarbageCollector {
 impl LifecycleWorker {
     async fn step(&mut self) -> NextStep {
         let (started, mut result) = (self.gc.catalog.monotonic(), Ok(()));
+        let activity = Arc::clone(self.gc.catalog.coordinator.context().activity());
         if self.next_pass <= started {
-            self.pass_started = Some(started);
+            (self.pass_started, self.activity) = (Some(started), activity.count());
             result = Box::pin(self.run_pass()).await;
             (self.pass_started, self.due) = (None, DueKeys::new(DUE, DUE));
             if let Err(error) = &result {
@@ -150,9 +157,12 @@ impl LifecycleWorker {
         }
         self.report_backlog().await;
         let pause = self.next_pass.since(self.gc.catalog.monotonic());
+        let rest = self.gc.catalog.time_until(*self.first_due.get_mut());
+        // Only a pass schedules the keys and rules that have changed.
+        let rest = if activity.count() == self.activity { rest } else { rest.min(pause) };
         // A count would clear the error of a failed pass from the status of the worker.
         let pause = if result.is_ok() { pause.min(COUNT_INTERVAL) } else { pause };
-        NextStep::after(pause.max(PAUSE_MIN)).with_error_of(&result)
+        NextStep::after(pause.max(PAUSE_MIN)).unless_idle_for(rest).with_error_of(&result)
     }
 
     /// Counts the keys that have become due since the last call, and reports the backlog.
@@ -324,6 +334,8 @@ impl LifecycleWorker {
             Ok((all, batch))
         });
         let (all, batch) = evaluated.await.map_err(ReplicationError::from)?;
+        let first = all.iter().map(|(_, due)| due.first()).min().unwrap_or(NEVER);
+        self.first_due.fetch_min(first, Ordering::Relaxed);
         catalog.commit_for_jobs(batch).await.map(|()| all)
     }
 
@@ -365,6 +377,9 @@ impl LifecycleWorker {
             // Only the keys that the actions have not changed may remain in the backlog.
             catalog.await_announced().await;
             self.schedule_changed().await?;
+        }
+        if *self.first_due.get_mut() <= now {
+            self.first_due = catalog.first_due(DUE).await?.into();
         }
         Ok(())
     }

@@ -100,7 +100,8 @@ impl GarbageCollector {
                 if let Err(error) = &result {
                     log::debug!(%error, "orphan scan failed");
                 }
-                Some(NextStep::after(scanner.interval).with_error_of(&result))
+                let next = NextStep::after(scanner.interval).with_error_of(&result);
+                Some(if matches!(result, Ok(true)) { next.unless_idle() } else { next })
             }
             .boxed()
         };
@@ -110,11 +111,12 @@ impl GarbageCollector {
     }
 
     /// Checks the new extents that a watermark has passed, and all extents of deleted buckets.
+    /// Returns whether no extent awaited a check.
     async fn scan_for_orphans(
         &self,
         buckets: &mut Option<BTreeSet<BucketId>>,
         pace: Pace,
-    ) -> Result<(), CatalogError> {
+    ) -> Result<bool, CatalogError> {
         let (catalog, mut watermarks) = (&self.catalog, Watermarks::new());
         // The indexer adds checked extents until the index is complete.
         let is_complete = catalog.jobs.is_complete();
@@ -126,6 +128,7 @@ impl GarbageCollector {
         let buckets = if is_complete { buckets } else { &mut partial }.get_or_insert_default();
         let deleted: Vec<BucketId> =
             buckets.iter().copied().filter(|it| catalog.registry.is_deleted(*it)).collect();
+        let mut is_done = is_complete && deleted.is_empty();
         for bucket in deleted {
             let range = KeyRange::prefix([CHECKED_EXTENTS, bucket.as_bytes()].concat());
             if self.check_extents(range.start.len(), range, pace, &mut watermarks).await? == 0 {
@@ -135,6 +138,7 @@ impl GarbageCollector {
         for (shard, value) in catalog.index_groups(UNCHECKED_EXTENTS, SHARD_BYTES).await? {
             let Some((n, routing)) = value.split_first() else { continue };
             buckets.extend(bucket_of(&shard));
+            is_done = false;
             let passed =
                 self.highest_watermark(routing, usize::from(*n).max(1), &mut watermarks).await?;
             let start = [UNCHECKED_EXTENTS, &shard].concat();
@@ -147,7 +151,8 @@ impl GarbageCollector {
             )
             .await?;
         }
-        self.delete_purged_orphans(&mut watermarks).await
+        self.delete_purged_orphans(&mut watermarks).await?;
+        Ok(is_done && catalog.blobs.registrar().purged_extents().is_empty())
     }
 
     /// Returns the latest start time that an extent of `shard` can have if it is due for its check.

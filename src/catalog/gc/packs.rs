@@ -275,7 +275,9 @@ impl PackCollector {
         self.reviewed = None;
         DEAD_BYTES.set(self.gc.catalog.jobs.pack_notes.gauge());
         let pause = (self.collection.read_grace / 10).clamp(PASS_PAUSE_MIN, PASS_PAUSE_MAX);
-        NextStep::after(pause).with_error_of(&result)
+        let due = self.gc.catalog.time_until(self.gc.catalog.jobs.pack_notes.first_due());
+        let idle = due.saturating_sub(self.collection.read_grace);
+        NextStep::after(pause).unless_idle_for(idle).with_error_of(&result)
     }
 
     /// Returns the current delays, and invalidates the agenda if it assumed others.

@@ -99,6 +99,12 @@ impl IndexState {
         }
     }
 
+    /// Returns the time at which the indexer has work.
+    fn due(&self) -> u64 {
+        let is_running = self.position.is_some() || self.upload_position.is_some();
+        if is_running { 0 } else { self.pass_started.saturating_add(VERIFICATION_MILLIS) }
+    }
+
     /// Returns the stored state instead of this one if the previous run maintained the index.
     pub(super) fn or_stored(self, meta: &dyn MetaStore) -> Result<Self, StoreError> {
         if let Some(stored) = meta.get(Family::Local, STATE)? {
@@ -169,7 +175,9 @@ impl Catalog {
             async move {
                 let pause = indexer.step().await;
                 COMPLETE.set(indexer.catalog.jobs.is_complete().into());
-                Some(NextStep::after(*pause.as_ref().unwrap_or(&RETRY_DELAY)).with_error_of(&pause))
+                let next = NextStep::after(*pause.as_ref().unwrap_or(&RETRY_DELAY));
+                let due = indexer.catalog.jobs.state.lock().due();
+                Some(next.unless_idle_for(indexer.catalog.time_until(due)).with_error_of(&pause))
             }
             .boxed()
         };

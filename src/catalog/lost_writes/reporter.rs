@@ -12,11 +12,13 @@ use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError, RowKey, TableId};
 use quorate_registry::{bucket_of, call_peer};
-use quorate_store::{Batch, Family};
+use quorate_store::{Batch, Family, FamilyVersion};
 
 use crate::error::CatalogError;
+use crate::jobs::NEVER;
 use crate::lost_writes::{
-    BATCH_ROWS, ConflictRow, LOST_WRITES, LostWrite, UNREPORTED_PREFIX, UnreportedWrite, after,
+    BATCH_ROWS, ConflictRow, LOST_WRITES, LostWrite, REPORT_DELAY, UNREPORTED_PREFIX,
+    UnreportedWrite, after,
 };
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
@@ -30,17 +32,25 @@ const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// The interval at which expired entries are deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 
+/// The version of the entries, and the time at which the worker first saw it.
+type LastChange = (Option<FamilyVersion>, Monotonic);
+
 impl Catalog {
     /// Returns the worker that reports lost writes to the first replica of each row and deletes
     /// expired entries.
     pub(crate) fn lost_write_worker(&self) -> Worker {
-        let step: Step<(Self, Monotonic)> =
-            |(catalog, swept_at)| catalog.report_and_sweep(swept_at).map(Some).boxed();
-        let state = (self.clone(), self.coordinator.context().clock.monotonic());
+        let step: Step<(Self, Monotonic, LastChange)> =
+            |(catalog, swept_at, last)| catalog.report_and_sweep(swept_at, last).map(Some).boxed();
+        let state = (self.clone(), self.monotonic(), (None, self.monotonic()));
         Worker::new("lost writes", NextStep::after(REPORT_INTERVAL), state, step)
     }
 
-    async fn report_and_sweep(&self, swept_at: &mut Monotonic) -> NextStep {
+    async fn report_and_sweep(&self, swept_at: &mut Monotonic, last: &mut LastChange) -> NextStep {
+        let version = self.lost_writes.rows.edition(Family::Conflicts);
+        if version.is_none() || version != last.0 {
+            *last = (version, self.monotonic());
+        }
+        let has_young = self.monotonic().since(last.1) < REPORT_DELAY * 2;
         let result = self.report_lost_writes().await;
         if let Err(error) = &result {
             log::debug!(%error, "reporting lost writes failed and will be retried");
@@ -56,6 +66,7 @@ impl Catalog {
         let pending = result.as_ref().map_or(0, |pending| *pending);
         let pages = u32::try_from(1 + pending / BATCH_ROWS).unwrap_or(u32::MAX);
         NextStep::after(REPORT_INTERVAL.saturating_mul(pages).min(REPORT_INTERVAL_MAX))
+            .unless_idle_for(self.time_until(if has_young || pending > 0 { 0 } else { NEVER }))
             .with_error_of(&result)
     }
 

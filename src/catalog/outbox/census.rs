@@ -194,7 +194,8 @@ impl Census {
             self.settled =
                 Some(lanes).filter(|lanes| is_settled && lanes.values().all(|it| !it.has_recent));
         }
-        next
+        let is_empty = self.settled.as_ref().is_some_and(BTreeMap::is_empty);
+        if is_empty && self.idle.is_empty() { next.unless_idle() } else { next }
     }
 
     /// Returns whether the index, the assignment and the buckets are as they were at the last call.

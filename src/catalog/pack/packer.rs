@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 
 use crate::classes::pack_state::{PackSettings, PackingStatus};
 use crate::error::CatalogError;
-use crate::jobs::{Follower, FormWatch, Pace, RowKind, stripe_bytes};
+use crate::jobs::{Follower, FormWatch, NEVER, Pace, RowKind, stripe_bytes};
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
 use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
@@ -74,6 +74,8 @@ struct Packer {
     next_round: Monotonic,
     /// The time at which the first round was due that has not finished its work.
     due_since: Option<Monotonic>,
+    /// Whether the last step left no work, so that a skipped round does not make the backlog late.
+    may_rest: bool,
     /// Whether the last pack was written, and mostly waited for the quorums that clients also need.
     lacks_only_time: bool,
     /// The value of [`facts::PACKING_STALLED`] that was published last.
@@ -97,6 +99,7 @@ impl Catalog {
             next_count: self.monotonic(),
             next_round: self.monotonic(),
             due_since: None,
+            may_rest: false,
             lacks_only_time: false,
             published: None,
         };
@@ -155,7 +158,7 @@ impl Packer {
     async fn step(&mut self) -> NextStep {
         let started = self.catalog.monotonic();
         // The pause after a pack also covers the few short reads that led to the pack.
-        let mut has_worked = false;
+        let (mut has_worked, mut due) = (false, 0);
         let mut result = if let Some(mut scan) = self.scan.take() {
             let pack = scan.planned.pop_front();
             has_worked = pack.is_some() || scan.cursor.as_ref().is_some_and(|it| !it.1.is_empty());
@@ -169,6 +172,7 @@ impl Packer {
         } else {
             let result = self.collect_changes().await;
             self.begin_round_if_due();
+            due = self.scan_ranges.values().map(|last| last.due).min().unwrap_or(NEVER);
             result
         };
         let is_idle = self.scan.is_none() && self.round.is_empty();
@@ -186,7 +190,9 @@ impl Packer {
         } else if has_worked {
             pause += self.catalog.pause_after(Pace::of(Backlog::Packing), started);
         }
-        NextStep::after(pause).with_error_of(&result)
+        let rest = self.catalog.time_until(if is_idle { due } else { 0 });
+        self.may_rest = !rest.is_zero();
+        NextStep::after(pause).unless_idle_for(rest).with_error_of(&result)
     }
 
     /// Makes each scan range due that may have new work.
@@ -231,7 +237,7 @@ impl Packer {
         if started < self.next_round {
             return;
         }
-        self.due_since.get_or_insert(self.next_round);
+        self.due_since.get_or_insert(if self.may_rest { started } else { self.next_round });
         self.next_round = started + self.interval();
         self.next_count = started + BUSY_COUNT_INTERVAL;
         let now = self.catalog.coordinator.context().time_of_day().0;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -10,7 +11,7 @@ use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 
 use crate::classes::encoding_policy::{EncodingPolicy, Mismatch};
 use crate::error::CatalogError;
-use crate::jobs::{Assignment, Follower, FormWatch, Pace, RowForm, ShardWork, WatchChanges};
+use crate::jobs::{Assignment, Follower, FormWatch, NEVER, Pace, RowForm, ShardWork, WatchChanges};
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
@@ -162,14 +163,15 @@ impl Reencoder {
         let Ok(assignment) = self.catalog.assignment() else {
             return NextStep::after(REVIEW_INTERVAL);
         };
-        if self.now() >= self.review_at
-            && let failed @ Err(_) = Box::pin(self.review(&assignment)).await
-        {
+        let is_reviewed = self.now() >= self.review_at;
+        if is_reviewed && let failed @ Err(_) = Box::pin(self.review(&assignment)).await {
             return NextStep::after(REVIEW_INTERVAL).with_error_of(&failed);
         }
         let started = self.now();
         let Some((scan_range, kind)) = self.most_urgent(started) else {
-            return NextStep::after(self.review_at.since(started));
+            let due = if is_reviewed && self.is_idle() { NEVER } else { 0 };
+            let next = NextStep::after(self.review_at.since(started));
+            return next.unless_idle_for(self.catalog.time_until(due));
         };
         let Some(mut task) = self.tasks.remove(&scan_range) else { return NextStep::now() };
         let mut pass = task.schedule.take_pass(kind, started);
@@ -195,6 +197,15 @@ impl Reencoder {
             self.tasks.insert(scan_range, task);
         }
         NextStep::after(pause + Duration::from_millis(1)).with_error_of(&next)
+    }
+
+    /// Returns whether time alone can bring no work other than the daily recount.
+    fn is_idle(&self) -> bool {
+        let Catalog { backlog, jobs, .. } = &self.catalog;
+        self.tasks.values().all(|task| task.schedule.is_idle() && task.schedule.failures == 0)
+            && backlog.census(None).pending().objects == 0
+            && backlog.has_no_unreadable.load(Ordering::Acquire)
+            && !jobs.has_manifests.load(Ordering::Acquire)
     }
 
     /// Returns the next shard to process. Shards that block a plan come first. Initial counts

@@ -99,6 +99,8 @@ struct Reclaimer {
     remaining: Option<DueKeys>,
     /// The keys before the cursor whose deletion failed.
     failed: DueKeys,
+    /// The time of the first entry, if the last step has found that no entry is due.
+    first_due: u64,
 }
 
 impl Catalog {
@@ -119,7 +121,8 @@ impl Catalog {
                 } else {
                     PAUSE
                 };
-                Some(NextStep::after(pause).with_error_of(&result))
+                let rest = reclaimer.catalog.time_until(std::mem::take(&mut reclaimer.first_due));
+                Some(NextStep::after(pause).unless_idle_for(rest).with_error_of(&result))
             }
             .boxed()
         };
@@ -129,6 +132,7 @@ impl Catalog {
             full_pass: UnixMillis(0),
             remaining: None,
             failed: DueKeys::new(PREFIX, PREFIX),
+            first_due: 0,
         };
         Worker::new("kv-expiry", NextStep::after(PAUSE), state, step)
             .counting("keys", || EXPIRED_KEYS.get())
@@ -156,6 +160,9 @@ impl Reclaimer {
         let keys: Vec<Vec<u8>> = page.await.map_err(ReplicationError::from)?;
         if self.cursor == PREFIX {
             self.failed = DueKeys::new(PREFIX, PREFIX);
+            if keys.is_empty() {
+                self.first_due = self.catalog.first_due(PREFIX).await?;
+            }
         }
         let has_more = keys.len() == PAGE_ENTRIES;
         self.cursor = match keys.last() {
