@@ -220,7 +220,7 @@ impl ClusterControl for AdminBackend {
     }
 
     fn traffic(&self) -> TrafficReport {
-        self.traffic.report()
+        self.traffic.report(self.node.clock.wall())
     }
 
     async fn layout(&self) -> Result<LayoutInfo, AdminError> {

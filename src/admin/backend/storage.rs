@@ -285,7 +285,10 @@ impl dyn LocalNode {
                 let tasks = Arc::clone(&node.tasks);
                 // The computation visits every partition.
                 let exported = blocking(&tasks, move || node.export_redundancy(risk)).await?;
-                Some(NextStep::after(exported.map_or(FIRST_EXPORT_DELAY, |()| EXPORT_INTERVAL)))
+                Some(match exported {
+                    Some(()) => NextStep::after(EXPORT_INTERVAL).unless_idle(),
+                    None => NextStep::after(FIRST_EXPORT_DELAY),
+                })
             }
             .boxed()
         };

@@ -2,8 +2,8 @@
 //!
 //! Each node publishes the counts of its last sampling interval through gossip, and sums the counts
 //! of all nodes. The intervals of different nodes are not aligned, so the result is suitable for
-//! charts but not for billing. The value of an idle node does not change, so publishing it again
-//! causes no gossip traffic.
+//! charts but not for billing. The sampler rests while the cluster has no traffic, and the samples
+//! that it skips count as zero.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -150,6 +150,26 @@ struct Sampler {
     node: Weak<dyn LocalNode>,
     traffic: TrafficHistory,
     before: TrafficCounts,
+    published: Option<TrafficCounts>,
+}
+
+/// Appends `sample`, and drops the oldest sample if there are too many.
+fn push(samples: &mut VecDeque<TrafficSample>, sample: TrafficSample) {
+    if samples.len() >= SAMPLES_MAX {
+        samples.pop_front();
+    }
+    samples.push_back(sample);
+}
+
+/// Appends the samples that a resting sampler has skipped, except for the one that is due at `now`.
+fn fill_rest(samples: &mut VecDeque<TrafficSample>, now: UnixMillis) {
+    let is_zero = |it: &&TrafficSample| (it.requests, it.bytes_in, it.bytes_out) == (0, 0, 0);
+    let Some(last) = samples.back().filter(is_zero).map(|it| it.unix_ms) else { return };
+    let step = SAMPLE_INTERVAL.as_secs() * 1_000;
+    let due = now.0.saturating_sub(last).saturating_add(step / 2) / step;
+    for number in due.saturating_sub(SAMPLES_MAX as u64).max(1)..due {
+        push(samples, TrafficCounts::default().sample(UnixMillis(last + number * step)));
+    }
 }
 
 impl TrafficHistory {
@@ -160,6 +180,7 @@ impl TrafficHistory {
             node: Arc::downgrade(node),
             traffic: traffic.clone(),
             before: TrafficCounts::now(),
+            published: None,
         };
         let step: Step<Sampler> = |sampler| async move { sampler.step() }.boxed();
         node.workers().start([Worker::new(
@@ -171,9 +192,10 @@ impl TrafficHistory {
         traffic
     }
 
-    pub(super) fn report(&self) -> TrafficReport {
-        let samples = self.0.lock().iter().cloned().collect();
-        TrafficReport { step_seconds: SAMPLE_INTERVAL.as_secs(), samples }
+    pub(super) fn report(&self, now: UnixMillis) -> TrafficReport {
+        let mut samples = self.0.lock().clone();
+        fill_rest(&mut samples, now);
+        TrafficReport { step_seconds: SAMPLE_INTERVAL.as_secs(), samples: samples.into() }
     }
 }
 
@@ -183,25 +205,29 @@ impl Sampler {
         let now = TrafficCounts::now();
         let own = now.combined(std::mem::replace(&mut self.before, now), u64::saturating_sub);
         let (gossip, me) = (node.membership.gossip(), node.coordinator.context().node);
-        gossip.publish(TRAFFIC_GOSSIP_KEY, own.to_gossip_value());
+        if self.published.replace(own) != Some(own) {
+            gossip.publish(TRAFFIC_GOSSIP_KEY, own.to_gossip_value());
+        }
         let peers = gossip.peers();
         let others = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
         let published = others.filter_map(|peer| {
             TrafficCounts::from_gossip_value(peer.facts.get(TRAFFIC_GOSSIP_KEY)?)
         });
         let all = published.fold(own, |sum, counts| sum.combined(counts, u64::saturating_add));
-        let mut samples = self.traffic.0.lock();
-        if samples.len() >= SAMPLES_MAX {
-            samples.pop_front();
-        }
-        samples.push_back(all.sample(node.clock.wall()));
-        Some(NextStep::after(SAMPLE_INTERVAL))
+        let (mut samples, time) = (self.traffic.0.lock(), node.clock.wall());
+        fill_rest(&mut samples, time);
+        push(&mut samples, all.sample(time));
+        let next = NextStep::after(SAMPLE_INTERVAL);
+        Some(if all == TrafficCounts::default() { next.unless_idle() } else { next })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Liveness, PeerState, TRAFFIC_GOSSIP_KEY, TrafficCounts, is_idle};
+    use super::{
+        Liveness, PeerState, SAMPLES_MAX, TRAFFIC_GOSSIP_KEY, TrafficCounts, UnixMillis, fill_rest,
+        is_idle,
+    };
     use quorate_base::types::NodeId;
 
     /// Returns the counts of 100 requests: 80 took between 1 and 2.5 ms, and 20 between 50 and 100
@@ -210,6 +236,20 @@ mod tests {
         let mut within = [100; 16];
         within[..8].copy_from_slice(&[0, 0, 0, 80, 80, 80, 80, 80]);
         TrafficCounts { requests: 100, rejected: 2, failed: 1, bytes_in: 7, bytes_out: 9, within }
+    }
+
+    #[test]
+    fn skipped_samples_count_as_zero_only_after_a_sample_without_traffic() {
+        let times = |last: TrafficCounts, now| {
+            let mut samples = [last.sample(UnixMillis(0))].into();
+            fill_rest(&mut samples, UnixMillis(now));
+            samples.iter().map(|it| it.unix_ms).collect::<Vec<_>>()
+        };
+        assert_eq!(times(TrafficCounts::default(), 10_020), [0]);
+        assert_eq!(times(TrafficCounts::default(), 29_990), [0, 10_000, 20_000]);
+        assert_eq!(times(example(), 29_990), [0]);
+        let week = times(TrafficCounts::default(), 604_800_000);
+        assert_eq!((week.len(), week.last()), (SAMPLES_MAX, Some(&604_790_000)));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{Clock, Monotonic, deadline_in, log, timeout_at};
+use quorate_base::env::{Activity, Clock, Idleness, Monotonic, deadline_in, log, timeout_at};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_blob::ObjectName;
@@ -227,6 +227,14 @@ impl ObjectMonitor {
         decode_message(&response.ok()?.body).ok()
     }
 
+    pub(super) fn idleness(&self) -> &Idleness {
+        self.catalog.coordinator().context().idleness()
+    }
+
+    pub(super) fn activity(&self) -> &Activity {
+        self.idleness().activity()
+    }
+
     async fn local_report(&self, evidence: Evidence) -> Result<NodeReport, ReplicationError> {
         let assignment = self.catalog.assignment().map_err(|_| ReplicationError::NoLayout)?;
         let (request, is_slow) =
@@ -254,6 +262,7 @@ impl ObjectMonitor {
             Request::Report { evidence } => self.local_report(evidence).await,
             Request::Missing { node, objects } => {
                 self.missing.lock().insert(node, objects, self.clock().monotonic());
+                self.activity().note();
                 Ok(NodeReport::default())
             }
             Request::StoreLosses { losses } => {

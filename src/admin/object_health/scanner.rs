@@ -214,6 +214,14 @@ impl ScanState {
         self.result.raise_to(found);
     }
 
+    /// Returns whether the last count found no problem, and nothing has cast doubt on it.
+    fn is_stable(&self, conditions: &Conditions) -> bool {
+        self.finished.as_ref().is_some_and(|it| it.conditions == *conditions)
+            && conditions.causes.impaired.is_empty()
+            && self.result.is_clean()
+            && self.evidence == Evidence::None
+    }
+
     /// Returns whether a count should start. `suspects` is the number of objects and scan ranges
     /// that are reported to lack data.
     fn is_due(
@@ -226,11 +234,7 @@ impl ScanState {
         let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else {
             return true;
         };
-        let is_stable = conditions.causes.impaired.is_empty()
-            && self.result.is_clean()
-            && self.evidence == Evidence::None
-            && suspects == 0;
-        let pause = match (prompt, is_stable) {
+        let pause = match (prompt, self.is_stable(conditions) && suspects == 0) {
             (Prompt::Tick, true) => return false,
             (Prompt::Request, true) => last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR),
             (Prompt::Tick, false) => TICK.max(last.duration.saturating_mul(PAUSE_FACTOR)),
@@ -255,6 +259,8 @@ pub(super) struct Scanner {
     sloppy: SloppyWrites,
     /// The earliest time at which the fetch queue is read again.
     next_tick: Monotonic,
+    /// The node's activity before the last read of the fetch queue, if no data was missing.
+    complete_at: Option<u64>,
     /// The gossip facts that were last published.
     published: BTreeMap<&'static str, String>,
     peer_damage: KnownDamage,
@@ -283,9 +289,27 @@ impl Scanner {
             Box::pin(self.verify(&assignment)).await;
         }
         let has_more = is_ready && Box::pin(self.sloppy.step(&self.monitor.catalog)).await;
-        let next = if has_more { next.within(PAGE_PAUSE) } else { next };
         let stored = self.store_state().await;
-        next.with_error_of(&self.forward_losses(assignment.layout()).await.and(stored))
+        let forwarded = self.forward_losses(assignment.layout()).await;
+        let next = if has_more {
+            next.within(PAGE_PAUSE)
+        } else if is_ready && matches!(forwarded, Ok(true)) && self.is_settled() {
+            let due = self.durable.verification.until_due(self.monitor.clock().wall());
+            next.unless_idle_for(due.max(self.monitor.idleness().until_window()))
+        } else {
+            next
+        };
+        next.with_error_of(&forwarded.and(stored))
+    }
+
+    /// Returns whether every check has passed since the node's last activity.
+    fn is_settled(&self) -> bool {
+        let monitor = &self.monitor;
+        let is_stable = monitor.state.lock().is_stable(&self.conditions);
+        is_stable
+            && [self.complete_at, self.sloppy.clean_at] == [Some(monitor.activity().count()); 2]
+            && self.suspects.is_empty()
+            && monitor.missing.lock().objects(monitor.clock().monotonic()).is_empty()
     }
 
     pub(super) fn is_tick_due(&self) -> bool {
@@ -366,7 +390,7 @@ impl Scanner {
 
     async fn report_queue(&mut self, assignment: &Assignment) {
         let monitor = Arc::clone(&self.monitor);
-        let started = monitor.clock().monotonic();
+        let (started, activity) = (monitor.clock().monotonic(), monitor.activity().count());
         let queued = monitor.catalog.blobs().prober().queued_objects(REPORTED_MAX).await;
         let (mut objects, is_complete) = queued.unwrap_or_else(|error| {
             log::debug!(%error, "failed to read the fetch queue");
@@ -379,6 +403,7 @@ impl Scanner {
         self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
         objects.extend(self.sloppy.unreadable());
         objects.extend(monitor.catalog.corrupt_objects().take(REPORTED_MAX));
+        self.complete_at = (is_complete && objects.is_empty()).then_some(activity);
         monitor.report_missing(assignment, objects).await;
     }
 
@@ -397,9 +422,9 @@ impl Scanner {
         Ok(())
     }
 
-    /// Advances the verification, unless known problems would only be found again.
+    /// Advances the verification, unless the disks rest or known problems would only be found again.
     async fn verify(&mut self, assignment: &Assignment) {
-        if !self.monitor.state.lock().result.is_clean() {
+        if self.monitor.idleness().do_disks_rest() || !self.monitor.state.lock().result.is_clean() {
             return;
         }
         let cursor = &mut self.durable.verification;
@@ -479,8 +504,8 @@ impl Scanner {
     }
 
     /// Forwards the loss records to the next member that is up, so that they eventually reach every
-    /// member.
-    async fn forward_losses(&mut self, layout: &Layout) -> Result<(), ReplicationError> {
+    /// member. Returns false if the receiver may still need them.
+    async fn forward_losses(&mut self, layout: &Layout) -> Result<bool, ReplicationError> {
         let monitor = &self.monitor;
         let registry = monitor.catalog.registry();
         let losses = registry.losses()?;
@@ -489,19 +514,20 @@ impl Scanner {
         let suspects = losses.suspected().filter(|(it, _)| !registry.is_deleted(it.bucket)).count();
         SUSPECT_SHARDS.set(i64::try_from(suspects).unwrap_or(i64::MAX));
         if losses.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let peers = monitor.live_peers(layout);
         let following = peers.iter().filter(|peer| **peer > monitor.local_node()).min();
-        let Some(&receiver) = following.or(peers.iter().min()) else { return Ok(()) };
+        let Some(&receiver) = following.or(peers.iter().min()) else { return Ok(true) };
         let now = monitor.clock().monotonic();
         let is_current = self.forwarded.as_ref().is_some_and(|(sent, to, at)| {
             *sent == losses && *to == receiver && now.since(*at) < FORWARD_INTERVAL
         });
-        if !is_current && monitor.send_losses(receiver, losses.clone()).await {
+        let is_sent = !is_current && monitor.send_losses(receiver, losses.clone()).await;
+        if is_sent {
             self.forwarded = Some((losses, receiver, now));
         }
-        Ok(())
+        Ok(is_sent)
     }
 }
 
@@ -524,6 +550,7 @@ impl ObjectMonitor {
             verification,
             sloppy: SloppyWrites::default(),
             next_tick: self.clock().monotonic(),
+            complete_at: None,
             published,
             peer_damage: KnownDamage::default(),
             lost: 0,

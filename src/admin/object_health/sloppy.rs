@@ -23,6 +23,8 @@ pub(super) const PAGE_PAUSE: Duration = Duration::from_millis(10);
 /// A pass in progress.
 struct Pass {
     started: Monotonic,
+    /// The node's activity at the start, unless an entry stays in the queue.
+    activity: Option<u64>,
     position: Bytes,
     unreadable: BTreeSet<ObjectName>,
 }
@@ -33,6 +35,8 @@ pub(super) struct SloppyWrites {
     pass: Option<Pass>,
     /// The earliest start of the next pass.
     not_before: Option<Monotonic>,
+    /// The node's activity at the start of the last pass, if that pass emptied the queue.
+    pub(super) clean_at: Option<u64>,
     /// The first unreadable objects of the last pass. One is enough to start a search.
     unreadable: BTreeSet<ObjectName>,
 }
@@ -56,13 +60,15 @@ impl SloppyWrites {
         if self.not_before.is_some_and(|time| started < time) {
             return false;
         }
-        let first = Pass { started, position: Bytes::new(), unreadable: BTreeSet::new() };
+        let activity = Some(catalog.coordinator().context().activity().count());
+        let first = Pass { started, activity, position: Bytes::new(), unreadable: BTreeSet::new() };
         let mut pass = self.pass.take().unwrap_or(first);
         let checked = catalog.check_sloppy_bodies(&pass.position).await;
-        let (found, next) = checked.unwrap_or_else(|error| {
+        let (found, pending, next) = checked.unwrap_or_else(|error| {
             log::debug!(%error, "failed to read the queue of sloppy writes");
-            (self.unreadable(), None)
+            (self.unreadable(), 1, None)
         });
+        pass.activity.take_if(|_| pending > 0);
         let room = REPORTED_MAX.saturating_sub(pass.unreadable.len());
         pass.unreadable.extend(found.into_iter().take(room));
         if let Some(position) = next {
@@ -72,6 +78,7 @@ impl SloppyWrites {
         let now = clock.monotonic();
         let pause = now.since(pass.started).saturating_mul(PAUSE_FACTOR);
         self.not_before = Some(now + pause.clamp(PAUSE_MIN, PAUSE_MAX));
+        self.clean_at = pass.activity;
         self.unreadable = pass.unreadable;
         false
     }

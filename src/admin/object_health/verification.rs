@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use quorate_base::env::UnixMillis;
 use quorate_base::env::log;
 use quorate_base::ring::ScanRange;
 use quorate_catalog::{Assignment, Catalog, CatalogError, ShardCursor};
@@ -25,6 +26,13 @@ pub(super) struct VerificationCursor {
     /// The routing key and the first key of the scan range in progress.
     #[serde(rename = "segment")]
     scan_range: Option<(Bytes, Bytes)>,
+}
+
+impl VerificationCursor {
+    /// Returns the time until the next pass, which is zero during a pass.
+    pub(super) fn until_due(&self, now: UnixMillis) -> Duration {
+        Duration::from_millis(PASS_PAUSE_MS.saturating_sub(now.0.abs_diff(self.ended)))
+    }
 }
 
 /// The state of the current pass.

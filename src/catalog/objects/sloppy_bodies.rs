@@ -54,8 +54,8 @@ fn row_of(entry: &[u8]) -> Option<RowKey> {
 
 impl Catalog {
     /// Checks the page of the queue that starts at the position `from`, and removes the bodies that
-    /// have reached a majority. Returns the objects whose data is unreadable, and the position of
-    /// the next page.
+    /// have reached a majority. Returns the objects whose data is unreadable, the number of entries
+    /// that remain in the page, and the position of the next page.
     ///
     /// # Errors
     /// Returns an error if the queue cannot be read.
@@ -64,7 +64,7 @@ impl Catalog {
     pub async fn check_sloppy_bodies(
         &self,
         from: &[u8],
-    ) -> Result<(Vec<ObjectName>, Option<Bytes>), CatalogError> {
+    ) -> Result<(Vec<ObjectName>, usize, Option<Bytes>), CatalogError> {
         let range = KeyRange { start: [PREFIX, from].concat(), ..KeyRange::prefix(PREFIX) };
         let mut entries = self.index_entries(range, PAGE_ENTRIES + 1).await?;
         let next = entries.get(PAGE_ENTRIES).map(|(key, _)| key.slice(PREFIX.len()..));
@@ -100,7 +100,7 @@ impl Catalog {
         if let Err(error) = self.commit_for_jobs(batch).await {
             log::debug!(%error, "failed to remove checked sloppy writes from their queue");
         }
-        Ok((unreadable, next))
+        Ok((unreadable, pending.len(), next))
     }
 
     /// Applies [`Catalog::bodies_below_majority`] to this node's records of `rows`.

@@ -38,7 +38,8 @@ impl dyn LocalNode {
                 // Damage that an operator has seen must not vanish in a restart.
                 let stored = node.coordinator.replica().store_damage().await;
                 node.publish_damage(published);
-                Some(NextStep::after(PUBLISH_INTERVAL).with_error_of(&stored))
+                let next = NextStep::after(PUBLISH_INTERVAL).with_error_of(&stored);
+                Some(if published.is_empty() { next.unless_idle() } else { next })
             }
             .boxed()
         };
