@@ -32,6 +32,7 @@ mod read_batches;
 mod record_reads;
 mod rocks;
 mod rocks_messages;
+mod rocks_opener;
 mod rocks_options;
 mod rocks_reclaim;
 mod rocks_shared;

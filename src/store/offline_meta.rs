@@ -19,7 +19,7 @@ use rocksdb::{
 
 use super::error::StoreError;
 use super::meta::{Family, KeyRange};
-use super::rocks::{markers_of, synced_through};
+use super::rocks_opener::{markers_of, synced_through};
 use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options};
 
 /// The limits are small, because the stores of many nodes are open together.

@@ -22,8 +22,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, ErrorKind,
-    ReadOptions, ReadTier, WriteBatch, WriteBufferManager, WriteOptions, properties,
+    ColumnFamily, DB, DBRawIterator, ErrorKind, ReadOptions, ReadTier, WriteBatch,
+    WriteBufferManager, WriteOptions, properties,
 };
 
 use super::corrupt_reads::CorruptRead;
@@ -36,10 +36,9 @@ use super::meta::{
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
 use super::read_batches::ReadTimer;
-use super::rocks_messages::{is_corruption, is_disk_full, is_lock_conflict, is_wal_failure};
-use super::rocks_options::{
-    InlineStorage, MetaOptions, database_options, family_options, recovery_buffer,
-};
+use super::rocks_messages::{is_corruption, is_disk_full, is_wal_failure};
+use super::rocks_opener::{DatabaseOpener, REBUILD_ADVICE, log_bytes_in, markers_of, open_error};
+use super::rocks_options::{InlineStorage, MetaOptions};
 use super::rocks_shared::{SharedRocks, StoreShare};
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::rocks_tuner::Tuner;
@@ -51,9 +50,6 @@ use quorate_base::types::ByteCount;
 
 /// Bytes reserved in a write batch for the framing of each row, and for the header and the marker.
 const FRAMING_BYTES: usize = 34;
-/// The remedy that is appended to corruption errors.
-const REBUILD_ADVICE: &str = "Keep this node's directories, because 'quorate salvage' can export their data. \
-     Only if other nodes hold replicas, start it once with --rebuild on empty directories";
 
 /// A RocksDB database in its own directory. A synced write is on stable storage when it returns.
 pub struct RocksMeta {
@@ -499,107 +495,6 @@ impl MetaStore for RocksMeta {
     }
 }
 
-/// The parameters for opening the database.
-struct DatabaseOpener<'a> {
-    path: &'a Path,
-    cache: &'a Cache,
-    buffers: &'a WriteBufferManager,
-    options: MetaOptions,
-    inline: InlineStorage,
-    expiry: &'a ExpiryFilter,
-}
-
-impl DatabaseOpener<'_> {
-    /// Opens the database, and drops the tail of the WAL if a power failure tore it.
-    ///
-    /// No single RocksDB recovery mode does this. One mode rejects a torn tail that contains zeros,
-    /// and another mode drops everything after the first corrupt record, including acknowledged
-    /// writes.
-    fn database(&self) -> Result<DB, StoreError> {
-        let open_failure = match self.recover(DBRecoveryMode::AbsoluteConsistency) {
-            Err(error) if error.kind() == ErrorKind::Corruption => error,
-            other => return other.map_err(|error| open_error(self.path, &error)),
-        };
-        for mode in [DBRecoveryMode::PointInTime, DBRecoveryMode::TolerateCorruptedTailRecords] {
-            match self.has_all_synced(mode) {
-                Ok(true) => {
-                    let path = self.path.display();
-                    log::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
-                    return self.recover(mode).map_err(|error| open_error(self.path, &error));
-                }
-                // The first mode rejects a torn WAL if some column families have newer rows than
-                // the WAL, which happens after the disk was full.
-                Ok(false) | Err(StoreError::Damaged { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let cause = format!(
-            "cannot read acknowledged writes from the metadata store's write-ahead log ({open_failure})"
-        );
-        Err(corruption_error(self.path, &cause))
-    }
-
-    fn recover(&self, mode: DBRecoveryMode) -> Result<DB, rocksdb::Error> {
-        let families = Family::ALL.map(|family| self.family(family));
-        DB::open_cf_descriptors(&database_options(self.buffers, mode), self.path, families)
-    }
-
-    /// Returns whether recovery in `mode` retains every row that the sync markers report as synced,
-    /// either in SST files or before the first corrupt WAL record. The last synced write is not
-    /// checked, because no marker covers it. This check changes no rows on disk.
-    fn has_all_synced(&self, mode: DBRecoveryMode) -> Result<bool, StoreError> {
-        let to_store_error = |error: rocksdb::Error| open_error(self.path, &error);
-        let options = database_options(self.buffers, mode);
-        // A read-only open accepts only existing column families, and a newer release may define
-        // more.
-        let existing = DB::list_cf(&options, self.path).map_err(to_store_error)?;
-        let families = Family::ALL
-            .into_iter()
-            .filter(|family| existing.iter().any(|name| name == family.name()))
-            .map(|family| self.family(family));
-        let view = DB::open_cf_descriptors_read_only(&options, self.path, families, false)
-            .map_err(to_store_error)?;
-        let markers = markers_of(&view).map_err(to_store_error)?;
-        Ok(synced_through(self.path, markers)? <= view.latest_sequence_number())
-    }
-
-    fn family(&self, family: Family) -> ColumnFamilyDescriptor {
-        let mut options = family_options(family, self.cache, self.options, self.inline);
-        if family == Family::Inline {
-            options.set_write_buffer_size(recovery_buffer(self.options, log_bytes_in(self.path)));
-        }
-        if family == Family::Local {
-            self.expiry.install(&mut options);
-        }
-        ColumnFamilyDescriptor::new(family.name(), options)
-    }
-}
-
-fn log_bytes_in(directory: &Path) -> u64 {
-    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
-    logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
-}
-
-pub(super) fn markers_of(database: &DB) -> Result<WalMarkers, rocksdb::Error> {
-    database.get_db_identity().map(|identity| WalMarkers::new(&identity))
-}
-
-/// Returns the highest synced sequence number that the WAL files in `directory` record.
-pub(super) fn synced_through(directory: &Path, markers: WalMarkers) -> Result<u64, StoreError> {
-    let unreadable =
-        |error: std::io::Error| StoreError::io("read the write-ahead log in", directory, &error);
-    let mut through = 0;
-    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
-        let path = entry.map_err(unreadable)?.path();
-        if path.extension().is_some_and(|extension| extension == "log") {
-            let log = std::fs::File::open(&path).map_err(unreadable)?;
-            through = through.max(markers.max_synced_sequence(log).map_err(unreadable)?);
-        }
-    }
-    Ok(through)
-}
-
 /// Returns read options that stop an iterator at the end of `range`.
 fn bounded_read_options(range: &KeyRange) -> ReadOptions {
     let mut options = ReadOptions::default();
@@ -616,28 +511,6 @@ fn seek_ahead(rows: &mut DBRawIterator<'_>, target: &[u8]) {
         Some(key) if target > key => rows.seek(target),
         _ => rows.next(),
     }
-}
-
-fn open_error(path: &Path, error: &rocksdb::Error) -> StoreError {
-    let path = path.to_owned();
-    let reason = error.to_string();
-    if is_lock_conflict(&reason) {
-        let reason = format!(
-            "another process holds the lock; stop that node first, or give this node its own \
-             directory ({reason})"
-        );
-        return StoreError::Io { action: "lock", path, reason };
-    }
-    match error.kind() {
-        ErrorKind::Corruption => corruption_error(&path, &reason),
-        _ => StoreError::Io { action: "open the metadata store in", path, reason },
-    }
-}
-
-/// Builds the error for a database that cannot be opened without losing data.
-fn corruption_error(path: &Path, cause: &str) -> StoreError {
-    let reason = format!("{cause}. No data was discarded. {REBUILD_ADVICE}");
-    StoreError::Damaged { path: path.to_owned(), reason }
 }
 
 #[cfg(test)]
