@@ -51,6 +51,8 @@ impl TrafficCounts {
         let count = || metric.get_counter().get_value() as u64;
         let has = |class: &str| metric.get_label().iter().any(|label| label.value() == class);
         match name {
+            // Probes would change the published counts, and thus keep the other nodes awake.
+            _ if has("HealthCheck") => {}
             "quorate_s3_requests_total" | "quorate_kv_requests_total" => {
                 self.requests += count();
                 self.rejected += if has("4xx") { count() } else { 0 };
