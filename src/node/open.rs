@@ -9,6 +9,7 @@ use quorate_base::env::blocking;
 use quorate_store::{Disk, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta};
 
 use super::cluster::join::PeerLinks;
+use super::config::Config;
 use super::process::secrets::Secrets;
 use super::serve::ServeOptions;
 use super::start::{NodeEnvironment, StoredState};
@@ -22,9 +23,18 @@ pub struct OpenedNode {
     pub stored_state: StoredState,
     /// The transport and gossip.
     pub links: PeerLinks,
+    /// Whether the data directory exists in the operating system, which measures and backs it up.
+    pub(crate) has_real_disk: bool,
 }
 
 impl OpenedNode {
+    /// Combines the parts of a node whose storage and peer port are simulated.
+    #[must_use]
+    pub fn simulated(config: &Config, mut stored_state: StoredState, links: PeerLinks) -> Self {
+        stored_state.media = MediaSettings::of(config);
+        Self { stored_state, links, has_real_disk: false }
+    }
+
     pub(crate) async fn open(
         options: &ServeOptions,
         environment: ProcessEnvironment,
@@ -45,7 +55,7 @@ impl OpenedNode {
         let siblings = supervision.shared().map(|shared| &shared.siblings);
         let interval = supervision.gossip_interval();
         let links = PeerLinks::open(config, &secrets, &stored_state, siblings, interval).await?;
-        Ok(Self { stored_state, links })
+        Ok(Self { stored_state, links, has_real_disk: true })
     }
 }
 

@@ -72,13 +72,19 @@ impl RunningNode {
     ) -> anyhow::Result<Self> {
         let ServeOptions { mut config, initial_resources, ready, webhooks, supervision, .. } =
             options;
-        let OpenedNode { stored_state, links } = opened;
+        let OpenedNode { stored_state, links, has_real_disk } = opened;
         build_info::publish_metric();
         STARTED.set(i64::try_from(stored_state.seams.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
         let secrets = Secrets::of(&config, initial_resources.root.as_ref())?;
-        let node = start_node(&mut config, &supervision, &secrets, stored_state, &links).await?;
+        if has_real_disk {
+            super::storage::disk_size::apply(&mut config, &stored_state, &*links.gossip).await;
+        }
+        let node = start_node(&config, &supervision, &secrets, stored_state, &links).await?;
         let release = supervision.0.is_some().then(|| ReleaseOnDrop(Arc::clone(&node)));
         start_workers(&config, &node)?;
+        if has_real_disk {
+            node.workers.start([super::metadata_backups::worker(&node, &config)]);
+        }
         let peers = links.discover(&config, &node);
         let process = NodeProcess::new(&config, &node, secrets, reloader, peers, supervision)?;
         let admin = process.admin_backend(&config, TrafficHistory::start(&node.shared_admin()));
@@ -156,15 +162,13 @@ impl RunningNode {
     }
 }
 
-/// Completes the capacity in `config`, and starts the node.
 async fn start_node(
-    config: &mut Config,
+    config: &Config,
     supervision: &Supervision,
     secrets: &Secrets,
     stored_state: StoredState,
     links: &PeerLinks,
 ) -> anyhow::Result<Arc<Node>> {
-    super::storage::disk_size::apply(config, &stored_state, &*links.gossip).await;
     warn_about_overrides(&config.node, &stored_state);
     let settings = settings(config, secrets, supervision.bodies_max(config));
     let (transport, gossip) = (Arc::clone(&links.transport), Arc::clone(&links.gossip));
@@ -180,9 +184,8 @@ async fn start_node(
 fn start_workers(config: &Config, node: &Arc<Node>) -> anyhow::Result<()> {
     start_background_work(config, node)?;
     node.topology.set_rebuild_after(config.repair.rebuild_after);
-    let backups = super::metadata_backups::worker(node, config);
     let exporter = node.shared_admin().redundancy_exporter(redundancy_risk(config));
-    node.workers.start([backups, exporter]);
+    node.workers.start([exporter]);
     Ok(())
 }
 

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use quorate_node::config::{Config, GeneratedSettings, HostPort};
 use quorate_registry::settings::StorageClass;
 
+use super::label::Stage;
+use super::machine::NodeLaunch;
 use super::peering::peer_port;
 
 /// The settings in which the node of one disk differs from its server.
@@ -28,6 +30,41 @@ pub(super) struct DiskAssignment {
 impl fmt::Debug for DiskAssignment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.node)
+    }
+}
+
+impl NodeLaunch {
+    /// Returns the settings of this node. `expect` nodes initialize a new cluster.
+    pub(super) fn assignment(
+        &self,
+        host: String,
+        seeds: Vec<(String, u16)>,
+        expect: u32,
+    ) -> DiskAssignment {
+        let Self { record, number, disk, .. } = self;
+        let has_cluster = record.disks.values().any(|disk| disk.stage != Stage::New);
+        DiskAssignment {
+            server: record.name.clone(),
+            node: record.node_name(*number),
+            number: *number,
+            path: disk.path.clone(),
+            siblings: record.active().map(|(it, _)| it).filter(|it| it != number).collect(),
+            host,
+            seeds,
+            expect: if has_cluster { 0 } else { expect },
+            settings: record.settings.clone(),
+        }
+    }
+
+    /// Turns the configuration of a simulated server at `host` into that of this node.
+    ///
+    /// # Errors
+    /// Returns an error if no peer port is left for a disk.
+    pub fn configure(&self, config: &mut Config, host: String, expect: u32) -> anyhow::Result<()> {
+        let assignment = self.assignment(host, Vec::new(), expect);
+        assignment.apply(config)?;
+        config.cluster.expect = assignment.expect;
+        Ok(())
     }
 }
 

@@ -82,11 +82,22 @@ impl DiskEntry {
 }
 
 impl ServerRecord {
-    pub(super) fn label(&self, disk: u16) -> Label {
+    /// Creates the record of a simulated server whose disks are about to get their first labels.
+    #[must_use]
+    pub fn new(name: String, paths: &[PathBuf]) -> Self {
+        let disks = (1..).zip(paths.iter().cloned().map(DiskEntry::new)).collect();
+        Self { id: random_id(), name, generation: 1, settings: GeneratedSettings::default(), disks }
+    }
+
+    /// Returns the label of a disk.
+    #[must_use]
+    pub fn label(&self, disk: u16) -> Label {
         Label { format: FORMAT, disk, server: self.clone() }
     }
 
-    pub(super) fn node_name(&self, disk: u16) -> String {
+    /// Returns the name of a disk's node.
+    #[must_use]
+    pub fn node_name(&self, disk: u16) -> String {
         format!("{}-d{disk}", self.name)
     }
 
@@ -97,7 +108,8 @@ impl ServerRecord {
     }
 
     /// Returns whether `label` is on a disk of this server that has not been replaced.
-    pub(super) fn owns(&self, label: &Label) -> bool {
+    #[must_use]
+    pub fn owns(&self, label: &Label) -> bool {
         let entries = self.disks.get(&label.disk).zip(label.server.disks.get(&label.disk));
         self.id == label.server.id && entries.is_some_and(|(ours, theirs)| ours.id == theirs.id)
     }
@@ -121,7 +133,7 @@ impl ServerRecord {
 
     /// Merges the record from another label. The older record matters too, because the server may
     /// have run with different subsets of its disks.
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         if other.id != self.id || other == self {
             return;
         }

@@ -20,7 +20,7 @@ use quorate_node::{EmptyDirectory, Listeners, Reloader, ServeOptions, serve_disk
 use super::assignment::DiskAssignment;
 use super::config_source::{ConfigSource, ResolvedConfig, relevant_variables};
 use super::directory::{self, Certificate, Inspection};
-use super::label::{Label, ServerRecord, Stage};
+use super::label::{Label, ServerRecord};
 use super::machine::{Ending, Machine, NodeLaunch};
 use super::peering::{Peering, peer_port};
 use super::process::{SupervisorLink, take_over};
@@ -64,19 +64,8 @@ pub(super) struct OsMachine {
 
 impl OsMachine {
     fn assignment(&self, launch: &NodeLaunch) -> DiskAssignment {
-        let (NodeLaunch { record, number, disk, .. }, peering) = (launch, self.peering.lock());
-        let has_cluster = record.disks.values().any(|disk| disk.stage != Stage::New);
-        DiskAssignment {
-            server: record.name.clone(),
-            node: record.node_name(*number),
-            number: *number,
-            path: disk.path.clone(),
-            siblings: record.active().map(|(it, _)| it).filter(|it| it != number).collect(),
-            host: peering.host(),
-            seeds: peering.added_seeds(disk.stage),
-            expect: if has_cluster { 0 } else { peering.expect },
-            settings: record.settings.clone(),
-        }
+        let peering = self.peering.lock();
+        launch.assignment(peering.host(), peering.added_seeds(launch.disk.stage), peering.expect)
     }
 
     async fn serve(self: Arc<Self>, launch: NodeLaunch) -> anyhow::Result<()> {

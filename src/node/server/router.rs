@@ -61,6 +61,12 @@ impl Router {
         }
     }
 
+    /// Returns the nodes that receive the requests.
+    #[must_use]
+    pub fn gateways(&self) -> Vec<Arc<Gateway>> {
+        self.gateways.load().to_vec()
+    }
+
     /// Returns the counter of the requests to the admin port, which are no activity of any node.
     #[must_use]
     pub fn admin_requests(&self) -> Arc<Activity> {
