@@ -15,7 +15,7 @@ use rustix::net::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::UnixDatagram;
 
 use crate::event_loop::Command;
 
@@ -61,8 +61,8 @@ pub(super) enum ToSupervisor {
     Exiting(Outcome),
 }
 
-/// One end of the socket pair.
-pub(super) struct Channel(AsyncFd<OwnedFd>);
+/// One end of the socket pair. Tokio has no type for sequenced packets, but only polls the socket.
+pub(super) struct Channel(UnixDatagram);
 
 impl Channel {
     /// Returns the supervisor's end, and the descriptor of the other end.
@@ -73,7 +73,7 @@ impl Channel {
     }
 
     pub(super) fn new(socket: OwnedFd) -> io::Result<Self> {
-        AsyncFd::new(socket).map(Self)
+        UnixDatagram::from_std(socket.into()).map(Self)
     }
 
     /// Sends `message`, with a copy of `descriptor` if there is one.
@@ -83,13 +83,13 @@ impl Channel {
         descriptor: Option<BorrowedFd<'_>>,
     ) -> io::Result<()> {
         let packet = serde_json::to_vec(message)?;
-        let send = |socket: &OwnedFd| {
+        let send = || {
             let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
             let mut control = SendAncillaryBuffer::new(&mut space);
             if descriptor.is_some() {
                 control.push(SendAncillaryMessage::ScmRights(descriptor.as_slice()));
             }
-            Ok(sendmsg(socket, &[IoSlice::new(&packet)], &mut control, SendFlags::NOSIGNAL)?)
+            Ok(sendmsg(&self.0, &[IoSlice::new(&packet)], &mut control, SendFlags::NOSIGNAL)?)
         };
         self.0.async_io(Interest::WRITABLE, send).await.map(drop)
     }
@@ -97,12 +97,12 @@ impl Channel {
     /// Returns the next message and its descriptor, or `None` once the other process has ended. The
     /// descriptor is lost if this process has reached its open-file limit.
     pub(super) async fn receive<T: DeserializeOwned>(&self) -> Option<(T, Option<OwnedFd>)> {
-        let receive = |socket: &OwnedFd| {
+        let receive = || {
             let mut packet = [0; PACKET_BYTES_MAX];
             let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
             let mut control = RecvAncillaryBuffer::new(&mut space);
             let buffers = &mut [IoSliceMut::new(&mut packet)];
-            let length = recvmsg(socket, buffers, &mut control, RecvFlags::CMSG_CLOEXEC)?.bytes;
+            let length = recvmsg(&self.0, buffers, &mut control, RecvFlags::CMSG_CLOEXEC)?.bytes;
             let descriptor = control.drain().find_map(|message| match message {
                 RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
                 _ => None,

@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use rustix::net::{SocketFlags, accept_with};
 use socket2::{Domain, Socket, Type};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::TcpListener;
 
 use quorate_base::env::{Clock, OsClock, TaskHandle, Tasks, log};
 
@@ -25,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub(super) struct Ports {
     requested: Vec<PortRequest>,
-    sockets: Vec<Arc<AsyncFd<Socket>>>,
+    sockets: Vec<Arc<TcpListener>>,
 }
 
 impl Ports {
@@ -44,27 +42,24 @@ impl Ports {
             });
             *self = Self { sockets: sockets.collect::<anyhow::Result<_>>()?, requested };
         }
-        let bound = |(socket, request): (&Arc<AsyncFd<Socket>>, &PortRequest)| {
-            let address = socket.get_ref().local_addr().ok().and_then(|it| it.as_socket());
-            address.unwrap_or(request.address)
+        let bound = |(socket, request): (&Arc<TcpListener>, &PortRequest)| {
+            socket.local_addr().unwrap_or(request.address)
         };
         Ok(self.sockets.iter().zip(&self.requested).map(bound).collect())
     }
 
     /// Passes all connections through `channel`, until the returned handles are dropped.
     pub(super) fn forward(&self, channel: &Arc<Channel>, tasks: &dyn Tasks) -> Vec<TaskHandle> {
-        let start = |(port, socket): (usize, &Arc<AsyncFd<Socket>>)| {
+        let start = |(port, socket): (usize, &Arc<TcpListener>)| {
             tasks.spawn("accept", Box::pin(forward(port, Arc::clone(socket), Arc::clone(channel))))
         };
         self.sockets.iter().enumerate().map(start).collect()
     }
 }
 
-async fn forward(port: usize, socket: Arc<AsyncFd<Socket>>, channel: Arc<Channel>) {
-    let accept =
-        |socket: &Socket| Ok(accept_with(socket, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?);
+async fn forward(port: usize, socket: Arc<TcpListener>, channel: Arc<Channel>) {
     loop {
-        let passed = match socket.async_io(Interest::READABLE, accept).await {
+        let passed = match socket.accept().await.and_then(|(connection, _)| connection.into_std()) {
             Ok(connection) => {
                 channel.send(&ToServer::Connection(port), Some(connection.as_fd())).await
             }
@@ -82,7 +77,7 @@ async fn forward(port: usize, socket: Arc<AsyncFd<Socket>>, channel: Arc<Channel
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<AsyncFd<Socket>> {
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     if address.is_ipv6() && address.ip().is_unspecified() {
         socket.set_only_v6(false)?;
@@ -91,5 +86,5 @@ fn bind(address: SocketAddr) -> io::Result<AsyncFd<Socket>> {
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
-    AsyncFd::with_interest(socket, Interest::READABLE)
+    TcpListener::from_std(socket.into())
 }

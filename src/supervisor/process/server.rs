@@ -115,7 +115,7 @@ impl ServerProcess {
         let receiver = receive(channel, Arc::clone(&queues), sender.clone());
         let stopper = async move {
             stop.received().await;
-            drop(sender.send(Command::Stop).await);
+            let _server_may_have_ended = sender.send(Command::Stop).await;
         };
         let heartbeats = send_heartbeats(supervisor.clone(), Arc::clone(&tasks));
         tasks.spawn("supervisor messages", Box::pin(receiver)).detach();
@@ -247,7 +247,7 @@ async fn receive(
                     drop(queue.try_send(socket.into()));
                 }
             }
-            ToServer::Command(command) => drop(commands.try_send(command)),
+            ToServer::Command(command) => _ = commands.try_send(command),
         }
     }
     // Acknowledged writes are durable, and exit handlers would race with the nodes' threads.
