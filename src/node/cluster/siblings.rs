@@ -127,6 +127,12 @@ impl Siblings {
     ) -> Attachment {
         let (environment, identity) = (&stored_state.seams, &stored_state.identity);
         let (clock, tasks) = (Arc::clone(&environment.clock), Arc::clone(&environment.tasks));
+        // Only the name identifies a sibling, because the server's address may have changed.
+        for known in stored_state.memory.book.all() {
+            if self.ports.lock().advertised.contains_key(&known.name) {
+                self.hub.network().expect_node(known.node);
+            }
+        }
         // The borrow keeps the server from moving until the node has attached.
         let host = self.host.borrow();
         let address = at_host(address, *host);
@@ -140,7 +146,7 @@ impl Siblings {
         Attachment { transport, gossip }
     }
 
-    /// Registers the siblings that a starting node knows of, and returns its other seeds. `resolved`
+    /// Registers the addresses of the siblings, and returns a node's other seeds. `resolved`
     /// has the addresses of `cluster.peers`. A foreign seed or member wakes the server's gossip.
     pub(super) fn foreign_peers(
         &self,
@@ -163,11 +169,8 @@ impl Siblings {
         addresses.retain(|seed| seed.ip() != advertise.ip() || !ports.contains(&seed.port()));
         let mut has_other_servers = !hosts.is_empty();
         let layout = stored_state.holder.current();
-        // Only the name identifies a sibling, because the server's address may have changed.
         for known in stored_state.memory.book.all() {
-            if nodes.contains_key(&known.name) {
-                network.expect_node(known.node);
-            } else {
+            if !nodes.contains_key(&known.name) {
                 has_other_servers |=
                     layout.as_ref().is_none_or(|it| it.member(known.node).is_some());
                 addresses.push(known.address);
