@@ -25,7 +25,10 @@ const STEPS_MAX: u64 = 2 * HOUR;
 fn after_workload(nodes: u8, test: impl AsyncFnOnce(&TestCluster)) {
     let interval = Duration::from_secs(REPAIR_INTERVAL);
     let repair = RepairSettings { interval, purge_lag: interval };
-    run(ClusterOptions { nodes, repair, ..options() }, async |harness| {
+    let mut options = ClusterOptions { nodes, repair, ..options() };
+    // The last lifecycle pass follows a quarter of a day after the workload.
+    options.collection.lifecycle_day = Duration::from_secs(20 * MINUTE);
+    run(options, async |harness| {
         let bucket = harness.bucket("idle", Level::Strong).await;
         for (first, bytes) in [(0, 100), (10, 2_000), (20, 6_000)] {
             harness.put(&bucket, first..first + 10, bytes).await;
