@@ -6,13 +6,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::future::{join, join_all, select};
+use http::Method;
 use quorate_base::types::ByteCount;
 use quorate_blob::SharedReadCache;
 use quorate_catalog::{NewObject, ObjectReader, WriteCondition};
 use quorate_cluster::tables::Level;
+use quorate_network::client::s3::S3Request;
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::ClusterOptions;
+use quorate_simulation::cluster::server::{BUCKET, ServerOptions, Servers};
 use quorate_simulation::disk::SimDisk;
+use quorate_simulation::entropy::Seed;
+use quorate_simulation::work_counters;
+use quorate_simulation::world::{World, WorldOptions, simulate};
 
 use super::{TestCluster, cost_of, key, options, run};
 
@@ -215,6 +221,60 @@ fn node_with_any_fragment_of_two_plus_two_receives_half_of_an_object() {
             assert!(cost.bytes_sent < 4 * MIB + MIB / 4, "{node}: {cost:?}");
         }
     });
+}
+
+/// Downloads and checks an object. Returns the number of reader tasks that this needs.
+async fn get_from_server(servers: &Servers, key: &str, content: &[u8]) -> u64 {
+    let _before = work_counters::take_by_task();
+    let get = async {
+        let request = S3Request::new(Method::GET, key);
+        let response = servers.all[0].client().s3_ok(BUCKET, request).await.unwrap();
+        assert!(response.body == content, "wrong bytes");
+    };
+    let read = cost_of(get).await.total.file_bytes_read;
+    assert_eq!(read / (MIB / 4), content.len() as u64 / (MIB / 4), "{key}: {read} bytes");
+    work_counters::take_by_task().get("extent reader").map_or(0, |task| task.spawns)
+}
+
+#[test]
+fn server_reads_only_data_fragments_and_needs_no_task_for_cached_ones() {
+    for disks in [4, 12] {
+        simulate(Box::pin(async {
+            let world = World::new(Seed(1), WorldOptions::default());
+            let options = ServerOptions { servers: 1, disks, blocking_max: Duration::ZERO };
+            let servers = Servers::start(&world, options).await.unwrap();
+            world.time().sleep(Duration::from_secs(60)).await;
+            let content = (0..251).collect::<Vec<u8>>().repeat(20_000);
+            let objects = [("coded", &content[..]), ("replicated", &content[..300_000])];
+            for (key, content) in objects {
+                let put = S3Request::new(Method::PUT, key).bytes(content.to_vec());
+                servers.all[0].client().s3_ok(BUCKET, put).await.unwrap();
+            }
+            world.time().sleep(Duration::from_secs(2)).await;
+
+            for (key, content) in objects {
+                assert_eq!(
+                    get_from_server(&servers, key, content).await,
+                    0,
+                    "{key}, {disks} disks"
+                );
+            }
+            let all = world.nodes().into_iter().flat_map(|it| servers.cluster.segment_disks(it));
+            all.for_each(|disk| disk.drop_cache());
+            for (key, content) in objects {
+                assert_eq!(
+                    get_from_server(&servers, key, content).await,
+                    1,
+                    "{key}, {disks} disks"
+                );
+            }
+
+            let probes = servers.cluster.coverage().passed();
+            assert!(!probes.contains_key("a fragment is decoded from other fragments"));
+            assert_eq!(servers.shut_down(), [""; 0]);
+        }))
+        .unwrap();
+    }
 }
 
 #[test]
