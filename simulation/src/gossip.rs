@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -107,6 +108,7 @@ pub struct SimGossip {
     member: Member,
     clock: SimClock,
     view: Mutex<View>,
+    is_withdrawn: AtomicBool,
 }
 
 impl SimGossip {
@@ -132,7 +134,8 @@ impl SimGossip {
             changes: 0,
             watchers: Vec::new(),
         };
-        let gossip = Arc::new(Self { member, clock, view: Mutex::new(view) });
+        let (view, is_withdrawn) = (Mutex::new(view), AtomicBool::new(false));
+        let gossip = Arc::new(Self { member, clock, view, is_withdrawn });
         let replaced = gossip_network.members.lock().insert(member.node, Arc::clone(&gossip));
         drop(replaced);
         let rounds = Arc::clone(&gossip).rounds(Arc::clone(gossip_network), entropy);
@@ -145,7 +148,7 @@ impl SimGossip {
         gossip_network: Arc<GossipNetwork>,
         entropy: Arc<dyn Entropy>,
     ) {
-        loop {
+        while !self.is_withdrawn.load(Ordering::Relaxed) {
             let states = self.tick(&gossip_network);
             for target in self.targets(&gossip_network, &*entropy) {
                 let delivery =
@@ -291,6 +294,9 @@ impl Gossip for SimGossip {
     fn publish(&self, fact: &str, value: String) {
         let limit = quorate_cluster::membership::facts::VALUE_BYTES_MAX;
         assert!(value.len() <= limit, "real gossip would drop the fact {fact}: {value}");
+        if self.is_withdrawn.load(Ordering::Relaxed) {
+            return;
+        }
         let mut view = self.view.lock();
         if let Some(own) = view.entries.get_mut(&self.member.node) {
             Arc::make_mut(&mut own.state.facts).insert(fact.to_owned(), value);
@@ -312,6 +318,10 @@ impl Gossip for SimGossip {
             facts: BTreeMap::clone(&entry.state.facts),
         };
         view.entries.iter().map(state).collect()
+    }
+
+    fn withdraw(&self) {
+        self.is_withdrawn.store(true, Ordering::Relaxed);
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

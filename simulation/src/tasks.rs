@@ -165,6 +165,7 @@ impl SimTasks {
             table.blocked_on = None;
         }
         drop(table);
+        work_counters::count_task(running_task(), |task| task.polls += 1);
         let _guard = RunningNodeGuard(RUNNING.replace(self.node));
         let (poll, used) = stalls::observe(|| task.poll_unpin(context));
         if !used.is_empty() && self.node.is_some() {
@@ -258,6 +259,7 @@ fn message(panic: &(dyn std::any::Any + Send)) -> String {
 impl Tasks for SimTasks {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
         work_counters::count(|counters| counters.spawns += u64::from(self.node.is_some()));
+        work_counters::count_task(name, |task| task.spawns += 1);
         let started = self.start(name, task);
         let table = Arc::clone(&self.table);
         TaskHandle::new(move || {

@@ -4,7 +4,8 @@
 //! simulated disks and network. The allocations of test code and of other threads do not count.
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 
 use tikv_jemallocator::Jemalloc;
 
@@ -40,6 +41,33 @@ pub(crate) fn count(add: impl FnOnce(&mut WorkCounters)) {
 #[must_use]
 pub fn take() -> WorkCounters {
     COUNTERS.take()
+}
+
+/// The work of all tasks with one name.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct TaskCounters {
+    /// The number of spawned tasks.
+    pub spawns: u64,
+    /// The number of times that a task was woken.
+    pub polls: u64,
+}
+
+std::thread_local! {
+    static BY_TASK: RefCell<Option<BTreeMap<&'static str, TaskCounters>>> =
+        const { RefCell::new(None) };
+}
+
+/// Updates the counters of the tasks called `name`.
+pub(crate) fn count_task(name: &'static str, add: impl FnOnce(&mut TaskCounters)) {
+    BY_TASK.with_borrow_mut(|tasks| tasks.as_mut().map(|it| add(it.entry(name).or_default())));
+}
+
+/// Returns the work of each task name since the previous call. Nothing is counted before the first
+/// call.
+#[must_use]
+pub fn take_by_task() -> BTreeMap<&'static str, TaskCounters> {
+    BY_TASK.replace(Some(BTreeMap::new())).unwrap_or_default()
 }
 
 #[inline]

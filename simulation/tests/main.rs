@@ -29,6 +29,7 @@ mod packing;
 mod reencoding;
 mod release;
 mod repair;
+mod server;
 mod site_backups;
 mod site_data;
 mod site_entries;

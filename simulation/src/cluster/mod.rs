@@ -6,6 +6,7 @@ mod disks;
 mod fault_injection;
 mod gray_failures;
 mod membership;
+pub mod server;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

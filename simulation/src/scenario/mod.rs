@@ -16,6 +16,7 @@ pub mod phases;
 mod plan;
 pub mod ranges;
 pub mod register;
+mod server;
 pub mod set;
 pub mod sites;
 pub mod sloppy;
@@ -224,6 +225,12 @@ pub const ALL: &[Scenario] = &[
         about: "runs another scenario while shards are split, the ring doubles and metadata is widened",
         draw: ranges::generate_plan,
         run: ranges::run,
+    },
+    Scenario {
+        name: "server",
+        about: "servers with several disks restart and crash, and their disks vanish, hang or are erased",
+        draw: server::generate_plan,
+        run: server::run,
     },
     Scenario {
         name: "sites",

@@ -11,7 +11,7 @@ use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_network::client::{Endpoint, HttpResponse};
 use quorate_network::signature::Credentials;
 
-use super::internet::{ADMIN_PORT, KV_PORT, Uplink};
+use super::internet::{ADMIN_PORT, KV_PORT};
 
 /// The access key that exists in every cluster.
 pub const ACCESS_KEY: &str = "SIMULATIONACCESSKEY0";
@@ -23,10 +23,10 @@ pub const REGION: &str = "us-east-1";
 /// A client that sends each request once.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) uplink: Uplink,
+    pub(crate) uplink: Arc<dyn Outbound>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) host: String,
-    pub(super) access_key: String,
+    pub(crate) access_key: String,
 }
 
 impl Client {
@@ -54,7 +54,7 @@ impl Client {
             region: REGION.to_owned(),
         };
         let client = S3Client::new(
-            Arc::new(self.uplink.clone()),
+            Arc::clone(&self.uplink),
             Arc::clone(&self.clock),
             endpoint,
             bucket,

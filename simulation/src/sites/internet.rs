@@ -178,7 +178,7 @@ impl Internet {
 }
 
 /// Returns a request in the form in which an HTTPS listener passes it to a frontend.
-async fn as_received(
+pub(crate) async fn as_received(
     request: Request<OutboundBody>,
 ) -> Result<Request<OutboundBody>, TransportError> {
     let (mut head, body) = request.into_parts();

@@ -25,6 +25,7 @@ use crate::world::{SimNode, World, WorldOptions};
 
 pub use client::{ACCESS_KEY, Client, REGION, SECRET_KEY};
 use internet::Uplink;
+pub(crate) use internet::as_received;
 pub use internet::{Internet, WEBHOOK};
 
 /// The pause between two attempts of [`Deployment::eventually`].
@@ -79,7 +80,7 @@ impl Site {
 
     pub(crate) fn client_of(&self, node: NodeId) -> Client {
         let host = host_name(self.name, node.as_bytes()[0]);
-        let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: None };
+        let uplink = Arc::new(Uplink { internet: Arc::clone(&self.internet), cluster: None });
         Client { uplink, clock: Arc::clone(&self.clock), host, access_key: ACCESS_KEY.to_owned() }
     }
 

@@ -18,6 +18,7 @@ mod registry;
 mod round_trips;
 mod saturation;
 mod segments;
+mod server;
 mod sites;
 mod tombstones;
 mod uploads;

@@ -1,0 +1,190 @@
+//! Tests of a server that runs the nodes of all its disks in one process.
+
+use std::time::Duration;
+
+use quorate_admin::admin_api::ServerDiskState;
+use quorate_simulation::cluster::server::{Mount, ServerOptions, Servers, Workload};
+use quorate_simulation::entropy::Seed;
+use quorate_simulation::io_counters;
+use quorate_simulation::scenario::{self, RunOptions};
+use quorate_simulation::trace::TextLog;
+use quorate_simulation::world::{World, WorldOptions, simulate};
+
+const SOLE: ServerOptions =
+    ServerOptions { servers: 1, disks: 4, blocking_max: Duration::from_millis(3) };
+/// The time after which a request counts as stalled. It is half the time in which a node declares its
+/// disk hung, so no request may wait for that.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+
+/// Runs `test`, and then checks that no request has failed and that nothing is lost.
+fn run(options: ServerOptions, test: impl AsyncFnOnce(&Servers, &Workload<'_>)) {
+    simulate(Box::pin(async {
+        let world = World::new(Seed(1), WorldOptions::default());
+        let servers = Servers::start(&world, options).await.unwrap();
+        let workload = Workload::prepare(&servers).await.unwrap();
+        Box::pin(test(&servers, &workload)).await;
+        assert_eq!(workload.audit().await, [""; 0]);
+        assert_eq!(servers.shut_down(), [""; 0]);
+        let operations = workload.operations.take();
+        assert!(operations["succeeded"] > 100 && operations["rejected"] > 0, "{operations:?}");
+    }))
+    .unwrap();
+}
+
+async fn sleep(servers: &Servers, millis: u64) {
+    servers.cluster.world().time().sleep(Duration::from_millis(millis)).await;
+}
+
+fn state(servers: &Servers, disk: usize) -> ServerDiskState {
+    servers.all[0].report().disks[disk - 1].state
+}
+
+#[test]
+fn sole_server_sends_nothing_over_the_network() {
+    let _before = io_counters::take();
+    run(SOLE, async |servers, workload| {
+        workload.during(sleep(servers, 3_000)).await;
+        servers.all[0].stop().await;
+        servers.all[0].start().unwrap();
+        servers.recover().await.unwrap();
+
+        let (counters, trace) = (io_counters::take(), servers.cluster.world().trace().summary());
+        assert_eq!((counters.messages, counters.bytes_sent), (0, 0));
+        let kinds = trace.counts.keys().filter(|(kind, _)| ["call", "gossip"].contains(kind));
+        assert_eq!(kinds.count(), 0, "{:?}", trace.counts);
+    });
+}
+
+/// Takes each disk away in turn, so that the gateway of every request fails once. A disk returns only
+/// if its previous node has released all stores.
+fn lose_each_disk(mount: Mount) {
+    run(SOLE, async |servers, workload| {
+        for disk in 1..=4 {
+            let faults = async {
+                sleep(servers, 700).await;
+                servers.all[0].set_mount(disk, mount);
+                sleep(servers, 2_000).await;
+                assert_eq!(state(servers, disk), ServerDiskState::Missing);
+                servers.all[0].set_mount(disk, Mount::Healthy);
+                sleep(servers, 2_000).await;
+            };
+            workload.during(faults).await;
+            servers.recover().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn renamed_disk_is_invisible_to_clients_and_returns() {
+    lose_each_disk(Mount::Renamed);
+}
+
+#[test]
+fn unplugged_disk_is_invisible_to_clients_and_returns() {
+    lose_each_disk(Mount::Unplugged);
+}
+
+#[test]
+fn erased_disk_is_replaced_and_rebuilt() {
+    run(SOLE, async |servers, workload| {
+        let server = &servers.all[0];
+        let stored = || {
+            let files = servers.cluster.segment_files(server.node_of(2));
+            files.iter().map(|(disk, name)| disk.bytes(name).len()).sum::<usize>()
+        };
+        workload.during(sleep(servers, 2_000)).await;
+        let before = stored();
+
+        server.erase(2).unwrap();
+        workload.during(sleep(servers, 2_000)).await;
+        assert_eq!((state(servers, 2), stored()), (ServerDiskState::Empty, 0));
+        server.replace(2).await.unwrap();
+        servers.recover().await.unwrap();
+        sleep(servers, 60_000).await;
+
+        assert!(before > 2 << 20 && stored() >= before, "{} of {before} bytes", stored());
+        // The audit needs the rebuilt disk for its quorums.
+        server.set_mount(3, Mount::Unplugged);
+        server.await_gateways(3, Duration::from_secs(15)).await.unwrap();
+    });
+}
+
+fn stall_one_disk(mount: Mount) {
+    run(SOLE, async |servers, workload| {
+        let (server, time) = (&servers.all[0], servers.cluster.world().time());
+        let faults = async {
+            sleep(servers, 700).await;
+            server.set_mount(1, mount);
+            sleep(servers, 14_000).await;
+        };
+        workload.during(faults).await;
+        assert_eq!(state(servers, 1), ServerDiskState::Hung);
+
+        let signalled = time.elapsed();
+        server.stop().await;
+        // The event loop abandons its nodes after 40 s.
+        assert!(time.elapsed() - signalled < Duration::from_secs(25), "the stop was stalled");
+        server.start().unwrap();
+        server.await_gateways(3, Duration::from_secs(20)).await.unwrap();
+        workload.during(sleep(servers, 1_000)).await;
+        server.set_mount(1, Mount::Healthy);
+        servers.recover().await.unwrap();
+
+        assert!(workload.slowest.get() < STALLED_AFTER, "{:?}", workload.slowest.get());
+    });
+}
+
+#[test]
+fn frozen_disk_stalls_no_request_and_neither_stop_nor_start() {
+    stall_one_disk(Mount::Frozen);
+}
+
+#[test]
+fn hung_directory_stalls_no_request_and_neither_stop_nor_start() {
+    stall_one_disk(Mount::Hung);
+}
+
+#[test]
+fn crash_of_the_server_loses_no_acknowledged_write() {
+    run(SOLE, async |servers, workload| {
+        for millis in [1_010, 1_130, 1_570] {
+            let crash = async {
+                sleep(servers, millis).await;
+                servers.all[0].crash();
+            };
+            workload.during(crash).await;
+            assert!(!workload.failures.take().is_empty(), "the crash interrupted no request");
+            servers.all[0].start().unwrap();
+            servers.recover().await.unwrap();
+            assert_eq!(workload.audit().await, [""; 0]);
+        }
+    });
+}
+
+#[test]
+fn one_of_three_servers_restarts_under_load() {
+    run(ServerOptions { servers: 3, disks: 2, ..SOLE }, async |servers, workload| {
+        let restart = async {
+            sleep(servers, 700).await;
+            servers.all[1].stop().await;
+            sleep(servers, 3_000).await;
+            servers.all[1].start().unwrap();
+            servers.recover().await.unwrap();
+            sleep(servers, 1_000).await;
+        };
+        workload.during(restart).await;
+    });
+}
+
+#[test]
+fn same_seed_gives_the_same_trace() {
+    let options = RunOptions { span: Duration::from_secs(20), text: TextLog::Off };
+    let run = |seed| scenario::find("server").unwrap().run_seed(Seed(seed), options).unwrap();
+    for seed in 1..=3 {
+        let first = run(seed);
+
+        assert_eq!(first.violations, [""; 0], "seed {seed}");
+        assert!(first.trace.events > 100);
+        assert_eq!(first.trace, run(seed).trace, "seed {seed}");
+    }
+}
