@@ -114,25 +114,28 @@ class Server:
         return self.process.wait(timeout=60)
 
     def kill(self) -> None:
-        """Kills only the supervisor, and waits until its nodes have ended with it."""
+        """Kills only the supervisor, and waits until its children have ended with it."""
         if self.process and self.alive():
-            nodes = self.pids().values()
+            nodes = self.children()
             self.process.kill()
             self.process.wait()
             until(lambda: not any(map(is_running, nodes)), 10, lambda: f"orphans among {nodes}")
 
-    def pids(self) -> dict[pathlib.Path, int]:
-        """Returns the process ID of each disk's node."""
+    def children(self) -> list[int]:
+        """Returns the supervisor's children: the server process, or the nodes of version 0.3.0."""
         assert self.process
-        found = {}
+        found = []
         for process in pathlib.Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError, IndexError):
+            with contextlib.suppress(OSError):
                 if f"\nPPid:\t{self.process.pid}\n" in (process / "status").read_text():
-                    found[pathlib.Path((process / "cmdline").read_text().split("\0")[-2])] = int(process.name)
+                    found.append(int(process.name))
         return found
 
-    def pid_of(self, disk: pathlib.Path) -> int:
-        return self.pids()[disk]
+    @property
+    def pid(self) -> int:
+        """The ID of the server process."""
+        (pid,) = self.children()
+        return pid
 
     def erase(self, disk: pathlib.Path) -> None:
         """Exchanges a disk for an empty one."""
@@ -164,11 +167,12 @@ class Server:
             return str(reply.read().decode())
 
     def report(self) -> Any:
-        try:
-            return json.loads(self.admin("/v1/server"))
-        except ConnectionError:
-            # The node that accepted the request was ended.
-            return json.loads(self.admin("/v1/server"))
+        return json.loads(self.admin("/v1/server"))
+
+    def metric(self, name: str) -> float:
+        """Returns the sum of all series of a metric."""
+        series = [line for line in self.admin("/metrics").splitlines() if line.startswith(name + "{")]
+        return sum(float(line.rpartition(" ")[2]) for line in series)
 
     def states(self) -> list[str]:
         return [disk["state"] for disk in self.report()["disks"]]

@@ -33,12 +33,6 @@ def check(server: Server) -> None:
     assert server.s3().get_object(Bucket="kept", Key="k")["Body"].read() == BODY
 
 
-def check_new_connections(server: Server) -> None:
-    """Opens enough connections to reach every node that accepts any."""
-    for _ in range(40):
-        urllib.request.urlopen(f"{server.s3_url}/minio/health/ready", timeout=20).close()
-
-
 def rejection(server: Server, *arguments: object, **variables: str) -> str:
     run = server.local_cli("server", *map(str, arguments), **variables)
     assert run.returncode == 1, run.stderr
@@ -59,7 +53,9 @@ def test_four_disks_are_one_service(tmp_path: pathlib.Path) -> None:
         metrics = server.admin("/metrics")
         for disk in server.disks:
             assert f'quorate_disk_up{{disk="{disk}"}} 1' in metrics
-            assert server.secret not in pathlib.Path(f"/proc/{server.pid_of(disk)}/cmdline").read_text()
+        assert server.secret not in pathlib.Path(f"/proc/{server.pid}/cmdline").read_text()
+        assert server.metric("quorate_peer_local_messages_total") > 0
+        assert server.metric("quorate_peer_bytes_total") == server.metric("quorate_peer_connections") == 0
         with pytest.raises(urllib.error.HTTPError, match="401"):
             urllib.request.urlopen(f"{server.admin_url}/metrics/buckets")
         assert all(disk["shares_device_with"] for disk in server.report()["disks"])
@@ -105,30 +101,29 @@ def test_a_server_exits_with_the_cause_if_no_node_can_start(tmp_path: pathlib.Pa
 
 
 @pytest.mark.lengthy
-def test_a_frozen_killed_or_erased_disk_gets_no_connections(tmp_path: pathlib.Path) -> None:
+def test_a_killed_server_process_is_restarted_and_an_erased_disk_is_replaced(tmp_path: pathlib.Path) -> None:
     with Server(tmp_path) as server:
         store(server)
-        first, second, third, _ = server.disks
-        os.kill(server.pid_of(first), signal.SIGSTOP)
-        check_new_connections(server)
-        server.wait_state(first, "hung")
-        assert f'quorate_disk_up{{disk="{first}"}} 0' in server.admin("/metrics")
-        os.kill(server.pid_of(first), signal.SIGKILL)
-        check_new_connections(server)
-        server.wait_state(first, "ready")
-        assert server.report()["disks"][0]["restarts"] == 1
+        second, killed = server.disks[1], server.pid
+        os.kill(killed, signal.SIGKILL)
+        until(lambda: server.children() not in ([], [killed]), PATIENCE_SECONDS, server.tail)
+        # The supervisor has kept the ports open, so this connection is not refused.
+        assert urllib.request.urlopen(f"{server.admin_url}/health/live", timeout=20).status == 200
+        server.wait_ready()
+        check(server)
+        restarted = server.pid
 
         for change in ("replace", "forget"):
             with pytest.raises(urllib.error.HTTPError, match="409"):
                 server.admin("/v1/server/disks", {change: str(second)})
         server.erase(second)
         server.wait_state(second, "empty")
-        check_new_connections(server)
         check(server)
         server.admin("/v1/server/disks", {"replace": str(second)})
         server.wait_state(second, "ready")
-        # The fixture checks that even this node ends with its supervisor.
-        os.kill(server.pid_of(third), signal.SIGSTOP)
+        assert server.pid == restarted
+        # The fixture checks that even a frozen server process ends with its supervisor.
+        os.kill(server.pid, signal.SIGSTOP)
 
 
 @pytest.mark.lengthy
