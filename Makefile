@@ -167,7 +167,9 @@ benchmark-report: $(if $(PROGRAM),,release) fault-deps ## Measure all figures of
 	tests/e2e/install.sh base
 	"$${XDG_CACHE_HOME:-$$HOME/.cache}/quorate/e2e-venv/bin/python" benchmarks/report.py \
 		--program "$(MEASURED)" --build "$(MEASURED_BUILD)"
+	benchmarks/one_server.py --program "$(MEASURED)" --three-servers --publish "$(MEASURED_BUILD)"
 	benchmarks/sustained.py --program "$(MEASURED)" --publish "$(MEASURED_BUILD)" $(SUSTAINED_ARGS)
+	benchmarks/sustained.py --program "$(MEASURED)" --publish "$(MEASURED_BUILD)" $(SUSTAINED_ARGS) --disks 4
 
 benchmark-sustained: $(if $(PROGRAM),,release) fault-deps ## Run only the sustained workload (SUSTAINED_ARGS="--contenders Quorate --seconds 1800")
 	benchmarks/sustained.py --program "$(MEASURED)" $(SUSTAINED_ARGS)

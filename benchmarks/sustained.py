@@ -148,7 +148,11 @@ def present(runs: dict[str, Run], failed: list[str], options: argparse.Namespace
     paragraphs = [pages.wrap(summary), results.table(runs, results.ALL_ROWS)]
     print("\n\n".join(paragraphs))
     (options.output / "sustained.svg").write_text(results.draw(runs))
-    if options.publish and "Quorate" in runs:
+    if options.publish and "Quorate" in runs and options.disks:
+        origin = pages.provenance(options.publish, {name: it.version for name, it in runs.items()})
+        table = results.table(runs, results.HEADLINE_ROWS)
+        pages.replace_section(pages.MANUAL, "sustained server", [origin, paragraphs[0], table])
+    elif options.publish and "Quorate" in runs:
         shutil.copy(options.output / "sustained.svg", pages.MANUAL.parent / CHART)
         names = ("seconds", "objects", "clients", "page_cache", "grace", "wait")
         flags = " ".join(f"--{it.replace('_', '-')} {getattr(options, it)}" for it in names)
@@ -167,6 +171,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     add, everyone = parser.add_argument, ["Quorate", *stores.RIVALS]
     add("--program", nargs="+", default=[contenders.BUILT], help="Quorate binaries; the first also generates the load")
     add("--contenders", nargs="+", choices=everyone, default=everyone, help="stores to measure")
+    add("--disks", type=int, default=0, help="measure Quorate and MinIO on one server with this many disks instead")
     add("--seconds", type=int, default=600, help="duration of the load on each store")
     add("--objects", type=int, default=50_000, help="number of live objects, which average 41 KiB")
     add("--clients", type=int, default=32, help="number of concurrent requests")
@@ -189,16 +194,17 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
 
 def main() -> None:
     options = parse_options(sys.argv[1:])
-    others = [it for it in stores.RIVALS if it in options.contenders]
+    known = {"MinIO": functools.partial(stores.minio, disks=options.disks)} if options.disks else stores.RIVALS
+    others = [it for it in known if it in options.contenders]
     rivals.install(others)
     contenders.enter_own_network(ETHERNET_MTU)
     # The servers would otherwise outlive this script.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     starts = {
-        f"Quorate ({program})" if index else "Quorate": stores.quorate(program, options.grace)
+        f"Quorate ({program})" if index else "Quorate": stores.quorate(program, options.grace, options.disks)
         for index, program in enumerate(options.program)
         if "Quorate" in options.contenders
-    } | {it: stores.RIVALS[it](options.grace) for it in others}
+    } | {it: known[it](options.grace) for it in others}
     options.output.mkdir(parents=True, exist_ok=True)
     runs: dict[str, Run] = {}
     for name, start in starts.items():

@@ -6,11 +6,13 @@ import functools
 import os
 import re
 import shutil
+import tomllib
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import contenders
+import one_server
 
 # The caches and segments are scaled down with the data. Earlier releases know all of these keys.
 QUORATE_CONFIGURATION = """
@@ -56,18 +58,28 @@ def file_system_growth() -> Callable[[], int]:
 
 
 def backlogs_in(metrics: str) -> set[str]:
-    gauges = re.findall(r'^quorate_backlog_(?:size|age_seconds)\{backlog="(\w+)"\} (\S+)$', metrics, re.MULTILINE)
+    gauges = re.findall(r'^quorate_backlog_(?:size|age_seconds)\{.*backlog="(\w+)"\} (\S+)$', metrics, re.MULTILINE)
     return {name for name, value in gauges if float(value) > 0}
 
 
-@contextlib.contextmanager
-def quorate(program: Path, grace: int) -> Iterator[Cluster]:
+def backlogs_of(node: int) -> set[str]:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://127.0.0.1:{9001 + 10 * node}/metrics", timeout=60) as response:
+        return backlogs_in(response.read().decode())
 
-    def backlogs_of(node: int) -> set[str]:
-        with opener.open(f"http://127.0.0.1:{9001 + 10 * node}/metrics", timeout=60) as response:
-            return backlogs_in(response.read().decode())
 
+def quorate_server(program: Path, grace: int, disks: int) -> Iterator[Cluster]:
+    settings = tomllib.loads(QUORATE_CONFIGURATION.format(grace=grace, deadline=grace // 2))
+    variables = {f"QUORATE_{name}__{key}".upper(): it for name, keys in settings.items() for key, it in keys.items()}
+    with one_server.servers(str(program), 1, disks, QUORATE_CLUSTER__PARTITIONS="16", **variables) as running:
+        yield Cluster(running, functools.partial(allocated_bytes, running.directory), lambda: backlogs_of(0))
+
+
+@contextlib.contextmanager
+def quorate(program: Path, grace: int, disks: int = 0) -> Iterator[Cluster]:
+    if disks:
+        yield from quorate_server(program, grace, disks)
+        return
     configuration = QUORATE_CONFIGURATION.format(grace=grace, deadline=grace // 2)
     # Repair compares every partition in each interval. With the default of 1,024, it would never pause.
     with contenders.quorate(program, 3, configuration, of_cluster="partitions = 16") as running:
@@ -76,11 +88,12 @@ def quorate(program: Path, grace: int) -> Iterator[Cluster]:
 
 
 @contextlib.contextmanager
-def minio(grace: int) -> Iterator[Cluster]:
+def minio(grace: int, disks: int = 0) -> Iterator[Cluster]:
     disk = file_system_growth()
     # The scanner visits all objects whether or not they changed, so at its default speed it might never fall idle.
-    with contenders.minio(MINIO_API_DELETE_CLEANUP_INTERVAL=f"{grace}s", MINIO_SCANNER_SPEED="slowest") as running:
-        trash = functools.partial(running.directory.glob, "drive-*/.minio.sys/tmp/.trash/*")
+    settings = {"MINIO_API_DELETE_CLEANUP_INTERVAL": f"{grace}s", "MINIO_SCANNER_SPEED": "slowest"}
+    with one_server.servers("minio", 1, disks, **settings) if disks else contenders.minio(**settings) as running:
+        trash = functools.partial(running.directory.glob, f"{'*/d*' if disks else 'drive-*'}/.minio.sys/tmp/.trash/*")
         yield Cluster(running, disk, lambda: {"trash"} if any(trash()) else set())
 
 
@@ -110,4 +123,8 @@ def garage(grace: int) -> Iterator[Cluster]:
         yield Cluster(running, disk, backlogs)
 
 
-RIVALS = {"MinIO": minio, "SeaweedFS": seaweedfs, "Garage": garage}
+RIVALS: dict[str, Callable[[int], contextlib.AbstractContextManager[Cluster]]] = {
+    "MinIO": minio,
+    "SeaweedFS": seaweedfs,
+    "Garage": garage,
+}
