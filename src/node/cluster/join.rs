@@ -140,6 +140,11 @@ impl PeerLinks {
         self.gossip.withdraw();
     }
 
+    /// Returns whether the node is still handling the call of a sibling.
+    pub(crate) fn has_sibling_calls(&self) -> bool {
+        self.attachment.as_ref().is_some_and(|attachment| attachment.transport.has_calls())
+    }
+
     /// Closes all connections, and waits up to `timeout` for the peers to be notified.
     pub(crate) async fn close(&self, timeout: Duration) {
         self.attachment.iter().for_each(Attachment::detach);

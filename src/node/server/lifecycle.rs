@@ -76,6 +76,7 @@ pub async fn serve_opened_disk(
             running.links.stop_serving();
             node.abandon_disk(&reason);
             gateway.withdraw(&*supervisor).await;
+            finish_sibling_calls(&running).await;
             running.logs.flush().await;
             log::info!("stopped after its last request");
             Ok(())
@@ -87,10 +88,23 @@ pub async fn serve_opened_disk(
         Err(fault) => {
             let (clock, withdrawn) = (&*node.environment().clock, gateway.withdraw(&*supervisor));
             timeout_at(clock, deadline_in(clock, stop_timeout), withdrawn).await;
+            running.links.stop_serving();
+            finish_sibling_calls(&running).await;
             running.logs.flush().await;
             running.stop().await;
             Err(fault)
         }
+    }
+}
+
+/// Waits for the calls that a node accepted before it stopped serving. A forwarded write would
+/// otherwise end with an unknown outcome. Handlers on a hung disk get as long as their callers wait.
+async fn finish_sibling_calls(running: &RunningNode) {
+    let node = &running.process.node;
+    let clock = &*node.environment().clock;
+    let deadline = deadline_in(clock, node.settings.patience.answer);
+    while running.links.has_sibling_calls() && clock.monotonic() < deadline {
+        clock.sleep(REQUEST_POLL_INTERVAL).await;
     }
 }
 

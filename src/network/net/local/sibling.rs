@@ -112,16 +112,22 @@ impl Sibling {
         matches!(*self.stage.read(), Stage::Serving(_))
     }
 
+    pub(super) fn has_calls(&self) -> bool {
+        self.calls.0.load(Ordering::Relaxed) > 0
+    }
+
     /// Starts the handler of a request. The receiver fails if the handler is cancelled.
     pub(super) fn start_call(
         self: Arc<Self>,
         envelope: Envelope,
         request: Message,
     ) -> Result<oneshot::Receiver<Reply>, PeerError> {
-        let (handler, context) = self.accept(&envelope)?;
-        let length = request.body.len() + request.attachment.len();
         let limit = self.node.limits.calls_per_peer.saturating_mul(envelope.callers);
-        let call = self.calls.add(1, limit).ok_or_else(|| self.busy())?;
+        // The call is counted first, so that a node that has stopped serving sees all of its calls.
+        let call = self.calls.add(1, limit);
+        let (handler, context) = self.accept(&envelope)?;
+        let call = call.ok_or_else(|| self.busy())?;
+        let length = request.body.len() + request.attachment.len();
         let bytes = match length {
             0..=EXEMPT_BYTES_MAX => None,
             _ => {

@@ -303,6 +303,20 @@ async fn stopped_node_still_calls_and_does_not_detach_its_successor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stopped_node_reports_and_completes_the_calls_that_it_has_accepted() {
+    let (caller, callee) = pair();
+
+    let (response, ()) = tokio::join!(caller.ping(2, WAIT), async {
+        yield_now().await;
+        callee.transport.stop_serving();
+        assert!(callee.transport.has_calls());
+        callee.probe.release.notify_one();
+    });
+
+    assert!(response.is_ok() && !callee.transport.has_calls());
+}
+
+#[tokio::test(start_paused = true)]
 async fn hung_callee_retains_a_bounded_number_of_requests_and_bytes() {
     let ((caller, callee), large) = (pair(), data((2 << 20) - 4));
     let abandon = |data: &Bytes| caller.call(2, WAIT, data.clone()).now_or_never().is_none();

@@ -60,6 +60,12 @@ impl LocalTransport {
         }
     }
 
+    /// Returns whether a handler is still running for the call of a sibling.
+    #[must_use]
+    pub fn has_calls(&self) -> bool {
+        self.own.has_calls()
+    }
+
     /// Stops serving, leaves the network and releases the transport to other servers. A handler
     /// refers to its node's transport, so dropping the transport could not have this effect.
     pub fn detach(&self) {
