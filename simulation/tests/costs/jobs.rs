@@ -169,9 +169,10 @@ fn steps(harness: &TestCluster) -> BTreeMap<&'static str, u64> {
     steps
 }
 
-/// Asserts that no job runs from the 600th to the 800th second of this call.
+/// Asserts that no job runs from second 1,000 to second 1,200 of this call. Purges continue for ten
+/// minutes after the last write.
 async fn assert_jobs_rest(harness: &TestCluster) {
-    harness.sleep(600).await;
+    harness.sleep(1_000).await;
     let before = steps(harness);
     assert!(before["collector"] > 0);
     harness.sleep(200).await;
@@ -184,7 +185,7 @@ fn a_resting_node_deletes_a_value_when_it_expires() {
         let (node, bucket) = (harness.node(0), harness.bucket("data", Level::Quorum).await);
         let put = KvChange::Put { value: Bytes::from_static(b"v"), content_type: None };
         let mut write = KvWrite::new(put, Level::Quorum);
-        write.ttl = Some(Duration::from_secs(900));
+        write.ttl = Some(Duration::from_secs(1_300));
         Box::pin(node.catalog.kv().write(&bucket, &key(0), write)).await.unwrap();
         let entries = || {
             let rows = harness.cluster.rows(harness.cluster.founders()[0]);
@@ -205,8 +206,8 @@ fn a_resting_node_expires_objects_and_aborts_uploads() {
     super::run(options, async |harness| {
         let (catalog, bucket) =
             (&harness.node(0).catalog, harness.bucket("data", Level::Strong).await);
-        catalog.abort_uploads_after(Duration::from_secs(900));
-        expire(harness, &bucket, &[("", 12)]).await;
+        catalog.abort_uploads_after(Duration::from_secs(1_300));
+        expire(harness, &bucket, &[("", 16)]).await;
         harness.put(&bucket, 0..1, 2_000).await;
         catalog.uploads().create(&bucket, key(1), NewObject::default()).await.unwrap();
         let left = async || {
@@ -228,13 +229,13 @@ fn a_resting_node_expires_objects_and_aborts_uploads() {
 #[test]
 fn resting_nodes_pack_objects_when_they_come_of_age() {
     let mut config = Config::default();
-    config.packing.age = Duration::from_secs(900);
+    config.packing.age = Duration::from_secs(1_300);
     run_configured(coded(3, "2+1"), &config, async |harness| {
         let bucket = harness.bucket("data", Level::Strong).await;
         put_packable(harness, &bucket, 16).await;
 
         assert_jobs_rest(harness).await;
-        harness.sleep(120).await;
+        harness.sleep(150).await;
         assert!(harness.node(0).catalog.packing_status(&bucket).await.packed.objects > 0);
     });
 }
