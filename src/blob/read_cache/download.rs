@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::error::BlobError;
-use crate::extent::{EXTENT_BYTES_MAX, chunk_at, chunk_count};
+use crate::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, chunk_at, chunk_count};
 use crate::sink::{PlacedExtent, ReadProgress};
 use quorate_base::env::{PerNode, metrics};
 
@@ -117,7 +117,8 @@ impl Download {
             false => self.request_block(position)?,
         };
         self.direct = None;
-        let horizon = position.saturating_add(PREFETCH_BYTES.min(self.cache.capacity() / 4));
+        let quarter = u64::from(self.cache.quarter_chunks()) * CHUNK_BYTES as u64;
+        let horizon = position.saturating_add(PREFETCH_BYTES.min(quarter));
         while self.requested < horizon.min(self.range.end)
             && self.request_block(self.requested).is_some()
         {}

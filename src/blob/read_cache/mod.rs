@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::error::BlobError;
-use crate::extent::{CHUNK_BYTES, ExtentRef, chunk_at};
+use crate::extent::{CHUNK_BYTES, ExtentRef};
 use crate::sink::PlacedExtent;
 use quorate_base::env::{Clock, Tasks, is_bulk};
 use quorate_base::types::{ByteCount, PooledBuffer};
@@ -143,7 +143,14 @@ impl ReadCache {
     /// that no stripe is decoded twice.
     fn block_chunks(&self, extent: ExtentRef) -> u32 {
         let stripe = extent.code.and_then(|code| u32::try_from(code.data()).ok()).unwrap_or(1);
-        (stripe * (BLOCK_CHUNKS / stripe).max(1)).min(chunk_at(self.capacity() / 4)).max(1)
+        (stripe * (BLOCK_CHUNKS / stripe).max(1)).min(self.quarter_chunks()).max(1)
+    }
+
+    /// Returns the number of chunks that fit into a quarter of the cache. It limits both a block and
+    /// the prefetch, so that two downloads at different positions do not evict each other's blocks.
+    fn quarter_chunks(&self) -> u32 {
+        let chunk = PooledBuffer::retained_bytes(CHUNK_BYTES + CHUNK_MARGIN_BYTES) as u64;
+        u32::try_from(self.capacity() / 4 / chunk).unwrap_or(u32::MAX)
     }
 
     /// Reads a block, passes it to the waiting downloads, and drops it once it is no longer used.
