@@ -28,8 +28,8 @@ const SIZES: [usize; 4] = [100, 2_000, 20_000, 600 << 10];
 const COUNTERS: [&str; 4] = ["a", "b", "c", "d"];
 
 /// Starts one site for each name, with the bucket [`BUCKET`] at the first.
-async fn start(seed: u64, names: &[&'static str]) -> Deployment {
-    let code = Some("2+2".parse().unwrap());
+async fn start(seed: u64, code: &str, names: &[&'static str]) -> Deployment {
+    let code = Some(code.parse().unwrap());
     let options = ClusterOptions { nodes: 4, partitions: 16, code, ..<_>::default() };
     let clusters: Vec<_> = names.iter().map(|name| (*name, options)).collect();
     let settings = (&Config::default(), WorldOptions::default());
@@ -133,11 +133,31 @@ fn segments(cluster: &Cluster, node: NodeId) -> BTreeMap<String, Vec<u8>> {
     files.map(|(disk, name)| (name.clone(), disk.bytes(&name))).collect()
 }
 
+/// Stores the first erasure-coded object, and waits for the layout changes that it causes. A node
+/// without a working disk cannot install a layout.
+async fn widen_bucket(deployment: &Deployment) {
+    let site = &deployment.clusters[0];
+    put_and_get(&site.client(0), 0).await;
+    let (versions, mut seen) = (site.node().unwrap().membership.holder().versions(), 0);
+    while seen != *versions.borrow() {
+        seen = *versions.borrow();
+        deployment.time.sleep(Duration::from_secs(120)).await;
+    }
+}
+
+fn hang_first_node(site: &Site) {
+    let id = site.node().unwrap().coordinator.context().node;
+    for volume in [Volume::Metadata, Volume::Segments] {
+        site.cluster.set_speed(id, volume, Speed::Hung);
+    }
+}
+
 /// Runs `test` on several clusters, each with another delay until the failure.
 fn at_several_moments(test: impl AsyncFn(&Deployment, Duration)) {
     for seed in 1..=4 {
         simulate(Box::pin(async {
-            let deployment = start(seed, &["one"]).await;
+            let deployment = start(seed, "2+2", &["one"]).await;
+            Box::pin(widen_bucket(&deployment)).await;
             Box::pin(test(&deployment, Duration::from_millis(37 * seed))).await;
             assert_eq!(deployment.shut_down(), [""; 0]);
         }))
@@ -170,16 +190,24 @@ fn node_without_its_disk_finishes_all_requests_and_writes_nothing() {
 #[test]
 fn node_with_a_hung_disk_finishes_all_requests() {
     at_several_moments(async |deployment, delay| {
-        let site = &deployment.clusters[0];
-        let id = site.node().unwrap().coordinator.context().node;
-
-        let hang = || {
-            for volume in [Volume::Metadata, Volume::Segments] {
-                site.cluster.set_speed(id, volume, Speed::Hung);
-            }
-        };
-        serve_during(deployment, delay, hang).await;
+        serve_during(deployment, delay, || hang_first_node(&deployment.clusters[0])).await;
     });
+}
+
+#[test]
+fn upload_succeeds_if_a_hung_disk_cannot_record_its_erasure_code() {
+    simulate(Box::pin(async {
+        let deployment = start(1, "2+1", &["one"]).await;
+        let (site, body) = (&deployment.clusters[0], vec![1; SIZES[3]]);
+        hang_first_node(site);
+
+        let request = S3Request::new(Method::PUT, "first").bytes(body.clone());
+        site.client(0).s3_ok(BUCKET, request).await.unwrap();
+
+        assert!(get(&site.client(0), "first").await == body);
+        assert_eq!(deployment.shut_down(), [""; 0]);
+    }))
+    .unwrap();
 }
 
 /// A function that returns the number of strong references to a component.
@@ -235,7 +263,7 @@ async fn use_all_frontends(site: &Site) {
 #[test]
 fn released_node_is_freed_and_its_disk_opens_again() {
     simulate(Box::pin(async {
-        let deployment = start(1, &["one", "two"]).await;
+        let deployment = start(1, "2+2", &["one", "two"]).await;
         let site = &deployment.clusters[0];
         Box::pin(use_all_frontends(site)).await;
         deployment.time.sleep(Duration::from_secs(70)).await;

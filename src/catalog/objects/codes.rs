@@ -1,11 +1,15 @@
 //! Selection of the erasure code and the medium for a storage class, and registration of each code
 //! with the bucket before its first use.
 
+use std::pin::pin;
+
+use futures_util::FutureExt;
+
 use crate::classes::encoding_policy::{EncodingPolicy, default_code};
 use crate::classes::{ClassFault, RedundancyScheme};
 use crate::error::CatalogError;
 use crate::service::Catalog;
-use quorate_base::env::log;
+use quorate_base::env::{deadline_in, log, timeout_at};
 use quorate_base::reconfiguration::Protection;
 use quorate_base::ring::{FragmentPlacement, Layout};
 use quorate_base::types::{Code, Medium};
@@ -19,13 +23,25 @@ impl Catalog {
     /// this function returns parameters for replication instead.
     pub(super) async fn with_registered_code(&self, params: BlobWriteParams) -> BlobWriteParams {
         let Some(code) = params.code else { return params };
-        match self.register_code(&params.object, code).await {
-            Ok(()) => params,
-            Err(error) => {
-                log::info!(%code, %error, "failed to register an erasure code; fell back to replication for this body");
-                BlobWriteParams { code: None, ..params }
+        let result = {
+            let mut registration = pin!(self.register_code(&params.object, code));
+            match (&mut registration).now_or_never() {
+                Some(result) => Some(result),
+                // A hung member delays the change by one timeout, but a hung local disk forever.
+                None => {
+                    let clock = &*self.coordinator.context().clock;
+                    let until = deadline_in(clock, self.coordinator.timeouts().answer * 3 / 2);
+                    timeout_at(clock, until, registration).await
+                }
             }
-        }
+        };
+        let error = match result {
+            Some(Ok(())) => return params,
+            Some(Err(error)) => error.to_string(),
+            None => "the change timed out".to_owned(),
+        };
+        log::info!(%code, error, "failed to register an erasure code; fell back to replication for this body");
+        BlobWriteParams { code: None, ..params }
     }
 
     /// Records on all members that the object's bucket may use `code`. The rules for reassigning a
