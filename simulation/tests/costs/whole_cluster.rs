@@ -52,7 +52,8 @@ async fn measure(harness: &TestCluster, objects: u32) -> Phases {
     for (first, bytes) in (0..).step_by(10_000).zip(SIZES) {
         harness.put(&bucket, first..first + objects, bytes).await;
     }
-    harness.sleep(2 * SETTLING_SECONDS).await;
+    // Purges continue for ten minutes after packing has ended, which is later with more objects.
+    harness.sleep(6 * SETTLING_SECONDS).await;
     let change = async |first: u32| {
         for (number, bytes) in (first..first + 6).zip(SIZES.into_iter().cycle()) {
             harness.put(&bucket, number..number + 1, bytes).await;
@@ -61,7 +62,14 @@ async fn measure(harness: &TestCluster, objects: u32) -> Phases {
         }
     };
 
-    let idle = cost_of(harness.sleep(700)).await;
+    // The workers are kept from resting, which would hide the cost of their steps.
+    let idle = cost_of(async {
+        for _ in 0..700 {
+            (0..3).for_each(|index| harness.node(index).coordinator.context().activity().note());
+            harness.sleep(1).await;
+        }
+    })
+    .await;
     let writes = cost_of(async {
         change(0).await;
         harness.sleep(SETTLING_SECONDS).await;
