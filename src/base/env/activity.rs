@@ -50,7 +50,9 @@ impl Activity {
         self.note();
     }
 
-    pub(super) fn requests(&self) -> u64 {
+    /// Returns the number of events that showed that the cluster has clients.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
         self.requests.load(Ordering::Relaxed)
     }
 

@@ -12,6 +12,10 @@ use quorate_cluster::membership::{Gossip, Liveness, PeerState, facts};
 /// one comparison cover a burst of changes.
 const REPORT_DELAY: Duration = Duration::from_millis(200);
 
+/// The time after a request in which every change counts. A comparison copies all facts of all nodes,
+/// and a node that has clients is awake anyway.
+const BUSY_PERIOD: Duration = Duration::from_secs(5);
+
 /// The facts that create no work. They also change on an idle node, or because a node is not idle,
 /// so the nodes would keep each other awake.
 const MEASUREMENTS: [&str; 5] = [facts::ALIVE, "used", "free", MEDIA_FACT, "read_ms"];
@@ -33,11 +37,15 @@ pub(crate) async fn follow(
     activity: Arc<Activity>,
 ) {
     let (mut changes, mut last) = (gossip.changes(), None);
+    let (mut requests, mut busy_until) = (0, clock.monotonic());
     loop {
         clock.sleep(REPORT_DELAY).await;
         changes.mark_unchanged();
-        let current = Some(digest(&gossip.peers()));
-        if std::mem::replace(&mut last, current) != current {
+        if std::mem::replace(&mut requests, activity.requests()) != requests {
+            busy_until = clock.monotonic() + BUSY_PERIOD;
+        }
+        let current = (clock.monotonic() >= busy_until).then(|| digest(&gossip.peers()));
+        if std::mem::replace(&mut last, current) != current || current.is_none() {
             activity.note();
             // The peer view may not have seen a change from the last moment yet.
             clock.sleep(REPORT_DELAY).await;
