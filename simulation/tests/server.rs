@@ -130,7 +130,8 @@ fn stall_one_disk(mount: Mount) {
         server.set_mount(1, Mount::Healthy);
         servers.recover().await.unwrap();
 
-        assert!(workload.slowest.get() < STALLED_AFTER, "{:?}", workload.slowest.get());
+        let slowest = workload.slowest.take();
+        assert!(slowest.0 < STALLED_AFTER, "{slowest:?} {:?}", workload.failures.take());
     });
 }
 

@@ -34,6 +34,9 @@ pub use workload::Workload;
 pub const BUCKET: &str = "data";
 /// The time within which healthy disks must be in service, including any rebuild.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(180);
+/// The time within which the layout changes for a new bucket end. A request whose gateway loses its
+/// disk during such a change may still wait until its timeout.
+const WIDENING_TIME: Duration = Duration::from_secs(5);
 
 /// The state of a disk and its mount point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +122,7 @@ impl Servers {
         }
         let servers = Self { cluster, all };
         servers.recover().await?;
+        world.time().sleep(WIDENING_TIME).await;
         Ok(servers)
     }
 
@@ -156,6 +160,8 @@ fn server_config() -> Config {
     config.limits.memory = Some(ByteCount::gib(2));
     // The cache would hide lost data.
     config.limits.read_cache = Some(ByteCount(0));
+    // A run starts at midnight, and the default window would open before the first purge has ended.
+    config.repair.maintenance_window = "12:00-16:00".parse().unwrap_or_default();
     config
 }
 

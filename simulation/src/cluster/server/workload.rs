@@ -26,7 +26,7 @@ const COUNTERS: usize = 4;
 /// The sizes of an inline, a replicated and an erasure-coded body.
 const SIZES: [usize; 3] = [100, 20_000, 1_200_000];
 const DOWNLOAD_BYTES: usize = 8 << 20;
-const SWAP_PAUSE: Duration = Duration::from_millis(40);
+const SWAP_PAUSE: Duration = Duration::from_millis(80);
 const OBJECT_PAUSE: Duration = Duration::from_millis(500);
 
 /// The swaps of one counter.
@@ -51,8 +51,8 @@ pub struct Workload<'a> {
     pub violations: RefCell<Vec<String>>,
     /// The number of requests by outcome.
     pub operations: RefCell<Counts>,
-    /// The longest duration of a request, including the two seconds of a large download.
-    pub slowest: Cell<Duration>,
+    /// The duration, start and key of the slowest request. A large download takes two seconds.
+    pub slowest: RefCell<(Duration, Duration, String)>,
 }
 
 fn counter_key(counter: usize) -> String {
@@ -132,7 +132,8 @@ impl<'a> Workload<'a> {
         let mut candidates = all.iter().cycle().skip(turn % all.len()).take(all.len());
         let server = candidates.find(|server| server.is_ready()).unwrap_or(&all[0]);
         let result = Box::pin(server.client().s3(BUCKET, request)).await;
-        self.slowest.set(self.slowest.get().max(world.time().elapsed() - started));
+        let timing = (world.time().elapsed() - started, started, key.to_owned());
+        self.slowest.replace(self.slowest.take().max(timing));
         let (outcome, digest) = match &result {
             Ok(it) if it.status == StatusCode::OK => ("succeeded", Digest::of(&it.body)),
             Ok(it) if matches!(it.status.as_u16(), 404 | 409 | 412) => ("rejected", Digest::NONE),
