@@ -123,6 +123,7 @@ const IO_MODULES: &[&str] = &[
     "store/page_cache.rs",
     "store/record_reads.rs",
     "store/rocks.rs",
+    "store/rocks_opener.rs",
     "store/rocks_tuner.rs",
     "cluster/membership/identity.rs",
     "network/net/runtime.rs",

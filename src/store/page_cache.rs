@@ -12,12 +12,15 @@
 //! Two cases remain: the kernel reclaims a page in the microseconds between the check and the read,
 //! or another process read the file and left a mark. [`DiskActivity`] limits both to the first
 //! moments of a hang. It also tracks these reads, so a blocked one reveals the hang of an idle disk.
+//!
+//! [`ReadTimer`] infers whether the page cache serves the reads of RocksDB, which has no such guard.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -163,6 +166,40 @@ impl Pages {
     }
 }
 
+/// The longest mean duration of reads that the page cache serves. A read from an SSD takes longer.
+const FAST_READ: Duration = Duration::from_micros(100);
+/// The weight of the newest read in the mean is one divided by this number.
+const MEAN_DIVISOR: u32 = 16;
+/// A read counts as at most this long, because a preempted thread says nothing about the disk.
+const READ_COUNTED_MAX: Duration = Duration::from_micros(500);
+
+/// The recent duration of a store's uncached reads.
+#[derive(Default)]
+pub(super) struct ReadTimer {
+    clock: OsClock,
+    mean_nanos: AtomicU32,
+}
+
+impl ReadTimer {
+    pub(super) fn measure<T>(&self, read: impl FnOnce() -> T) -> T {
+        let started = self.clock.monotonic();
+        let result = read();
+        self.record(self.clock.monotonic().since(started));
+        result
+    }
+
+    /// Updates the mean. A concurrent update may be lost, which only drops a sample.
+    fn record(&self, took: Duration) {
+        let mean = self.mean_nanos.load(Ordering::Relaxed);
+        let added = took.min(READ_COUNTED_MAX).subsec_nanos() / MEAN_DIVISOR;
+        self.mean_nanos.store(mean - mean / MEAN_DIVISOR + added, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_fast(&self) -> bool {
+        self.mean_nanos.load(Ordering::Relaxed) < FAST_READ.subsec_nanos()
+    }
+}
+
 /// The blocking operations that are in progress on one disk.
 #[derive(Default)]
 pub(super) struct DiskActivity {
@@ -227,6 +264,7 @@ mod tests {
     use std::fs::File;
     use std::os::unix::fs::MetadataExt;
     use std::sync::Arc;
+    use std::time::Duration;
 
     use super::{Clock, DiskActivity, Pages, Query, STALLED_AFTER, is_resident};
     use crate::{Create, Disk, DiskFile, OsDisk};
@@ -293,5 +331,17 @@ mod tests {
         assert!(!activity.is_stalled_at(later));
         let _blocked_cached_read = activity.begin_cached().unwrap();
         assert!(activity.is_stalled_at(activity.clock.monotonic() + STALLED_AFTER));
+    }
+
+    #[test]
+    fn only_repeated_slow_reads_count_as_slow() {
+        let timer = super::ReadTimer::default();
+        (0..100).for_each(|_| timer.record(Duration::from_micros(20)));
+
+        timer.record(Duration::from_secs(1));
+        assert!(timer.is_fast());
+
+        (0..3).for_each(|_| timer.record(Duration::from_millis(8)));
+        assert!(!timer.is_fast());
     }
 }

@@ -10,49 +10,14 @@
 //!   starts whatever is waiting.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use quorate_base::env::{Clock, OsClock, Tasks};
+use quorate_base::env::Tasks;
 
 pub(super) const READS_PER_BATCH: usize = 8;
-/// The longest mean duration of reads that are batched. A read from an SSD takes longer.
-const FAST_READ: Duration = Duration::from_micros(100);
-/// The weight of the newest read in the mean is one divided by this number.
-const MEAN_DIVISOR: u32 = 16;
-/// A read counts as at most this long, because a preempted thread says nothing about the disk.
-const READ_COUNTED_MAX: Duration = Duration::from_micros(500);
 
 type Read = Box<dyn FnOnce() + Send>;
-
-/// The recent duration of a store's uncached reads.
-#[derive(Default)]
-pub(super) struct ReadTimer {
-    clock: OsClock,
-    mean_nanos: AtomicU32,
-}
-
-impl ReadTimer {
-    pub(super) fn measure<T>(&self, read: impl FnOnce() -> T) -> T {
-        let started = self.clock.monotonic();
-        let result = read();
-        self.record(self.clock.monotonic().since(started));
-        result
-    }
-
-    /// Updates the mean. A concurrent update may be lost, which only drops a sample.
-    fn record(&self, took: Duration) {
-        let mean = self.mean_nanos.load(Ordering::Relaxed);
-        let added = took.min(READ_COUNTED_MAX).subsec_nanos() / MEAN_DIVISOR;
-        self.mean_nanos.store(mean - mean / MEAN_DIVISOR + added, Ordering::Relaxed);
-    }
-
-    pub(super) fn is_fast(&self) -> bool {
-        self.mean_nanos.load(Ordering::Relaxed) < FAST_READ.subsec_nanos()
-    }
-}
 
 /// The reads that have not been handed to a blocking thread yet.
 #[derive(Default)]
@@ -89,12 +54,11 @@ impl ReadBatches {
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::time::Duration;
 
     use futures_util::FutureExt;
     use futures_util::future::{BoxFuture, join_all};
 
-    use super::{READS_PER_BATCH, Read, ReadBatches, ReadTimer};
+    use super::{READS_PER_BATCH, Read, ReadBatches};
     use quorate_base::env::{TaskHandle, Tasks};
 
     /// A spawner that runs blocking work inline, and counts the handoffs and the reads.
@@ -148,17 +112,5 @@ mod tests {
         batches.submit(&tasks, counts.read()).await;
 
         assert_eq!(counts.get(), [1, 2]);
-    }
-
-    #[test]
-    fn only_repeated_slow_reads_end_the_batching() {
-        let timer = ReadTimer::default();
-        (0..100).for_each(|_| timer.record(Duration::from_micros(20)));
-
-        timer.record(Duration::from_secs(1));
-        assert!(timer.is_fast());
-
-        (0..3).for_each(|_| timer.record(Duration::from_millis(8)));
-        assert!(!timer.is_fast());
     }
 }

@@ -35,7 +35,7 @@ use super::meta::{
 };
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
-use super::read_batches::ReadTimer;
+use super::page_cache::ReadTimer;
 use super::rocks_messages::{is_corruption, is_disk_full, is_wal_failure};
 use super::rocks_opener::{DatabaseOpener, REBUILD_ADVICE, log_bytes_in, markers_of, open_error};
 use super::rocks_options::{InlineStorage, MetaOptions};
