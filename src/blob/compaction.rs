@@ -66,7 +66,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const QUIET_PERIOD: Duration = Duration::from_secs(120);
 
 /// The metadata store is quiet once it has taken `ROWS_QUIET_PERIOD` to write `BUSY_ROWS` rows.
-const BUSY_ROWS: u64 = 1_024;
+const BUSY_ROWS: u64 = 16_384;
 const ROWS_QUIET_PERIOD: Duration = Duration::from_secs(30);
 
 /// The number of times that unchanged rows are compacted. Attempts fail if the disk lacks space.

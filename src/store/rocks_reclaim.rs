@@ -33,7 +33,6 @@ const STEP_BYTES: u64 = 1 << 30;
 struct FamilyUsage {
     family: Family,
     files: Vec<LiveFile>,
-    buffered_entries: u64,
     bytes: u64,
     deletions: u64,
     /// The estimated bytes of the rows that the deletions hide.
@@ -66,7 +65,6 @@ impl FamilyUsage {
         Self {
             family,
             files,
-            buffered_entries,
             bytes: bytes + garbage,
             deletions,
             deleted_bytes: deletions.saturating_mul(row_bytes).min(bytes),
@@ -125,13 +123,14 @@ impl RocksMeta {
     /// Implements [`MetaStore::reclaim`] for a disk with `free` bytes left.
     pub(super) fn reclaim_step(&self, free: u64) -> Result<bool, StoreError> {
         let room = free.saturating_sub(self.working_room());
-        let needs_flush = self.stale_log_bytes() > 0
-            || self.family_usage().iter().any(|it| it.due_bytes() > 0 && it.buffered_entries > 0);
-        if needs_flush && self.buffered_bytes() <= room {
-            // A WAL file is deleted only after every family has flushed its rows in that file.
-            for family in Family::ALL {
-                let flushed =
-                    self.database.flush_cf_opt(self.family(family)?, &FlushOptions::new());
+        // A WAL file is deleted only after every family has flushed its rows in that file. A small
+        // queue is often due, and must not cause small flushes of the large families.
+        let flushes_all =
+            self.due_bytes() >= DEAD_BYTES_MIN.max(self.buffered_bytes() / DEAD_DIVISOR);
+        for usage in self.family_usage() {
+            if (flushes_all || usage.due_bytes() > 0) && self.buffered_bytes() <= room {
+                let handle = self.family(usage.family)?;
+                let flushed = self.database.flush_cf_opt(handle, &FlushOptions::new());
                 flushed.map_err(|error| self.write_error(error.into_string()))?;
             }
         }

@@ -101,6 +101,24 @@ fn few_deletions_cause_no_compaction() {
 }
 
 #[test]
+fn drained_queue_is_compacted_without_flushing_other_families() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = RocksMeta::open(directory.path(), MetaOptions::default()).unwrap();
+    let mut batch = Batch::new();
+    (0..OBJECTS).for_each(|number| batch.delete(Family::Unrefs, key(number)));
+    batch.put(Family::Inline, key(0), body(0, BODY_BYTES));
+    meta.write(&[batch], Durability::Derived).unwrap();
+    assert!(meta.reclaimable_bytes() > 0);
+
+    meta.reclaim().unwrap();
+    settle(&meta);
+
+    assert_eq!(meta.reclaimable_bytes(), 0);
+    let buffered = rocksdb::properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
+    assert_eq!([Family::Unrefs, Family::Inline].map(|it| meta.int_property(it, buffered)), [0, 1]);
+}
+
+#[test]
 fn full_disk_postpones_the_compaction() {
     let directory = tempfile::tempdir().unwrap();
     let meta = filled(directory.path(), InlineStorage::Tables);

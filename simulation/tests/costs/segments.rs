@@ -8,7 +8,7 @@ use quorate_admin::backend::LocalNode;
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{ByteCount, ExtentId};
 use quorate_catalog::GcSettings;
-use quorate_cluster::tables::Level;
+use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_node::config::Config;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
@@ -77,12 +77,15 @@ async fn startup_and_compaction_do_not_depend_on_the_number_of_extents() {
 
 #[test]
 fn idle_node_erases_a_deleted_body_in_time_without_polling() {
-    const REPACK_AFTER: u64 = 1_200;
+    const REPACK_AFTER: u64 = 7_200;
     let (mut config, grace) = (Config::default(), Duration::from_secs(5));
     config.packing.repack_after = Duration::from_secs(REPACK_AFTER);
-    let collection = GcSettings { read_grace: grace, read_grace_min: grace, ..<_>::default() };
+    let (interval, lifecycle_day) = (Duration::from_secs(120), Duration::from_secs(1_200));
+    let collection =
+        GcSettings { read_grace: grace, read_grace_min: grace, lifecycle_day, ..<_>::default() };
+    let repair = RepairSettings { interval, purge_lag: interval };
     run_configured(
-        ClusterOptions { nodes: 1, collection, ..options() },
+        ClusterOptions { nodes: 1, collection, repair, ..options() },
         &config,
         async |harness| {
             let bodies_on_disk = || {
@@ -100,14 +103,15 @@ fn idle_node_erases_a_deleted_body_in_time_without_polling() {
             let bucket = harness.bucket("erased", Level::Strong).await;
             harness.put(&bucket, 0..30, 20_000).await;
             harness.delete(&bucket, 7..8).await;
-            harness.sleep(REPACK_AFTER / 4).await;
+            // The other workers finish with the deletion in this time.
+            harness.sleep(REPACK_AFTER * 3 / 8).await;
             let before = steps();
 
-            harness.sleep(REPACK_AFTER / 4).await;
+            harness.sleep(REPACK_AFTER / 8).await;
             assert_eq!(bodies_on_disk(), 30);
             assert!(steps() - before < 10, "{} steps", steps() - before);
 
-            harness.sleep(REPACK_AFTER / 2).await;
+            harness.sleep(REPACK_AFTER / 8).await;
             assert_eq!(bodies_on_disk(), 29);
         },
     );
