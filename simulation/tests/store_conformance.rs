@@ -344,8 +344,11 @@ async fn compaction_of_real_files_reclaims_space() {
     }
 
     let segments = directory.path().join("segments");
-    let sizes = std::fs::read_dir(&segments).unwrap().map(|file| file.unwrap().metadata().unwrap());
-    let on_disk: u64 = sizes.map(|file| file.len()).sum();
+    let paths = std::fs::read_dir(&segments).unwrap().map(|file| file.unwrap().path());
+    let (summaries, files): (Vec<_>, Vec<_>) =
+        paths.partition(|path| path.extension().is_some_and(|it| it == "sum"));
+    assert!(summaries.iter().all(|it| files.contains(&it.with_extension(""))), "{summaries:?}");
+    let on_disk: u64 = files.iter().map(|path| path.metadata().unwrap().len()).sum();
     assert!(freed > 0 && on_disk < before * 2 / 3, "{before} {freed} {on_disk}");
     assert_eq!(on_disk, log.stats().bytes);
     assert_four_extents_remain(&log).await;
