@@ -24,9 +24,6 @@ const SIZES: [usize; 3] = [100, 2_000, 6_000];
 /// The time in which repair, purging and garbage collection finish their work on a change.
 const SETTLING_SECONDS: u64 = 200;
 
-/// The time after its last change for which a partition is still purged without a request.
-const IN_USE_SECONDS: u64 = 700;
-
 /// The costs of the phases in the life of one cluster.
 struct Phases {
     idle: Costs,
