@@ -77,7 +77,7 @@ impl SegmentCheck {
         self.context.are_files_checked.store(are_all_measured, Ordering::Release);
         let next = NextStep::after(STEP_INTERVAL).with_error_of(&result);
         let is_done = are_all_measured && self.context.segments.suspect_count() == 0;
-        if is_done { next.unless_idle() } else { next }
+        if is_done { self.context.coordinator.context().idleness().rest(next) } else { next }
     }
 
     /// Runs a pass over the index if any segment is suspect, or resumes it after an error.
