@@ -32,7 +32,8 @@ impl PlainDelivery<'_> {
                 change.summary.version != origin.version.parse().ok()
             }
             _ if origin.sequencer > change.sequencer => true,
-            EventKind::Existing => false,
+            // A failed home may have begun its resync after a write that it has yet to receive.
+            EventKind::Existing => !self.request.bucket.settings.is_home(),
             kind => kind.is_metadata_change() || change.summary.relayed_from().is_some(),
         };
         may_be_unknown && written > modified.0 && self.may_still_arrive(written)
