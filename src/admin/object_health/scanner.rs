@@ -422,11 +422,9 @@ impl Scanner {
         Ok(())
     }
 
-    /// Advances the verification, unless maintenance must wait or known problems would only be found again.
+    /// Advances the verification, unless the disks rest or known problems would only be found again.
     async fn verify(&mut self, assignment: &Assignment) {
-        if !self.monitor.idleness().until_maintenance().is_zero()
-            || !self.monitor.state.lock().result.is_clean()
-        {
+        if self.monitor.idleness().do_disks_rest() || !self.monitor.state.lock().result.is_clean() {
             return;
         }
         let cursor = &mut self.durable.verification;
