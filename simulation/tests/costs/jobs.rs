@@ -235,7 +235,8 @@ fn resting_nodes_pack_objects_when_they_come_of_age() {
         put_packable(harness, &bucket, 16).await;
 
         assert_jobs_rest(harness).await;
-        harness.sleep(150).await;
+        // The first round finds only the oldest object of age. The next follows 325 seconds later.
+        harness.sleep(480).await;
         assert!(harness.node(0).catalog.packing_status(&bucket).await.packed.objects > 0);
     });
 }
