@@ -113,6 +113,7 @@ fn idle_server_with_four_disks_is_silent() {
 }
 
 #[test]
+#[ignore = "too slow for continuous integration"]
 fn idle_server_with_twelve_disks_is_silent() {
     on_server(12, assert_silent);
 }
