@@ -24,6 +24,10 @@ const DEAD_BYTES_MIN: u64 = 1 << 20;
 const DELETIONS_MIN: u64 = 1_024;
 /// The smallest excess of the WAL over the memtables that justifies a flush, in bytes.
 const STALE_LOG_BYTES_MIN: u64 = 16 << 20;
+/// The size of a memtable includes its unused last block, which has at most this many bytes.
+const ARENA_BLOCK_MAX: u64 = 1 << 20;
+/// The approximate size in bytes of a memtable entry with a short key and no value.
+const ENTRY_BYTES_MIN: u64 = 32;
 /// The number of files of the last level that one step rewrites.
 const FILES_PER_STEP: usize = 4;
 /// An upper estimate of the bytes that one step writes, apart from the contents of level 0.
@@ -56,8 +60,10 @@ impl FamilyUsage {
         let [blob_bytes, garbage] = [BLOB_BYTES, BLOB_GARBAGE_BYTES]
             .map(|it| if family == Family::Inline { sum_property(&meta.database, it) } else { 0 });
         let live_blob_bytes = blob_bytes.saturating_sub(garbage);
-        let other_bytes =
-            live_blob_bytes + meta.int_property(family, properties::CUR_SIZE_ALL_MEM_TABLES);
+        let allocated = meta.int_property(family, properties::CUR_SIZE_ALL_MEM_TABLES);
+        let buffered_bytes =
+            allocated.saturating_sub(ARENA_BLOCK_MAX).max(buffered_entries * ENTRY_BYTES_MIN);
+        let other_bytes = live_blob_bytes + buffered_bytes;
         let bytes = other_bytes + size_of_files(&files);
         // After a restart, RocksDB loads the counts of the oldest files only gradually.
         let counted = other_bytes + size_of_files(files.iter().filter(|it| it.num_entries > 0));
