@@ -16,7 +16,7 @@ fn on_server<T>(disks: u8, test: impl AsyncFnOnce(&Servers) -> T) -> T {
         let world = World::new(Seed(1), WorldOptions::default());
         let options = ServerOptions { servers: 1, disks, blocking_max: Duration::ZERO };
         let servers = Servers::start(&world, options).await.unwrap();
-        sleep(&servers, 60_000).await;
+        sleep(&servers, 65_000).await;
         let result = Box::pin(test(&servers)).await;
         assert_eq!(servers.shut_down(), [""; 0]);
         result

@@ -34,9 +34,6 @@ pub use workload::Workload;
 pub const BUCKET: &str = "data";
 /// The time within which healthy disks must be in service, including any rebuild.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(180);
-/// The time within which the layout changes for a new bucket end. A request whose gateway loses its
-/// disk during such a change may still wait until its timeout.
-const WIDENING_TIME: Duration = Duration::from_secs(5);
 
 /// The state of a disk and its mount point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +119,6 @@ impl Servers {
         }
         let servers = Self { cluster, all };
         servers.recover().await?;
-        world.time().sleep(WIDENING_TIME).await;
         Ok(servers)
     }
 
