@@ -126,7 +126,8 @@ def main() -> None:
     table = compare(options.program.resolve(), shapes, options.seconds, options.settle, versions)
     print(f"Hardware: {pages.hardware()}.\n\n{table}")
     if options.publish:
-        pages.replace_section(pages.MANUAL, "servers", [pages.provenance(options.publish, versions), table])
+        legend = "Cells show Quorate's CPU time per request, and in parentheses MinIO's time divided by Quorate's."
+        pages.replace_section(pages.MANUAL, "servers", [pages.provenance(options.publish, versions), legend, table])
 
 
 if __name__ == "__main__":
