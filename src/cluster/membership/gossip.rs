@@ -55,7 +55,7 @@ pub trait Gossip: Send + Sync + 'static {
         super::chitchat_gossip::GossipConfig::INTERVAL
     }
 
-    /// Stops the heartbeats for good, so that peers see this node as down. The node keeps its view.
+    /// Stops the heartbeats permanently, so that peers see this node as down. It keeps its view.
     #[doc(hidden)]
     fn withdraw(&self) {}
 

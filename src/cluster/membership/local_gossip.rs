@@ -170,7 +170,7 @@ impl LocalGossip {
         Arc::new(Self { hub: hub.clone(), node, attachment, remote, task: Mutex::new(Some(task)) })
     }
 
-    /// Withdraws the node for good, and ends its task.
+    /// Withdraws the node permanently, and ends its task.
     pub fn detach(&self) {
         self.withdraw();
         self.change_own(|entry| entry.attachment.take().is_some());
