@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use quorate_base::codec::{decode_format, encode_format};
@@ -175,6 +176,8 @@ pub struct ExtentFetcher {
     rebuilder: FragmentRebuilder,
     /// A lock that every fetch in progress holds in shared mode.
     fetching: Arc<tokio::sync::RwLock<()>>,
+    /// Peers receive these numbers, so they cannot come from the metrics, which a process may share.
+    stats: Arc<Mutex<FetchStats>>,
 }
 
 impl ExtentFetcher {
@@ -190,14 +193,14 @@ impl ExtentFetcher {
             reader: reader.clone(),
             rebuilder: rebuilder.clone(),
             fetching: Arc::default(),
+            stats: Arc::default(),
         }
     }
 
     /// Returns the fetch statistics.
     #[must_use]
     pub fn stats(&self) -> FetchStats {
-        let missing = u64::try_from(MISSING.get()).unwrap_or(0);
-        FetchStats { missing, bytes: FETCHED_BYTES.get() }
+        *self.stats.lock()
     }
 
     /// Returns the minimum time for fetching `bytes` while the cluster is serving clients.
@@ -308,15 +311,21 @@ impl ExtentFetcher {
     }
 
     fn update_gauges(&self, queued: usize) {
-        let unreferenced = i64::try_from(self.context.hook.stranded.unreferenced()).unwrap_or(0);
-        UNREFERENCED.set(unreferenced);
-        MISSING.set((i64::try_from(queued).unwrap_or(i64::MAX) - unreferenced).max(0));
+        let unreferenced = self.context.hook.stranded.unreferenced();
+        UNREFERENCED.set(i64::try_from(unreferenced).unwrap_or(i64::MAX));
+        self.update_missing(|_| (queued as u64).saturating_sub(unreferenced));
+    }
+
+    fn update_missing(&self, update: impl FnOnce(u64) -> u64) {
+        let mut stats = self.stats.lock();
+        stats.missing = update(stats.missing);
+        MISSING.set(i64::try_from(stats.missing).unwrap_or(i64::MAX));
     }
 
     fn record_success(&self, extent: ExtentId) {
         // More extents may have been queued since the last count, so only a new count may set the
         // gauge to zero.
-        MISSING.set((MISSING.get() - 1).max(1));
+        self.update_missing(|missing| missing.saturating_sub(1).max(1));
         self.context.fetch_failures.lock().remove(&extent);
     }
 
@@ -531,7 +540,9 @@ impl ExtentFetcher {
             FETCHED.inc();
             probe::sometimes("an extent is fetched");
             probe::crash_point("extent fetched but row not yet refreshed");
-            FETCHED_BYTES.inc_by(self.rebuilder.local_length(entry.extent, &row).await);
+            let bytes = self.rebuilder.local_length(entry.extent, &row).await;
+            self.stats.lock().bytes += bytes;
+            FETCHED_BYTES.inc_by(bytes);
         }
         self.context.hook.clear_suspect(entry.extent);
         replica.refresh(&entry.row, entry.partition).await?;
