@@ -34,7 +34,7 @@ const NICE_INCREMENT: i32 = 10;
 const EVENT_INTERVAL: u32 = 8;
 
 /// The time for which a pooled buffer must stay unused before its memory returns to the system.
-const BUFFER_IDLE_TIME: Duration = Duration::from_secs(1);
+const BUFFER_IDLE_TIME: Duration = Duration::from_secs(3);
 
 thread_local! {
     /// The bulk runtime that this thread belongs to, if any.

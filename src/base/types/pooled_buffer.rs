@@ -6,8 +6,8 @@
 //! # Invariants
 //! 1. Taking a buffer never waits for another buffer, so a hung disk that holds many delays no
 //!    other disk. The callers bound the buffers that are in use.
-//! 2. Returned buffers are retained only up to [`IDLE_BYTES_MAX`], and until two calls of
-//!    [`PooledBuffer::release_unused`] have passed without their reuse.
+//! 2. Returned buffers are retained until two calls of [`PooledBuffer::release_unused`] have passed
+//!    without their reuse. The pool never exceeds its peak use by more than [`IDLE_BYTES_MAX`].
 //! 3. No system call runs under the pool's lock.
 
 use std::ops::{Deref, DerefMut};
@@ -25,7 +25,8 @@ const HEAP_BYTES_MAX: usize = 128 << 10;
 /// The size classes, as slots per slab. The first holds exactly one chunk, and the next ones hold a
 /// chunk with its record header and padding.
 const CLASSES: [usize; 5] = [8, 7, 6, 3, 1];
-/// The size of the idle buffers at which the pool retains no further returned buffer.
+/// The idle memory that the other classes may keep when one class grows. A limit on returned buffers
+/// would instead discard them whenever concurrent transfers end together.
 const IDLE_BYTES_MAX: usize = 64 << 20;
 
 static POOL: Pool = Pool::new();
@@ -44,6 +45,21 @@ struct Class {
     slots: Vec<Slot>,
     /// The number of oldest slots that were already idle at the last release.
     unused: usize,
+}
+
+impl IdleSlots {
+    /// Removes the oldest slots that exceed [`IDLE_BYTES_MAX`].
+    fn take_surplus(&mut self) -> Vec<Slot> {
+        let mut surplus = Vec::new();
+        for (Class { slots, unused }, per_slab) in self.classes.iter_mut().zip(CLASSES) {
+            let excess = self.bytes.saturating_sub(IDLE_BYTES_MAX);
+            let count = excess.div_ceil(slot_bytes(per_slab)).min(slots.len());
+            surplus.extend(slots.drain(..count));
+            *unused = unused.saturating_sub(count);
+            self.bytes -= count * slot_bytes(per_slab);
+        }
+        surplus
+    }
 }
 
 impl Pool {
@@ -68,19 +84,13 @@ impl Pool {
             idle.bytes -= slot.bytes().len();
             return Some(slot);
         }
+        let surplus = idle.take_surplus();
         drop(idle);
+        drop(surplus);
         let mut slots = Slot::of_new_slab(CLASSES[class]);
         let slot = slots.pop();
-        // These slots ignore the limit. Otherwise, other classes could cause a slab for each buffer.
         self.add(class, slots);
         slot
-    }
-
-    fn give_back(&self, class: usize, slot: Slot) {
-        let has_room = self.0.lock().bytes < IDLE_BYTES_MAX;
-        if has_room {
-            self.add(class, [slot]);
-        }
     }
 
     fn add(&self, class: usize, slots: impl IntoIterator<Item = Slot>) {
@@ -180,7 +190,7 @@ impl Drop for PooledBuffer {
     fn drop(&mut self) {
         let empty = Memory::Heap { bytes: Vec::new(), start: 0 };
         if let Memory::Pooled { pool, class, slot } = std::mem::replace(&mut self.memory, empty) {
-            pool.give_back(class, slot);
+            pool.add(class, [slot]);
         }
     }
 }
@@ -263,7 +273,9 @@ mod tests {
 
         let burst: Vec<_> = (0..2 * IDLE_BYTES_MAX / CHUNK).map(|_| POOL.take(CHUNK)).collect();
         drop(burst);
+        assert_eq!(POOL.0.lock().bytes, 2 * IDLE_BYTES_MAX, "the next burst needs no new memory");
 
+        let _other_class = POOL.take(8 * CHUNK);
         assert_eq!(POOL.0.lock().bytes, IDLE_BYTES_MAX);
     }
 
