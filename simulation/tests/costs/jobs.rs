@@ -422,3 +422,28 @@ fn periodic_verification_restores_entries_and_totals() {
         assert!(state().pass_started > 0);
     });
 }
+
+#[test]
+fn idle_node_verifies_its_job_index_in_the_maintenance_window() {
+    const STATE: &[u8] = b"jobs/state";
+    const DUE_AFTER_MILLIS: u64 = (30 * 24 * 60 - 20) * 60_000;
+    super::run(ClusterOptions { nodes: 1, ..options() }, async |harness| {
+        let state = || {
+            let mut rows = harness.cluster.rows(harness.cluster.founders()[0]);
+            let stored = rows.remove(&(Family::Local, Bytes::from_static(STATE))).unwrap();
+            decode_message::<IndexState>(&stored).unwrap()
+        };
+        // The run starts at midnight, so the pass is due at 00:20 and the window opens at 02:00.
+        let pass_started = harness.node(0).environment().clock.wall().0 - DUE_AFTER_MILLIS;
+        let (mut batch, due) = (Batch::new(), IndexState { pass_started, ..state() });
+        batch.put(Family::Local, STATE, encode_message(&due).unwrap());
+        harness.node(0).coordinator.replica().rows().commit(batch).await.unwrap();
+        harness.crash(0);
+        harness.start(0).await;
+
+        harness.sleep(110 * 60).await;
+        assert_eq!(state().pass_started, pass_started);
+        harness.sleep(15 * 60).await;
+        assert!(state().pass_started > pass_started);
+    });
+}

@@ -177,7 +177,8 @@ impl Catalog {
                 COMPLETE.set(indexer.catalog.jobs.is_complete().into());
                 let next = NextStep::after(*pause.as_ref().unwrap_or(&RETRY_DELAY));
                 let due = indexer.catalog.jobs.state.lock().due();
-                Some(next.unless_idle_for(indexer.catalog.time_until(due)).with_error_of(&pause))
+                let rest = indexer.catalog.time_until(due).max(indexer.until_verification());
+                Some(next.unless_idle_for(rest).with_error_of(&pause))
             }
             .boxed()
         };
@@ -196,6 +197,12 @@ impl Catalog {
 }
 
 impl Indexer {
+    /// Returns the time for which a mere verification must wait, so that the disks can rest.
+    fn until_verification(&self) -> Duration {
+        let idleness = self.catalog.coordinator.context().idleness();
+        self.catalog.jobs.open_uploads().map_or(Duration::ZERO, |_| idleness.until_maintenance())
+    }
+
     /// Advances the pass by one page, and returns the pause before the next step.
     async fn step(&mut self) -> Result<Duration, CatalogError> {
         let mut state = self.catalog.jobs.state.lock().clone();
@@ -207,6 +214,9 @@ impl Indexer {
         if let Some(position) = state.upload_position.take() {
             state.upload_position = Box::pin(self.index_uploads(position)).await?;
             return self.store(state).await.map(|()| Duration::from_millis(1));
+        }
+        if !self.until_verification().is_zero() {
+            return Ok(IDLE_PAUSE);
         }
         let pace = if state.is_complete { Pace::TENTH } else { Pace::HALF };
         let now = self.catalog.coordinator.context().time_of_day().0;
