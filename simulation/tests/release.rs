@@ -133,18 +133,6 @@ fn segments(cluster: &Cluster, node: NodeId) -> BTreeMap<String, Vec<u8>> {
     files.map(|(disk, name)| (name.clone(), disk.bytes(&name))).collect()
 }
 
-/// Stores the first erasure-coded object, and waits for the layout changes that it causes. A node
-/// without a working disk cannot install a layout.
-async fn widen_bucket(deployment: &Deployment) {
-    let site = &deployment.clusters[0];
-    put_and_get(&site.client(0), 0).await;
-    let (versions, mut seen) = (site.node().unwrap().membership.holder().versions(), 0);
-    while seen != *versions.borrow() {
-        seen = *versions.borrow();
-        deployment.time.sleep(Duration::from_secs(120)).await;
-    }
-}
-
 fn hang_first_node(site: &Site) {
     let id = site.node().unwrap().coordinator.context().node;
     for volume in [Volume::Metadata, Volume::Segments] {
@@ -152,12 +140,12 @@ fn hang_first_node(site: &Site) {
     }
 }
 
-/// Runs `test` on several clusters, each with another delay until the failure.
+/// Runs `test` on several clusters, each with another delay until the failure. The first erasure-coded
+/// write widens the bucket, so the layout changes several times after the failure.
 fn at_several_moments(test: impl AsyncFn(&Deployment, Duration)) {
     for seed in 1..=4 {
         simulate(Box::pin(async {
             let deployment = start(seed, "2+2", &["one"]).await;
-            Box::pin(widen_bucket(&deployment)).await;
             Box::pin(test(&deployment, Duration::from_millis(37 * seed))).await;
             assert_eq!(deployment.shut_down(), [""; 0]);
         }))

@@ -98,6 +98,12 @@ impl BlobContext {
         Arc::clone(&self.coordinator.context().clock)
     }
 
+    /// Returns the plan in the active layout. Only this plan can justify the removal of a local extent.
+    pub(super) fn stored_plan(&self, routing: &[u8], n: usize) -> Result<ReplicaPlan, BlobError> {
+        let layout = self.coordinator.layout()?;
+        Ok(ReplicaPlan::for_partition(&layout, layout.partition_of(routing), n, Level::Strict)?)
+    }
+
     pub(super) fn plan(&self, routing: &[u8], n: usize) -> Result<ReplicaPlan, BlobError> {
         self.plan_at(routing, n, Level::Strict)
     }
@@ -108,7 +114,7 @@ impl BlobContext {
         n: usize,
         level: Level,
     ) -> Result<ReplicaPlan, BlobError> {
-        let layout = self.coordinator.layout()?;
+        let layout = self.coordinator.request_layout()?;
         let partition = layout.partition_of(routing);
         Ok(ReplicaPlan::for_partition(&layout, partition, n, level)?)
     }
@@ -125,7 +131,7 @@ impl BlobContext {
     pub(super) fn secondary_sources(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
         let mut list = plan.keepers.fallbacks(n).to_vec();
         // A former replica may hold extents that it has not yet handed off.
-        let layout = self.coordinator.layout().ok();
+        let layout = self.coordinator.request_layout().ok();
         let reassignment = layout.as_deref().and_then(|layout| layout.reassignment(plan.partition));
         let former = reassignment.iter().flat_map(|reassignment| &reassignment.leaving).copied();
         // The layout does not record the former partitions of a member that is written off.

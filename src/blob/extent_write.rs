@@ -105,7 +105,8 @@ impl ExtentWrite {
             // Fragments never go to fallback nodes, because a missing fragment can be rebuilt.
             let placement =
                 Placement::new(context, code.fragments(), Level::Strict, params.medium)?;
-            let zone_load = context.coordinator.layout()?.zone_load(placement.plan.partition, code);
+            let zone_load =
+                context.coordinator.request_layout()?.zone_load(placement.plan.partition, code);
             let wanted = zone_safe_fragment_count(code, params, zone_load);
             let is_enough = placement.plan.owners.len() == code.fragments()
                 && placement.usable(context) >= wanted;

@@ -373,8 +373,8 @@ impl Membership {
     }
 
     /// Installs a layout in three steps: writes the cluster ID to the identity file, stores the
-    /// layout durably, and activates it.
-    pub(super) async fn activate_layout(
+    /// layout durably, and activates it. A hung disk delays this call indefinitely.
+    pub(super) async fn store_layout(
         &self,
         layout: Arc<Layout>,
     ) -> Result<Arc<Layout>, BootstrapError> {

@@ -1,4 +1,9 @@
 //! The node's active layout and its durable copy.
+//!
+//! # Invariants
+//! 1. The local replica and all background work follow only the active layout, which is durable.
+//! 2. If a hung or failed disk cannot store a decided layout, the node's requests use it anyway.
+//!    The local replica rejects their epochs like any other replica that is behind.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -29,6 +34,8 @@ pub(crate) trait LayoutPreparer: Send + Sync {
 /// The holder of the active layout. Reads are lock-free.
 pub struct LayoutHolder {
     current: ArcSwapOption<Layout>,
+    /// The latest decided layout that the disk has failed to store in time, until it is stored.
+    unstored: ArcSwapOption<Layout>,
     meta: Arc<dyn MetaStore>,
     installed: watch::Sender<u64>,
     /// The highest layout version that any node is known to have.
@@ -55,13 +62,38 @@ impl LayoutHolder {
         let (installed, _) = watch::channel(version);
         let (highest_known, _) = watch::channel(version);
         let (current, preparer) = (ArcSwapOption::from(current), OnceLock::new());
-        Ok(Arc::new(Self { current, meta, installed, highest_known, preparer }))
+        let unstored = ArcSwapOption::empty();
+        Ok(Arc::new(Self { current, unstored, meta, installed, highest_known, preparer }))
     }
 
     /// Returns the active layout, or `None` before `cluster init`.
     #[must_use]
     pub fn current(&self) -> Option<Arc<Layout>> {
         self.current.load_full()
+    }
+
+    /// Returns the layout by which requests find their replicas. It may be later than the active one.
+    pub(crate) fn for_requests(&self) -> Option<Arc<Layout>> {
+        self.unstored().or_else(|| self.current())
+    }
+
+    /// Returns the layout of requests if it is later than the active one.
+    pub(crate) fn unstored(&self) -> Option<Arc<Layout>> {
+        let unstored = self.unstored.load_full()?;
+        self.inspect(|current| current.version() < unstored.version())?.then_some(unstored)
+    }
+
+    /// Lets requests use the decided `layout` before it is stored. The first layout has to be stored.
+    pub(super) fn anticipate(&self, layout: &Arc<Layout>) {
+        let follows = |earlier: &Layout| {
+            earlier.cluster() == layout.cluster() && earlier.version() < layout.version()
+        };
+        if self.inspect(follows) == Some(true) {
+            let later =
+                |known: &Arc<Layout>| Arc::clone(if follows(known) { layout } else { known });
+            self.unstored
+                .rcu(|known| Some(known.as_ref().map_or_else(|| Arc::clone(layout), later)));
+        }
     }
 
     /// Calls `inspect` with the active layout, which is cheaper than [`LayoutHolder::current`].
@@ -127,6 +159,7 @@ impl LayoutHolder {
         self.meta.write(&[batch], Durability::Synced)?;
         let version = layout.version().0;
         self.current.store(Some(layout));
+        self.unstored.rcu(|known| known.clone().filter(|known| known.version().0 > version));
         self.installed.send_replace(version);
         Ok(())
     }

@@ -9,15 +9,17 @@
 //! - The node that serves a fetch has restarted, or has itself received the whole layout.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
 use prometheus::IntCounterVec;
 
 use quorate_base::codec::{EncodeError, decode_format, encode_format, encode_message};
-use quorate_base::env::{PerNode, blocking, deadline_in, log, metrics};
+use quorate_base::env::{PerNode, blocking, deadline_in, log, metrics, timeout_at};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
@@ -29,6 +31,10 @@ use super::bootstrap_error::BootstrapError;
 use super::facts;
 use super::gossip::Liveness;
 use super::layout_delta::{LayoutDelta, LayoutId};
+
+/// The time for which requests wait for the disk to store a layout, before they use it anyway. It is
+/// a tenth of the time for which they retry.
+const STORE_WAIT_MAX: Duration = Duration::from_millis(250);
 
 // The node that starts a transfer counts it. The node that serves a fetch cannot, because it
 // handles the request twice if the response does not fit in one frame.
@@ -71,6 +77,24 @@ impl<'a> LayoutPush<'a> {
 }
 
 impl Membership {
+    /// Stores and activates a decided layout, unless the active one is at least as late. Returns the
+    /// active layout.
+    #[boxed]
+    pub(super) async fn activate_layout(
+        &self,
+        layout: Arc<Layout>,
+    ) -> Result<Arc<Layout>, BootstrapError> {
+        let (clock, mut storing) = (&*self.env.clock, pin!(self.store_layout(Arc::clone(&layout))));
+        let timely = timeout_at(clock, deadline_in(clock, STORE_WAIT_MAX), &mut storing).await;
+        if !matches!(timely, Some(Ok(_))) {
+            self.holder.anticipate(&layout);
+        }
+        match timely {
+            Some(result) => result,
+            None => storing.await,
+        }
+    }
+
     /// Installs a decided layout locally and sends it to the other members that are up. Members
     /// that miss it fetch it later.
     ///
@@ -147,9 +171,26 @@ impl Membership {
     async fn fetch_from(&self, node: NodeId) {
         let Some(layout) = self.fetch_layout(node).await else { return };
         if layout.member(self.identity().node).is_none() && self.holder.current().is_none() {
-            log::debug!(%node, "ignored a peer's layout that does not include this node");
-        } else if let Err(error) = self.activate_layout(Arc::new(layout)).await {
+            return log::debug!(%node, "ignored a peer's layout that does not include this node");
+        }
+        let (activating, following) =
+            (pin!(self.activate_layout(Arc::new(layout))), Box::pin(self.follow_without_disk()));
+        if let Either::Left((Err(error), _)) = select(activating, following).await {
             log::warn!(%error, "failed to install a layout fetched from a peer");
+        }
+    }
+
+    /// Supplies requests with later layouts while the disk is still storing an earlier one.
+    async fn follow_without_disk(&self) -> Infallible {
+        loop {
+            self.env.clock.sleep(STORE_WAIT_MAX).await;
+            for (node, version) in self.peer_layout_versions() {
+                if self.holder.unstored().is_some_and(|known| known.version().0 < version)
+                    && let Some(layout) = self.fetch_layout(node).await
+                {
+                    self.holder.anticipate(&Arc::new(layout));
+                }
+            }
         }
     }
 

@@ -28,9 +28,6 @@ const SIZES: [usize; 3] = [100, 20_000, 1_200_000];
 const DOWNLOAD_BYTES: usize = 8 << 20;
 const SWAP_PAUSE: Duration = Duration::from_millis(80);
 const OBJECT_PAUSE: Duration = Duration::from_millis(500);
-/// The wait for the layout changes that the first erasure-coded write to a bucket causes. A node without
-/// a working disk cannot install a layout, so its requests would fail during such a change.
-const WIDENING_TIME: Duration = Duration::from_secs(60);
 
 /// The swaps of one counter.
 #[derive(Default)]
@@ -86,7 +83,6 @@ impl<'a> Workload<'a> {
             workload.send(&key, put).await.with_context(failed)?;
         }
         workload.put(DOWNLOAD_BYTES).await.with_context(failed)?;
-        servers.cluster.world().time().sleep(WIDENING_TIME).await;
         Ok(workload)
     }
 

@@ -222,7 +222,8 @@ impl QuorumCoordinator {
         let is_up = |replica_id: &NodeId| {
             *replica_id == me || self.peers.liveness(*replica_id) == Liveness::Up
         };
-        if replicas.iter().any(is_up) {
+        // Repair follows the active layout, which may lack the partition.
+        if replicas.iter().any(is_up) && self.layout.unstored().is_none() {
             self.diverged.mark(partition);
         }
     }
@@ -314,6 +315,16 @@ impl QuorumCoordinator {
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn layout(&self) -> Result<Arc<Layout>, ReplicationError> {
         self.layout.current().ok_or(ReplicationError::NoLayout)
+    }
+
+    /// Returns the layout by which requests find their replicas. While the disk hangs, it may be later
+    /// than the local replica's layout, so it must not justify a change to local data.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
+    #[doc(hidden)]
+    pub fn request_layout(&self) -> Result<Arc<Layout>, ReplicationError> {
+        self.layout.for_requests().ok_or(ReplicationError::NoLayout)
     }
 
     /// Returns the deadline for a replica that was queried at `sent_at`. If the replica has not

@@ -62,11 +62,20 @@ impl ReplicaPlan {
         n: usize,
         level: Level,
     ) -> Result<Self, ReplicationError> {
-        let layout = holder.current().ok_or(ReplicationError::NoLayout)?;
-        let partition = row.partition(&layout);
-        check_sole_holders(&layout, row.table, partition, n)?;
+        Self::for_row_in(&*holder.for_requests().ok_or(ReplicationError::NoLayout)?, row, n, level)
+    }
+
+    /// Works like [`Self::for_row`], for the given layout.
+    pub(in crate::tables) fn for_row_in(
+        layout: &Layout,
+        row: &RowKey,
+        n: usize,
+        level: Level,
+    ) -> Result<Self, ReplicationError> {
+        let partition = row.partition(layout);
+        check_sole_holders(layout, row.table, partition, n)?;
         Self::for_replica_set(
-            ReplicaSet::of_rows(&layout, row.table, partition),
+            ReplicaSet::of_rows(layout, row.table, partition),
             partition,
             n,
             level,

@@ -131,7 +131,7 @@ impl QuorumCoordinator {
         n: u8,
         record: Bytes,
     ) -> Result<(), ReplicationError> {
-        let layout = self.layout()?;
+        let layout = self.request_layout()?;
         let replica_set = ReplicaSet::of_rows(&layout, row.table, row.partition(&layout));
         let (layout, row, purpose) =
             (replica_set.epoch().0, WireRowKey::of(row), WritePurpose::Repair);

@@ -150,7 +150,7 @@ impl PageScan<'_> {
 
     async fn assemble_page(&self) -> Result<ScanPage, ReplicationError> {
         let query = self.query;
-        let layout = self.coordinator.layout()?;
+        let layout = self.coordinator.request_layout()?;
         let mut slices = Vec::with_capacity(query.slices.len());
         for routing in &query.slices {
             let from = query.from.clone().max(query.prefix.clone());

@@ -231,7 +231,8 @@ impl Coordinator {
             return Ok(RepairOutcome::Intact);
         }
         let (record, flags) = (record_of(&value), RowFlags::of(&value));
-        let plan = ReplicaPlan::for_row(&self.layout, row, usize::from(flags.n), Level::All)?;
+        let plan =
+            ReplicaPlan::for_row_in(&*self.layout()?, row, usize::from(flags.n), Level::All)?;
         let others = plan.owners.iter().filter(|replica| **replica != self.context.node);
         let requests = others.map(|&replica| self.fetch_for_repair(replica, &plan, row));
         let responses = futures_util::future::join_all(requests).await;
