@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use http::Method;
 use quorate_admin::admin_api::ServerDiskState;
+use quorate_network::client::s3::S3Request;
 use quorate_simulation::cluster::server::{Mount, ServerOptions, Servers, Workload};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::io_counters;
@@ -143,6 +146,24 @@ fn frozen_disk_stalls_no_request_and_neither_stop_nor_start() {
 #[test]
 fn hung_directory_stalls_no_request_and_neither_stop_nor_start() {
     stall_one_disk(Mount::Hung);
+}
+
+#[test]
+fn bucket_that_a_frozen_disk_has_missed_is_usable_at_once() {
+    run(SOLE, async |servers, workload| {
+        let (server, client) = (&servers.all[0], servers.all[0].client());
+        workload.during(sleep(servers, 2_000)).await;
+        // The first disk coordinates the change, and the second one merely misses it.
+        server.set_mount(2, Mount::Frozen);
+        workload.during(sleep(servers, 1_500)).await;
+
+        let create_and_use = async |number: u8| {
+            let name = format!("new-{number}");
+            client.s3_ok(&name, S3Request::bucket(Method::PUT)).await.unwrap();
+            client.s3_ok(&name, S3Request::new(Method::PUT, "key").bytes("body")).await.unwrap();
+        };
+        join_all((0..12).map(create_and_use)).await;
+    });
 }
 
 #[test]

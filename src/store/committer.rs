@@ -215,6 +215,10 @@ impl Committer {
         self.limits.queue_count_max.saturating_sub(self.queue_capacity.available_permits())
     }
 
+    pub(super) fn oldest_pending(&self) -> Option<u64> {
+        (self.waiting() > 0).then(|| self.state.lock().durable + 1)
+    }
+
     /// Returns the number of the last batch that touched `family`, or `None` if that batch is not
     /// yet durable.
     pub(super) fn last_durable_batch(&self, family: Family) -> Option<u64> {

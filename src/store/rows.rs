@@ -160,6 +160,13 @@ impl Rows {
         self.inner.committer.waiting()
     }
 
+    /// Returns a number for the oldest update that is not yet durable, which a hung disk never changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn oldest_pending(&self) -> Option<u64> {
+        self.inner.committer.oldest_pending()
+    }
+
     /// Runs `work`, which may be a long scan, on a blocking thread. It sees only durable rows.
     ///
     /// # Errors

@@ -74,7 +74,7 @@ impl EventLoop {
         let of_disk = |(number, entry): (u16, &DiskEntry)| {
             let node = self.slots.get(&number).and_then(|slot| slot.node.as_ref());
             let has_started = node.is_some_and(|node| node.condition.fitness > Fitness::Starting);
-            let text = has_started.then(|| NodeSlot(number).enter(render));
+            let text = has_started.then(|| self.machine.slot_of(number).enter(render));
             DiskPage { disk: entry.path.display().to_string(), text }
         };
         let pages: Vec<DiskPage> = self.inventory.record.active().map(of_disk).collect();

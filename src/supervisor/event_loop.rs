@@ -199,7 +199,7 @@ impl EventLoop {
             };
             self.advance(elapsed.unwrap_or_default())?;
             if let Some(ending) = self.ending() {
-                self.router.route_to(Vec::new());
+                self.router.route_to(Vec::new(), &[]);
                 log::info!("server stopped");
                 return Ok(ending);
             }
@@ -218,7 +218,9 @@ impl EventLoop {
         let counted: Vec<(u64, Arc<Activity>)> = sources.map(|it| (it.count(), it)).collect();
         let total = counted.iter().map(|(count, _)| count).sum();
         let is_idle = std::mem::replace(&mut self.activity_seen, total) == total;
-        let is_ready = |node: &HostedNode| node.condition.fitness == Fitness::Ready;
+        let is_ready = |HostedNode { condition, .. }: &HostedNode| {
+            condition.fitness == Fitness::Ready && condition.pending_commit.is_none()
+        };
         let is_steady = self.shutdown.is_none()
             && self.ready.is_none()
             && self.calls.is_empty()
@@ -278,7 +280,7 @@ impl EventLoop {
         for (number, entry) in self.inventory.record.disks.clone() {
             let mut slot = self.slots.remove(&number).unwrap_or_default();
             slot.delay = slot.delay.saturating_sub(elapsed);
-            self.watch_node(number, &entry, &mut slot);
+            self.watch_node(number, &entry, &mut slot, elapsed);
             let is_wanted = slot.delay.is_zero() && self.may_start(number, &entry);
             match &mut slot.node {
                 Some(node) if node.phase > Phase::Running => {
@@ -354,7 +356,7 @@ impl EventLoop {
     }
 
     /// Notices the progress and the failure of a disk's node, and retires it if its disk is gone.
-    fn watch_node(&mut self, number: u16, entry: &DiskEntry, slot: &mut Slot) {
+    fn watch_node(&mut self, number: u16, entry: &DiskEntry, slot: &mut Slot, elapsed: Duration) {
         // After a read error, the node may still be able to serve most of its data.
         let absence = self.inventory.absence(number, entry);
         let absence = absence.filter(|(state, _)| *state != ServerDiskState::Failed);
@@ -363,7 +365,7 @@ impl EventLoop {
         }
         let Some(node) = &mut slot.node else { return };
         let was_running = node.phase == Phase::Running;
-        node.refresh();
+        node.refresh(elapsed);
         if !was_running {
             return;
         }
@@ -457,7 +459,9 @@ impl EventLoop {
         let ranked: Vec<_> = serving.filter_map(rank).collect();
         let best = ranked.iter().map(|(rank, _)| *rank).max();
         let fittest = ranked.into_iter().filter(|(rank, _)| Some(*rank) == best);
-        self.router.route_to(fittest.map(|(_, gateway)| gateway).collect());
+        let lagging = self.nodes().filter(|it| it.is_lagging()).filter_map(HostedNode::gateway);
+        let lagging: Vec<_> = lagging.collect();
+        self.router.route_to(fittest.map(|(_, gateway)| gateway).collect(), &lagging);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_base::env::{Monotonic, NodeSlot, TaskScope, Tasks, log};
+use quorate_base::env::{Monotonic, TaskScope, Tasks, log};
 use quorate_base::types::with_causes;
 use quorate_node::server::Gateway;
 use quorate_node::supervision::{NodeCondition, Progress};
@@ -15,6 +15,9 @@ use super::node_log;
 
 /// The name of the task that starts and stops a node.
 const MAIN_TASK: &str = "node";
+/// The age of a pending commit at which a node may be missing a new bucket or a revocation. Such a
+/// change is acknowledged without the node only after a replica's timeout, which is several times this.
+const LAGGING_AFTER: Duration = Duration::from_secs(1);
 
 /// The part of a node's life that the event loop controls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +44,8 @@ pub(super) struct HostedNode {
     /// The node's report and condition at the latest tick.
     pub(super) report: NodeReport,
     pub(super) condition: NodeCondition,
+    /// The time for which the same commit has been the oldest pending one.
+    commit_wait: Duration,
     scope: Arc<TaskScope>,
 }
 
@@ -53,7 +58,7 @@ impl HostedNode {
         (number, disk): (u16, DiskEntry),
         now: Monotonic,
     ) -> Self {
-        let (scope, link) = (TaskScope::new(tasks, NodeSlot(number)), Link::new(server));
+        let (scope, link) = (TaskScope::new(tasks, machine.slot_of(number)), Link::new(server));
         scope.slot().enter(|| node_log::set_disk(disk.path.display().to_string()));
         let launch = NodeLaunch {
             record: record.clone(),
@@ -79,17 +84,26 @@ impl HostedNode {
             awaited: Duration::ZERO,
             report: NodeReport::default(),
             condition: NodeCondition::default(),
+            commit_wait: Duration::ZERO,
             scope,
         }
     }
 
     /// Reads the node's report and condition, and ends the node if its main task has ended.
-    pub(super) fn refresh(&mut self) {
+    pub(super) fn refresh(&mut self, elapsed: Duration) {
+        let pending = self.condition.pending_commit;
         self.report = self.link.report.lock().clone();
         self.condition = self.gateway().map(|it| it.condition()).unwrap_or_default();
+        let is_stuck = pending.is_some() && pending == self.condition.pending_commit;
+        self.commit_wait = if is_stuck { self.commit_wait + elapsed } else { Duration::ZERO };
         if self.report.exit.is_some() || self.scope.panicked() == Some(MAIN_TASK) {
             self.end();
         }
+    }
+
+    /// Returns whether the node's disk is too slow to keep its copy of the registry current.
+    pub(super) fn is_lagging(&self) -> bool {
+        self.commit_wait >= LAGGING_AFTER
     }
 
     /// Returns the cause for which the node has failed, if it has.

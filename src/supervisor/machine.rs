@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use quorate_base::env::Tasks;
+use quorate_base::env::{NodeSlot, Tasks};
 use quorate_node::supervision::Supervisor;
 
 use super::directory::Inspection;
@@ -55,6 +55,11 @@ pub trait Machine: Send + Sync + 'static {
 
     /// Adapts the links between the nodes to `record` and to the machine's current address.
     fn follow(&self, record: &ServerRecord);
+
+    /// Returns the slot of a disk's node, which no other server in this process may use.
+    fn slot_of(&self, disk: u16) -> NodeSlot {
+        NodeSlot(disk)
+    }
 
     /// Runs a node until it ends. The node must report that it is starting once its disk responds.
     fn run_node(self: Arc<Self>, launch: NodeLaunch) -> BoxFuture<'static, anyhow::Result<()>>;

@@ -1,7 +1,7 @@
 //! The node for which a thread is working, in a process that runs several nodes.
 //!
 //! Only observability depends on the slot: it selects the metrics that a node updates, and the disk
-//! that its log lines name. A process with one node, and the simulation, never leave the default.
+//! that its log lines name. A process with one node never leaves the default.
 
 use std::cell::Cell;
 use std::ops::Deref;

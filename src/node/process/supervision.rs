@@ -54,6 +54,8 @@ pub struct NodeCondition {
     pub fitness: Fitness,
     /// The reason why the node is not ready, or an empty string.
     pub reason: String,
+    /// The number of the oldest commit that has not reached the disk.
+    pub pending_commit: Option<u64>,
 }
 
 /// A page of metrics.
@@ -251,7 +253,8 @@ impl NodeProcess {
             Some(_) if node.hang_reason().is_some() => Fitness::Hung,
             Some(_) => Fitness::Unready,
         };
-        NodeCondition { fitness, reason: reason.unwrap_or_default() }
+        let pending_commit = node.coordinator.replica().rows().oldest_pending();
+        NodeCondition { fitness, reason: reason.unwrap_or_default(), pending_commit }
     }
 
     pub(crate) async fn change_supervised_disk(

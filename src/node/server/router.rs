@@ -31,6 +31,8 @@ pub struct Router {
     clock: Arc<dyn Clock>,
     /// The fittest nodes. The first one serves the admin port.
     gateways: ArcSwap<Vec<Arc<Gateway>>>,
+    /// Those of the fittest nodes that serve clients.
+    prompt: ArcSwap<Vec<Arc<Gateway>>>,
     changes: Activity,
     admin_requests: Arc<Activity>,
 }
@@ -42,22 +44,31 @@ impl Router {
         Arc::new(Self {
             clock,
             gateways: ArcSwap::default(),
+            prompt: ArcSwap::default(),
             changes: Activity::default(),
             admin_requests: Arc::default(),
         })
     }
 
-    /// Gives all further requests to `fittest`.
-    pub fn route_to(&self, mut fittest: Vec<Arc<Gateway>>) {
+    /// Gives all further requests to `fittest`. Clients avoid the `lagging` ones among them, but the
+    /// console does not give up its sessions for a slow disk.
+    pub fn route_to(&self, mut fittest: Vec<Arc<Gateway>>, lagging: &[Arc<Gateway>]) {
         let before = self.gateways.load();
         let admin =
             before.first().and_then(|it| fittest.iter().position(|new| Arc::ptr_eq(it, new)));
         if let Some(position) = admin {
             fittest[..=position].rotate_right(1);
         }
-        if !before.iter().map(Arc::as_ptr).eq(fittest.iter().map(Arc::as_ptr)) {
-            self.gateways.store(Arc::new(fittest));
-            self.changes.note();
+        let mut prompt = fittest.clone();
+        prompt.retain(|it| !lagging.iter().any(|other| Arc::ptr_eq(it, other)));
+        if prompt.is_empty() {
+            prompt.clone_from(&fittest);
+        }
+        for (list, new) in [(&self.gateways, fittest), (&self.prompt, prompt)] {
+            if !list.load().iter().map(Arc::as_ptr).eq(new.iter().map(Arc::as_ptr)) {
+                list.store(Arc::new(new));
+                self.changes.note();
+            }
         }
     }
 
@@ -103,12 +114,12 @@ impl Router {
     }
 
     fn choose(&self, service: Service, request: &Request<Body>) -> Option<Arc<Gateway>> {
-        let (gateways, path) = (self.gateways.load(), request.uri().path());
+        let (gateways, path) = (self.prompt.load(), request.uri().path());
         let first = gateways.first()?;
         let name = match service {
             Service::Admin | Service::Console => {
                 self.admin_requests.note();
-                return Some(Arc::clone(first));
+                return self.gateways.load().first().cloned();
             }
             Service::S3 => KeyName::of_s3(request, first),
             Service::Kv => path.strip_prefix(KV_PREFIX).and_then(KeyName::of_path),

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use quorate_base::env::blocking;
+use quorate_base::env::{NodeSlot, blocking};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Gossip;
 use quorate_network::net::Transport;
@@ -18,7 +18,7 @@ use quorate_node::supervision::{Progress, Supervision, Supervisor};
 use quorate_node::{EmptyDirectory, NodeEnvironment, OpenedNode, ServeOptions, StoredState};
 use quorate_supervisor::{Contents, Ending, Inspection, Label, Machine, NodeLaunch, ServerRecord};
 
-use super::{BUCKET, Directory, Mount, Server, server_config};
+use super::{BUCKET, Directory, Mount, Server, server_config, slots};
 use crate::sites::{ACCESS_KEY, SECRET_KEY};
 use crate::world::{SimNode, World};
 
@@ -158,6 +158,10 @@ impl Machine for Server {
     }
 
     fn follow(&self, _record: &ServerRecord) {}
+
+    fn slot_of(&self, disk: u16) -> NodeSlot {
+        slots::slot_of(self.disks_before + disk)
+    }
 
     fn run_node(self: Arc<Self>, launch: NodeLaunch) -> BoxFuture<'static, anyhow::Result<()>> {
         Box::pin(async move {

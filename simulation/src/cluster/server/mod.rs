@@ -6,6 +6,7 @@
 
 mod machine;
 mod process;
+mod slots;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -62,6 +63,8 @@ pub struct Server {
     name: String,
     /// The nodes of the disks, in order.
     nodes: Vec<NodeId>,
+    /// The number of disks that the earlier servers have.
+    disks_before: u16,
     /// The maximum duration of a blocking operation.
     blocking_max: Duration,
     directories: Mutex<BTreeMap<PathBuf, Directory>>,
@@ -109,6 +112,7 @@ impl Servers {
                 cluster: Arc::clone(&cluster),
                 name,
                 nodes: nodes.to_vec(),
+                disks_before: u16::try_from(index * nodes.len())?,
                 blocking_max: options.blocking_max,
                 directories: Mutex::new(directories.collect()),
                 process: Mutex::default(),
