@@ -16,7 +16,7 @@ use quorate_network::net::{BulkStream, HandlerError, Message};
 use super::availability::ExtentHealth;
 use super::error::BlobError;
 use super::extent::{ExtentRecord, ExtentRef};
-use super::fetcher::FetchStats;
+use super::fetch_stats::FetchStats;
 use super::probe::{RoutedExtent, Share};
 use super::service::Blobs;
 

@@ -30,7 +30,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use quorate_base::codec::{decode_format, encode_format};
@@ -55,18 +54,12 @@ use super::extent::{LOCAL_SLOT, chunk_count};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::fetch_order::RepairOrder;
 use super::fetch_queue::{FetchEntry, read_queue_page};
+use super::fetch_stats::{FetchCounters, FetchStats};
 use super::fetch_throttle::FetchThrottle;
 use super::reader::BlobReader;
 use super::registrar::ExtentRegistrar;
 use super::sink::{PlacedExtent, Sink};
 use super::stranded::BlockedOperation;
-
-static MISSING: PerNode<prometheus::IntGauge> = PerNode::new(|| {
-    metrics::gauge(
-        "quorate_extents_missing",
-        "Number of extents that this node should store but that are missing or corrupt.",
-    )
-});
 
 static UNREFERENCED: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     metrics::gauge(
@@ -80,13 +73,6 @@ static FETCHED: PerNode<prometheus::IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_extents_fetched_total",
         "Number of extents that this node fetched for repair or rebalancing.",
-    )
-});
-
-static FETCHED_BYTES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
-    metrics::counter(
-        "quorate_fetched_bytes_total",
-        "Bytes of extents that this node fetched for repair or rebalancing.",
     )
 });
 
@@ -158,15 +144,6 @@ enum FetchOutcome {
     Failed(FetchFailure),
 }
 
-/// Fetch statistics of this node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FetchStats {
-    /// Number of extents that the node should store but lacks.
-    pub missing: u64,
-    /// Bytes fetched since the node started.
-    pub bytes: u64,
-}
-
 /// The component that repairs queued extents by copying them from other nodes. Cloning is cheap.
 #[derive(Clone)]
 pub struct ExtentFetcher {
@@ -176,8 +153,7 @@ pub struct ExtentFetcher {
     rebuilder: FragmentRebuilder,
     /// A lock that every fetch in progress holds in shared mode.
     fetching: Arc<tokio::sync::RwLock<()>>,
-    /// Peers receive these numbers, so they cannot come from the metrics, which a process may share.
-    stats: Arc<Mutex<FetchStats>>,
+    stats: Arc<FetchCounters>,
 }
 
 impl ExtentFetcher {
@@ -200,7 +176,7 @@ impl ExtentFetcher {
     /// Returns the fetch statistics.
     #[must_use]
     pub fn stats(&self) -> FetchStats {
-        *self.stats.lock()
+        self.stats.get()
     }
 
     /// Returns the minimum time for fetching `bytes` while the cluster is serving clients.
@@ -313,19 +289,13 @@ impl ExtentFetcher {
     fn update_gauges(&self, queued: usize) {
         let unreferenced = self.context.hook.stranded.unreferenced();
         UNREFERENCED.set(i64::try_from(unreferenced).unwrap_or(i64::MAX));
-        self.update_missing(|_| (queued as u64).saturating_sub(unreferenced));
-    }
-
-    fn update_missing(&self, update: impl FnOnce(u64) -> u64) {
-        let mut stats = self.stats.lock();
-        stats.missing = update(stats.missing);
-        MISSING.set(i64::try_from(stats.missing).unwrap_or(i64::MAX));
+        self.stats.update_missing(|_| (queued as u64).saturating_sub(unreferenced));
     }
 
     fn record_success(&self, extent: ExtentId) {
         // More extents may have been queued since the last count, so only a new count may set the
         // gauge to zero.
-        self.update_missing(|missing| missing.saturating_sub(1).max(1));
+        self.stats.update_missing(|missing| missing.saturating_sub(1).max(1));
         self.context.fetch_failures.lock().remove(&extent);
     }
 
@@ -541,8 +511,7 @@ impl ExtentFetcher {
             probe::sometimes("an extent is fetched");
             probe::crash_point("extent fetched but row not yet refreshed");
             let bytes = self.rebuilder.local_length(entry.extent, &row).await;
-            self.stats.lock().bytes += bytes;
-            FETCHED_BYTES.inc_by(bytes);
+            self.stats.add_bytes(bytes);
         }
         self.context.hook.clear_suspect(entry.extent);
         replica.refresh(&entry.row, entry.partition).await?;

@@ -56,6 +56,7 @@ mod extent_row;
 mod extent_write;
 mod fetch_order;
 mod fetch_queue;
+mod fetch_stats;
 mod fetch_throttle;
 mod fetcher;
 mod flow_control;
@@ -102,7 +103,8 @@ pub use extent::{
 pub use extent_row::{ExtentRow, ExtentState};
 pub use fetch_order::RepairOrder;
 pub use fetch_queue::ExtentWriteHook;
-pub use fetcher::{ExtentFetcher, FetchStats};
+pub use fetch_stats::FetchStats;
+pub use fetcher::ExtentFetcher;
 pub use probe::{ExtentProber, RoutedExtent, Share};
 pub use read_group::SharedReadCache;
 pub use reader::BlobReader;
