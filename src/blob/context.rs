@@ -98,12 +98,6 @@ impl BlobContext {
         Arc::clone(&self.coordinator.context().clock)
     }
 
-    /// Returns the plan in the active layout. Only this plan can justify the removal of a local extent.
-    pub(super) fn stored_plan(&self, routing: &[u8], n: usize) -> Result<ReplicaPlan, BlobError> {
-        let layout = self.coordinator.layout()?;
-        Ok(ReplicaPlan::for_partition(&layout, layout.partition_of(routing), n, Level::Strict)?)
-    }
-
     pub(super) fn plan(&self, routing: &[u8], n: usize) -> Result<ReplicaPlan, BlobError> {
         self.plan_at(routing, n, Level::Strict)
     }

@@ -149,7 +149,7 @@ impl<'a> ExtentHandoff<'a> {
         let Some(local) = local else { return Ok(true) };
         let plan = self
             .context
-            .stored_plan(&local.routing, code.fragments())
+            .plan(&local.routing, code.fragments())
             .map_err(|error| error.to_string())?;
         for &replica in plan.owners.iter().filter(|replica| **replica != self.context.local_node())
         {

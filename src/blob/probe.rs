@@ -170,7 +170,7 @@ impl ExtentProber {
         routing: &Bytes,
         n: usize,
     ) -> Result<Vec<(NodeId, Share)>, BlobError> {
-        let plan = self.context.stored_plan(routing, extent.owners(n))?;
+        let plan = self.context.plan(routing, extent.owners(n))?;
         let queries = plan.owners.iter().map(|replica| async {
             let share = match extent.code {
                 Some(_) => query_fragment(&self.context, *replica, extent.id, None)
@@ -235,7 +235,7 @@ impl ExtentProber {
         level: Level,
     ) -> Result<Probe, BlobError> {
         let width = routed.extent.owners(n);
-        let plan = self.context.stored_plan(&routed.routing, width)?;
+        let plan = self.context.plan(&routed.routing, width)?;
         let reassignment = layout.reassignment(plan.partition);
         let mut others = self.context.secondary_sources(&plan, width);
         others.push(self.context.local_node());

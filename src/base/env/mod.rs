@@ -52,4 +52,6 @@ pub use pacer::{Backlog, BacklogReport, BacklogStatus, Pacer};
 pub use real::{OsClock, OsEntropy, TokioTasks};
 pub use task_scope::TaskScope;
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
-pub use workers::{LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers};
+pub use workers::{
+    LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers, is_in_worker,
+};

@@ -41,6 +41,17 @@ static SECONDS: PerNode<CounterVec> = PerNode::new(|| {
     )
 });
 
+tokio::task_local! {
+    static IN_STEP: ();
+}
+
+/// Returns whether the caller is part of a worker's step.
+#[doc(hidden)]
+#[must_use]
+pub fn is_in_worker() -> bool {
+    IN_STEP.try_with(|()| ()).is_ok()
+}
+
 /// Schedule for a worker's next step, and the error of its last step.
 #[derive(Clone, Debug, Default)]
 pub struct NextStep {
@@ -335,7 +346,7 @@ async fn run(
         seen = std::mem::replace(&mut last, activity.as_deref().map(Activity::count));
         let started = clock.monotonic();
         state.lock().doing = WorkerPhase::Working(started);
-        let Some(after) = worker.steps.step().await else { break };
+        let Some(after) = IN_STEP.scope((), worker.steps.step()).await else { break };
         let elapsed = clock.monotonic().since(started);
         state.lock().record_step((started, elapsed), (worker.count.read)(), &after);
         next = after;

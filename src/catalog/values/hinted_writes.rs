@@ -16,14 +16,14 @@ impl<'a> KvStore<'a> {
     /// Returns whether every member confirms that it has no hint to deliver.
     #[doc(hidden)]
     pub async fn are_all_hints_delivered(self) -> bool {
-        let Ok(layout) = self.coordinator.layout() else { return false };
+        let Ok(layout) = self.coordinator.request_layout() else { return false };
         let members: Vec<NodeId> = layout.members().iter().map(|it| it.node).collect();
         self.have_no_hints(members).await
     }
 
     /// Returns whether every fallback node of a key confirms that it has no hint to deliver.
     pub(super) async fn are_hints_delivered(self, (bucket, key): KeyInBucket<'_>) -> bool {
-        let Ok(layout) = self.coordinator.layout() else { return false };
+        let Ok(layout) = self.coordinator.request_layout() else { return false };
         let partition = kv_row(bucket, key).partition(&layout);
         // A reassignment can remove a node with hints from the preference list.
         if layout.reassignment(partition).is_some() {
@@ -35,7 +35,7 @@ impl<'a> KvStore<'a> {
 
     #[boxed('a)]
     async fn have_no_hints(self, mut nodes: Vec<NodeId>) -> bool {
-        let Ok(layout) = self.coordinator.layout() else { return false };
+        let Ok(layout) = self.coordinator.request_layout() else { return false };
         nodes.retain(|node| !layout.rebalance().is_out(*node));
         if !nodes.iter().all(|node| self.coordinator.is_live(*node)) {
             return false;

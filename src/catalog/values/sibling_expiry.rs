@@ -145,7 +145,7 @@ impl<'a> KvStore<'a> {
     }
 
     fn are_all_replicas_up(self, (bucket, key): KeyInBucket<'_>) -> bool {
-        self.coordinator.layout().is_ok_and(|layout| {
+        self.coordinator.request_layout().is_ok_and(|layout| {
             let replicas = ReplicaSet::of(&layout, kv_row(bucket, key).partition(&layout));
             replicas
                 .owners(usize::from(bucket.n))

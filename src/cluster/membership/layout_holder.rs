@@ -1,7 +1,8 @@
 //! The node's active layout and its durable copy.
 //!
 //! # Invariants
-//! 1. The local replica and all background work follow only the active layout, which is durable.
+//! 1. The local replica and all workers follow only the active layout, which is durable. A worker may
+//!    judge a reassignment by that layout, and relies on replicas to reject a read from another one.
 //! 2. If a hung or failed disk cannot store a decided layout, the node's requests use it anyway.
 //!    The local replica rejects their epochs like any other replica that is behind.
 
@@ -12,6 +13,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::is_in_worker;
 use quorate_base::ring::{Layout, LayoutVersion};
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
@@ -74,11 +76,11 @@ impl LayoutHolder {
 
     /// Returns the layout by which requests find their replicas. It may be later than the active one.
     pub(crate) fn for_requests(&self) -> Option<Arc<Layout>> {
-        self.unstored().or_else(|| self.current())
+        self.unstored().filter(|_| !is_in_worker()).or_else(|| self.current())
     }
 
     /// Returns the layout of requests if it is later than the active one.
-    pub(crate) fn unstored(&self) -> Option<Arc<Layout>> {
+    pub(super) fn unstored(&self) -> Option<Arc<Layout>> {
         let unstored = self.unstored.load_full()?;
         self.inspect(|current| current.version() < unstored.version())?.then_some(unstored)
     }
@@ -162,5 +164,69 @@ impl LayoutHolder {
         self.unstored.rcu(|known| known.clone().filter(|known| known.version().0 > version));
         self.installed.send_replace(version);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+    use tokio::sync::mpsc;
+
+    use quorate_base::env::{NextStep, OsClock, Step, TokioTasks, Worker, Workers};
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_store::{MetaOptions, RocksMeta};
+
+    use super::LayoutHolder;
+
+    fn three_layouts() -> [Arc<Layout>; 3] {
+        let member = |number| Member {
+            node: NodeId::from_bytes([number; 16]),
+            zone: Zone::new("a"),
+            capacity: Capacity(1),
+            tags: Vec::new(),
+        };
+        let members = |count: u8| (1..=count).map(member).collect();
+        let partitions = PartitionCount::new(16).unwrap();
+        let first = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members(3)).unwrap();
+        let second = first.next(members(4)).unwrap();
+        let third = second.next(members(5)).unwrap();
+        [first, second, third].map(Arc::new)
+    }
+
+    fn version_for_requests(holder: &LayoutHolder) -> Option<u64> {
+        Some(holder.for_requests()?.version().0)
+    }
+
+    async fn version_for_a_worker(holder: &Arc<LayoutHolder>) -> Option<u64> {
+        let workers = Workers::new(Arc::new(OsClock::new()), Arc::new(TokioTasks::current()));
+        let (sender, mut versions) = mpsc::channel(1);
+        let step: Step<(Arc<LayoutHolder>, mpsc::Sender<Option<u64>>)> = |(holder, sender)| {
+            async move { sender.send(version_for_requests(holder)).await.ok().and(None) }.boxed()
+        };
+        workers.start([Worker::new("test", NextStep::now(), (Arc::clone(holder), sender), step)]);
+        versions.recv().await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_requests_use_the_latest_unstored_layout() {
+        let (directory, [first, second, third]) = (tempfile::tempdir().unwrap(), three_layouts());
+        let meta = RocksMeta::open(directory.path(), MetaOptions::default()).unwrap();
+        let holder = LayoutHolder::open(Arc::new(meta)).unwrap();
+        holder.anticipate(&first);
+        assert_eq!(version_for_requests(&holder), None);
+        holder.install(first).unwrap();
+
+        holder.anticipate(&third);
+        holder.anticipate(&second);
+
+        assert_eq!(version_for_requests(&holder), Some(3));
+        assert_eq!(version_for_a_worker(&holder).await, Some(1));
+        holder.install(second).unwrap();
+        assert_eq!(version_for_requests(&holder), Some(3));
+        holder.install(third).unwrap();
+        assert!(holder.unstored.load().is_none());
     }
 }

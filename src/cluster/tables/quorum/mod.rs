@@ -222,8 +222,7 @@ impl QuorumCoordinator {
         let is_up = |replica_id: &NodeId| {
             *replica_id == me || self.peers.liveness(*replica_id) == Liveness::Up
         };
-        // Repair follows the active layout, which may lack the partition.
-        if replicas.iter().any(is_up) && self.layout.unstored().is_none() {
+        if replicas.iter().any(is_up) {
             self.diverged.mark(partition);
         }
     }
