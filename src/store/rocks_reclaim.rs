@@ -85,8 +85,16 @@ impl FamilyUsage {
         if is_large && dead >= self.bytes / DEAD_DIVISOR { dead } else { 0 }
     }
 
+    /// Returns whether the next step rewrites all live bytes of the family.
+    const fn collects_blob_files(&self) -> bool {
+        self.blob_garbage > self.deleted_bytes
+    }
+
     /// Returns the free space that a compaction step needs.
     fn room(&self) -> u64 {
+        if self.collects_blob_files() {
+            return self.bytes - self.blob_garbage;
+        }
         let top = size_of_files(self.files.iter().filter(|file| file.level == 0));
         self.bytes.min(top + STEP_BYTES)
     }
@@ -155,7 +163,7 @@ impl RocksMeta {
         options.set_exclusive_manual_compaction(false);
         // A file that was merely moved to the last level still has its deletions.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        if usage.blob_garbage > usage.deleted_bytes {
+        if usage.collects_blob_files() {
             set_blob_cutoff(&self.database, "1");
             self.database.compact_range_cf_opt(handle, None::<&[u8]>, None::<&[u8]>, &options);
             set_blob_cutoff(&self.database, self.tuner.lock().blob_cutoff());
@@ -167,5 +175,24 @@ impl RocksMeta {
         self.database.compact_range_cf_opt(handle, start, end, &options);
         let is_unchanged = |other: &LiveFile| other.name == file.name && other.level == file.level;
         Ok(self.database.live_files().is_ok_and(|files| !files.iter().any(is_unchanged)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Family, FamilyUsage};
+
+    #[test]
+    fn collection_of_blob_files_needs_room_for_all_live_bytes() {
+        let usage = FamilyUsage {
+            family: Family::Inline,
+            files: Vec::new(),
+            bytes: 8 << 30,
+            deletions: 0,
+            deleted_bytes: 0,
+            blob_garbage: 4 << 30,
+        };
+
+        assert_eq!((usage.due_bytes(), usage.room()), (4 << 30, 4 << 30));
     }
 }
