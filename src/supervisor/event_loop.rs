@@ -369,7 +369,9 @@ impl EventLoop {
         if !was_running {
             return;
         }
+        let inodes = node.inode.zip(self.inventory.inode_at(&entry.path));
         let is_exchanged = entry.stage == Stage::Forgotten
+            || inodes.is_some_and(|(opened, mounted)| opened != mounted)
             || (&node.disk.id, &node.disk.path) != (&entry.id, &entry.path);
         let exchange = || is_exchanged.then(|| "the disk was moved or replaced".to_owned());
         if let Some(reason) = absence.map(|(_, reason)| reason).or_else(exchange) {
@@ -444,7 +446,10 @@ impl EventLoop {
     fn start_node(&self, number: u16, entry: DiskEntry) -> HostedNode {
         let (machine, tasks) = (Arc::clone(&self.machine), Arc::clone(&self.tasks));
         let (record, now) = (&self.inventory.record, self.clock.monotonic());
-        HostedNode::start(machine, Arc::clone(&self.view), tasks, record, (number, entry), now)
+        let (view, inode) = (Arc::clone(&self.view), self.inventory.inode_at(&entry.path));
+        let mut node = HostedNode::start(machine, view, tasks, record, (number, entry), now);
+        node.inode = inode;
+        node
     }
 
     /// Gives the requests to the fittest nodes. If no node is ready, they explain why.

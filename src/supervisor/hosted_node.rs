@@ -36,6 +36,8 @@ pub(super) enum Phase {
 pub(super) struct HostedNode {
     /// The disk on which the node was started.
     pub(super) disk: DiskEntry,
+    /// The directory that the node has opened. It differs after a remount that no visit has seen.
+    pub(super) inode: Option<(u64, u64)>,
     pub(super) link: Arc<Link>,
     pub(super) started: Monotonic,
     pub(super) phase: Phase,
@@ -78,6 +80,7 @@ impl HostedNode {
         scope.spawn(MAIN_TASK, Box::pin(run)).detach();
         Self {
             disk,
+            inode: None,
             link,
             started: now,
             phase: Phase::Running,

@@ -52,6 +52,11 @@ impl Inventory {
         self.record.owns(label).then_some(label.disk)
     }
 
+    /// Returns the device number and the inode number of the directory at `path`.
+    pub(super) fn inode_at(&self, path: &Path) -> Option<(u64, u64)> {
+        self.found.get(path)?.inode
+    }
+
     /// Records the new directories of disks whose mount points have changed.
     fn follow_moves(&mut self) {
         let (paths, generation) = (self.paths(), self.record.generation);

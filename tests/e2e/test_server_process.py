@@ -114,6 +114,34 @@ def test_a_disk_that_vanishes_and_returns_fails_no_request(tmp_path: pathlib.Pat
         assert server.pid == pid
 
 
+def open_files(pid: int) -> list[str]:
+    targets = []
+    for descriptor in pathlib.Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(OSError):
+            targets.append(os.readlink(descriptor))
+    return targets
+
+
+def test_a_node_gives_up_a_directory_that_was_exchanged_between_two_visits(tmp_path: pathlib.Path) -> None:
+    with Server(tmp_path) as server:
+        pid, disk, old = server.pid, server.disks[1], (tmp_path / "old").resolve()
+        complete_download = begin_downloads(server, 1)
+
+        def uses_old_directory() -> bool:
+            return any(it.startswith(f"{old}/") for it in open_files(pid))
+
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            until(lambda: "State:\tT" in pathlib.Path(f"/proc/{pid}/status").read_text(), PATIENCE_SECONDS, server.tail)
+            subprocess.run(["cp", "--archive", disk.rename(old), disk], check=False)
+            assert uses_old_directory() and (disk / "server.json").exists()
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+        complete_download()
+        until(lambda: not uses_old_directory(), PATIENCE_SECONDS, server.tail)
+
+
 @contextlib.contextmanager
 def frozen(directory: pathlib.Path) -> Iterator[None]:
     # The shell thaws the file system when its input ends, even if this process is killed.
