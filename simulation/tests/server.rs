@@ -115,6 +115,8 @@ fn erased_disk_is_replaced_and_rebuilt() {
 fn stall_one_disk(mount: Mount) {
     run(SOLE, async |servers, workload| {
         let (server, time) = (&servers.all[0], servers.cluster.world().time());
+        // The bucket is being widened. A joining and a hung replica together leave no quorum of four.
+        sleep(servers, 60_000).await;
         let faults = async {
             sleep(servers, 700).await;
             server.set_mount(1, mount);
