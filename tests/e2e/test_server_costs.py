@@ -1,0 +1,80 @@
+"""The costs of a real server that the simulation cannot count: page faults and thread wakeups."""
+
+import concurrent.futures
+import pathlib
+import re
+import time
+from collections.abc import Callable
+
+import pytest
+
+from content import MIB, data
+from servers import Server
+
+BODY = data("costs", 10 * MIB)
+CLIENTS = 16
+ENV = {"QUORATE_LIMITS__READ_CACHE": "0B", "QUORATE_NODE__ACCEPT_NO_REDUNDANCY": "true"}
+
+pytestmark = pytest.mark.lengthy
+
+
+def page_faults(pid: int) -> int:
+    return int(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[7])
+
+
+def sleeps_by_thread(pid: int) -> dict[str, int]:
+    sleeps = {}
+    for status in pathlib.Path(f"/proc/{pid}/task").glob("*/status"):
+        try:
+            found = re.findall(r"^voluntary_ctxt_switches:\s*(\d+)", status.read_text(), re.MULTILINE)
+        except OSError:
+            continue
+        sleeps[status.parent.name] = int(found[0])
+    return sleeps
+
+
+def wakeups_per_second(pid: int, seconds: int) -> float:
+    before = sleeps_by_thread(pid)
+    time.sleep(seconds)
+    return sum(count - before.get(thread, 0) for thread, count in sleeps_by_thread(pid).items()) / seconds
+
+
+@pytest.mark.parametrize("disks", [4, 12])
+def test_large_transfers_reuse_their_memory(tmp_path: pathlib.Path, disks: int) -> None:
+    with Server(tmp_path, disks=disks, env=ENV) as server, concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+        s3, keys = server.s3(), [str(number) for number in range(CLIENTS)]
+        s3.create_bucket(Bucket="costs")
+
+        def put(key: str) -> None:
+            s3.put_object(Bucket="costs", Key=key, Body=BODY)
+
+        def get(key: str) -> None:
+            assert s3.get_object(Bucket="costs", Key=key)["Body"].read() == BODY
+
+        def faults_per_mib(request: Callable[[str], None]) -> float:
+            before = page_faults(server.pid)
+            list(pool.map(request, keys))
+            return (page_faults(server.pid) - before) / (CLIENTS * len(BODY) / MIB)
+
+        for request in (put, get):
+            # The first rounds fill the pool, and overlap with the widening of the bucket.
+            rounds = [faults_per_mib(request) for _ in range(6)]
+            print(request.__name__, "page faults per MiB:", [round(it, 2) for it in rounds])
+            assert min(rounds) < 2, rounds
+
+
+@pytest.mark.parametrize("disks", [4, 12])
+def test_an_idle_server_rarely_wakes_up(tmp_path: pathlib.Path, disks: int) -> None:
+    with Server(tmp_path, disks=disks, env=ENV) as server:
+        s3 = server.s3()
+        s3.create_bucket(Bucket="costs")
+        s3.put_object(Bucket="costs", Key="small", Body=b"small")
+
+        # A node is idle 90 s after its last activity, which includes the work that follows a start.
+        rates = [wakeups_per_second(server.pid, 30)]
+        while rates[-1] >= 20 and len(rates) < 10:
+            rates.append(wakeups_per_second(server.pid, 30))
+
+        print("wakeups per second:", [round(it, 1) for it in rates])
+        assert rates[-1] < 20, rates
+        assert s3.get_object(Bucket="costs", Key="small")["Body"].read() == b"small"
