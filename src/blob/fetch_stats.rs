@@ -44,7 +44,8 @@ impl FetchCounters {
     }
 
     pub(super) fn add_bytes(&self, bytes: u64) {
-        self.0.lock().bytes += bytes;
+        let mut stats = self.0.lock();
+        stats.bytes = stats.bytes.saturating_add(bytes);
         FETCHED_BYTES.inc_by(bytes);
     }
 }

@@ -511,7 +511,8 @@ impl ExtentFetcher {
             probe::sometimes("an extent is fetched");
             probe::crash_point("extent fetched but row not yet refreshed");
             let bytes = self.rebuilder.local_length(entry.extent, &row).await;
-            self.stats.add_bytes(bytes);
+            // The fragment may already have been removed again, and then has no length.
+            self.stats.add_bytes(if bytes == u64::MAX { 0 } else { bytes });
         }
         self.context.hook.clear_suspect(entry.extent);
         replica.refresh(&entry.row, entry.partition).await?;
