@@ -2,6 +2,7 @@
 
 from kv import Kv
 from membership import (
+    admin,
     kill_and_wait,
     small_cluster,  # noqa: F401 - a fixture
     wait_for,
@@ -18,6 +19,12 @@ def purged(node):
     return node.metric("quorate_tombstones_purged_total")
 
 
+def has_one_voter_per_zone(node):
+    layout = admin(node, "layout")[1]
+    zones = sorted(member["zone"] for member in layout["members"] if member["decides"])
+    return not layout["is_moving"] and zones == sorted(set(ZONES.values()))
+
+
 def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_cluster):
     cluster = small_cluster(5, zones=ZONES, more_config=FAST_PURGES)
     first, _, third, *down = cluster.nodes
@@ -31,6 +38,8 @@ def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_clu
         for key in keys:
             client.put_object(Bucket=bucket, Key=key, Body=b"text")
     assert kv.put("values", "key", b"value").status < 300
+    # The five voters of a new cluster shrink one at a time, and two of four voters are no majority.
+    wait_for(first, lambda: all(map(has_one_voter_per_zone, cluster.nodes)))
     kill_and_wait(*down)
 
     for bucket in buckets:
