@@ -57,15 +57,20 @@ def test_large_transfers_reuse_their_memory(tmp_path: pathlib.Path, disks: int) 
             return (page_faults(server.pid) - before) / (CLIENTS * len(BODY) / MIB)
 
         for request in (put, get):
-            # The first rounds fill the pool, and overlap with the widening of the bucket.
-            rounds = [faults_per_mib(request) for _ in range(6)]
+            # The first rounds fill the pool and the memtables, and overlap with the widening of the bucket.
+            rounds = [faults_per_mib(request)]
+            while rounds[-1] >= 2 and len(rounds) < 20:
+                rounds.append(faults_per_mib(request))
             print(request.__name__, "page faults per MiB:", [round(it, 2) for it in rounds])
-            assert min(rounds) < 2, rounds
+            assert rounds[-1] < 2, rounds
 
 
 @pytest.mark.parametrize("disks", [4, 12])
 def test_an_idle_server_rarely_wakes_up(tmp_path: pathlib.Path, disks: int) -> None:
-    with Server(tmp_path, disks=disks, env=ENV) as server:
+    # A node probes its disks during the maintenance window, so the test must run outside it.
+    hour = (time.gmtime().tm_hour + 12) % 24
+    window = {"QUORATE_REPAIR__MAINTENANCE_WINDOW": f"{hour:02}:00-{hour:02}:30"}
+    with Server(tmp_path, disks=disks, env=ENV | window) as server:
         s3 = server.s3()
         s3.create_bucket(Bucket="costs")
         s3.put_object(Bucket="costs", Key="small", Body=b"small")
