@@ -120,6 +120,13 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Returns [`StoreError::Full`] or [`StoreError::Io`]. Some of the bytes may have been written.
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError>;
 
+    /// Returns whether a large write avoids copying the buffers that have the same offset within a
+    /// block of 4 KiB in memory as in the file. This method does not block.
+    #[doc(hidden)]
+    fn writes_directly(&self) -> bool {
+        false
+    }
+
     /// Reads into `buffer` from `position` and returns the number of bytes read. The read is short
     /// only at the end of the file.
     ///

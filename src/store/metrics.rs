@@ -70,6 +70,13 @@ pub(super) static BYTES_APPENDED: PerNode<IntCounter> = PerNode::new(|| {
     )
 });
 
+pub(super) static BYTES_STAGED: PerNode<IntCounter> = PerNode::new(|| {
+    metrics::counter(
+        "quorate_store_bytes_staged_total",
+        "Bytes that were copied into an aligned buffer for a direct write.",
+    )
+});
+
 pub(super) static BYTES_READ: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
         "quorate_store_segment_bytes_read_total",

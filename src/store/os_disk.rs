@@ -1,7 +1,7 @@
 //! The real [`Disk`] implementation: a flat directory of files that this process has locked.
 
 use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, IoSlice};
+use std::io::ErrorKind;
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -14,17 +14,16 @@ use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, Advice, FlockOperation};
 
-use super::direct_io::DirectFile;
+use super::direct_io::{DirectFile, DirectHandle, total_length, write_all};
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
 use super::file_system::FileSystem;
+use super::metrics::BYTES_STAGED;
 use super::page_cache::{self, DiskActivity};
 use super::record_reads::{Misses, RecordReads, are_large};
 use quorate_base::env::note_disk_call;
 use quorate_base::types::SortSmall;
 
-/// Maximum number of buffers that Linux accepts in one call (`IOV_MAX`).
-const BUFFERS_PER_CALL: usize = 1024;
 /// Minimum size in bytes of a write that bypasses the page cache. Smaller writes gain nothing from
 /// direct I/O.
 const DIRECT_BYTES_MIN: usize = 256 << 10;
@@ -127,8 +126,9 @@ impl Disk for OsDisk {
             .map_err(|error| StoreError::io("open", &path, &error))?;
         page_cache::disable_implicit_io(&file);
         let (activity, stop) = (Arc::clone(&self.activity), self.stop.clone());
-        let reads = RecordReads::new(&file, name, Arc::clone(&self.misses));
-        Ok(Arc::new(OsFile { file, path, reads, activity, stop }))
+        let direct = DirectHandle::of(&file);
+        let reads = RecordReads::new(&direct, name, Arc::clone(&self.misses));
+        Ok(Arc::new(OsFile { file, direct, path, reads, activity, stop }))
     }
 
     fn list(&self) -> Result<Vec<String>, StoreError> {
@@ -204,12 +204,15 @@ impl Mounts for OsMounts {
 /// Opens a file for reading only, so that it may be on a read-only mount.
 pub(super) fn open_read_only(path: PathBuf) -> Result<Arc<dyn DiskFile>, StoreError> {
     let file = File::open(&path).map_err(|error| StoreError::io("open", &path, &error))?;
-    let reads = RecordReads::new(&file, "", Arc::default());
-    Ok(Arc::new(OsFile { file, path, reads, activity: Arc::default(), stop: WriteStop::default() }))
+    let direct = DirectHandle::of(&file);
+    let reads = RecordReads::new(&direct, "", Arc::default());
+    let (activity, stop) = (Arc::default(), WriteStop::default());
+    Ok(Arc::new(OsFile { file, direct, path, reads, activity, stop }))
 }
 
 struct OsFile {
     file: File,
+    direct: DirectHandle,
     path: PathBuf,
     reads: RecordReads,
     activity: Arc<DiskActivity>,
@@ -217,26 +220,6 @@ struct OsFile {
 }
 
 impl OsFile {
-    fn write_all(&self, mut position: u64, buffers: &[&[u8]]) -> std::io::Result<()> {
-        for group in buffers.chunks(BUFFERS_PER_CALL) {
-            let mut slices: Vec<IoSlice<'_>> =
-                group.iter().map(|bytes| IoSlice::new(bytes)).collect();
-            let mut rest = slices.as_mut_slice();
-            IoSlice::advance_slices(&mut rest, 0);
-            while !rest.is_empty() {
-                let written = match rustix::io::pwritev(&self.file, rest, position) {
-                    Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                    Ok(written) => written,
-                    Err(rustix::io::Errno::INTR) => continue,
-                    Err(error) => return Err(error.into()),
-                };
-                position += u64::try_from(written).unwrap_or_default();
-                IoSlice::advance_slices(&mut rest, written);
-            }
-        }
-        Ok(())
-    }
-
     fn read_some(&self, position: u64, buffer: &mut [u8]) -> std::io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
@@ -256,12 +239,18 @@ impl DiskFile for OsFile {
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError> {
         self.stop.check()?;
         let _operation = self.activity.begin();
-        let is_large = buffers.iter().map(|buffer| buffer.len()).sum::<usize>() >= DIRECT_BYTES_MIN;
-        let written = match is_large.then(|| DirectFile::reopen(&self.file)).flatten() {
-            Some(direct) => direct.write_at(position, buffers),
-            None => self.write_all(position, buffers),
+        let is_large = total_length(buffers) >= DIRECT_BYTES_MIN;
+        let written = match is_large.then(|| self.direct.get(&self.file)).flatten() {
+            Some(direct) => DirectFile { cached: &self.file, direct }
+                .write_at(position, buffers)
+                .map(|staged| BYTES_STAGED.inc_by(staged as u64)),
+            None => write_all(&self.file, position, buffers),
         };
         written.map_err(|error| StoreError::io("write to", &self.path, &error))
+    }
+
+    fn writes_directly(&self) -> bool {
+        self.direct.is_supported
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {
@@ -291,7 +280,7 @@ impl DiskFile for OsFile {
     fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
         if are_large(lengths) {
             let _operation = self.activity.begin();
-            let read = self.reads.read_large(&self.file, position, lengths);
+            let read = self.reads.read_large(&self.file, &self.direct, position, lengths);
             return read.map_err(|error| StoreError::io("read", &self.path, &error));
         }
         if lengths.len() > 1 {

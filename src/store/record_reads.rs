@@ -13,19 +13,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use rustix::io::{Errno, ReadWriteFlags, preadv, preadv2};
 
-use super::direct_io::{is_supported, reopen_for_reading};
+use super::direct_io::{BLOCK_BYTES as ALIGNMENT, DirectHandle};
 use super::page_cache::{self, Query};
 use quorate_base::codec::Crc32c;
 use quorate_base::types::PooledBuffer;
 
-/// The alignment in bytes of the offsets, lengths and addresses of a direct read.
-const ALIGNMENT: usize = 4 << 10;
 /// The size in bytes from which a record is large, which is that of a full chunk.
 const LARGE_BYTES_MIN: usize = 256 << 10;
 /// Maximum number of buffers that Linux accepts in one call (`IOV_MAX`).
@@ -70,8 +68,6 @@ pub(super) struct RecordReads {
     name: u32,
     misses: Arc<Mutex<Misses>>,
     query: Query,
-    /// The descriptor for direct reads, which the first of them opens.
-    direct: OnceLock<Option<File>>,
     /// A lock that an eviction holds exclusively.
     residence: RwLock<()>,
 }
@@ -85,13 +81,12 @@ pub(super) fn are_large(lengths: &[usize]) -> bool {
 }
 
 impl RecordReads {
-    /// Prepares the reads of `file`, which is called `name` on the disk with these `misses`.
-    pub(super) fn new(file: &File, name: &str, misses: Arc<Mutex<Misses>>) -> Self {
+    /// Prepares the reads of the file that is called `name` on the disk with these `misses`.
+    pub(super) fn new(direct: &DirectHandle, name: &str, misses: Arc<Mutex<Misses>>) -> Self {
         Self {
             name: Crc32c::of(name.as_bytes()).0,
             misses,
-            query: if is_supported(file) { Query::Native } else { Query::Any },
-            direct: OnceLock::new(),
+            query: if direct.is_supported { Query::Native } else { Query::Any },
             residence: RwLock::new(()),
         }
     }
@@ -118,6 +113,7 @@ impl RecordReads {
     pub(super) fn read_large(
         &self,
         file: &File,
+        direct: &DirectHandle,
         position: u64,
         lengths: &[usize],
     ) -> io::Result<Vec<Bytes>> {
@@ -125,7 +121,7 @@ impl RecordReads {
         if is_resident == Some(false)
             && self.query == Query::Native
             && !self.count_misses(position, lengths)
-            && let Some(direct) = self.direct.get_or_init(|| reopen_for_reading(file))
+            && let Some(direct) = direct.get(file)
         {
             match read_aligned(direct, position, lengths, ALIGNMENT) {
                 // The disk has larger blocks, or the file system rejects direct I/O only now.
@@ -223,7 +219,8 @@ mod tests {
     use proptest::prelude::{ProptestConfig, prop_assert, prop_oneof, proptest};
 
     use super::{ALIGNMENT, LARGE_BYTES_MIN, Misses, Query, REMEMBERED_MAX, RecordReads};
-    use super::{is_supported, page_cache, read_aligned, reopen_for_reading};
+    use super::{DirectHandle, page_cache, read_aligned};
+    use crate::direct_io::is_supported;
     use crate::{Create, Disk, OsDisk};
 
     const RECORD: usize = LARGE_BYTES_MIN + 40;
@@ -247,9 +244,9 @@ mod tests {
             let file = tempfile::tempfile().unwrap();
             file.write_all_at(&bytes, 0).unwrap();
             // Without direct I/O in the temporary directory, the test still covers the alignment.
-            let direct = is_supported(&file).then(|| reopen_for_reading(&file)).flatten();
+            let direct = DirectHandle::of(&file);
 
-            for (file, alignment) in [(direct.as_ref().unwrap_or(&file), ALIGNMENT), (&file, 1)] {
+            for (file, alignment) in [(direct.get(&file).unwrap_or(&file), ALIGNMENT), (&file, 1)] {
                 let records = read_aligned(file, position as u64, &lengths, alignment).unwrap();
 
                 let mut rest = bytes.get(position..).unwrap_or_default();
@@ -295,7 +292,7 @@ mod tests {
     fn cached_read_does_not_wait_for_an_eviction_or_race_with_it() {
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(b"0123456789", 0).unwrap();
-        let reads = RecordReads::new(&file, "a", <_>::default());
+        let reads = RecordReads::new(&DirectHandle::of(&file), "a", <_>::default());
 
         reads.exclude_cached_reads(|| assert_eq!(reads.read_cached(&file, 2, 3), None));
 
