@@ -69,11 +69,13 @@ impl BlobWriter {
         reader: &BlobReader,
         params: BlobWriteParams,
     ) -> Self {
+        let mut pending = Regrouper::new(CHUNK_BYTES);
+        pending.set_stripe_chunks(params.code.map_or(1, |code| code.data()));
         Self {
             context: Arc::clone(context),
             reader: reader.clone(),
             params,
-            pending: Regrouper::new(CHUNK_BYTES),
+            pending,
             first_chunks: Vec::new(),
             codes_short_extents: false,
             current: None,

@@ -23,7 +23,7 @@ const ALIGNMENT: usize = 4 << 10;
 /// The length in bytes up to which the allocator serves a buffer as cheaply as the pool.
 const HEAP_BYTES_MAX: usize = 128 << 10;
 /// The size classes, as slots per slab. The first holds exactly one chunk, and the next ones hold a
-/// chunk with its record header and padding.
+/// chunk that starts within a page.
 const CLASSES: [usize; 5] = [8, 7, 6, 3, 1];
 /// The idle memory that the other classes may keep when one class grows. A limit on returned buffers
 /// would instead discard them whenever concurrent transfers end together.
@@ -73,7 +73,8 @@ impl Pool {
         let pooled = class.filter(|_| length > HEAP_BYTES_MAX).and_then(|class| {
             Some(Memory::Pooled { pool: self, class, slot: self.take_slot(class)? })
         });
-        PooledBuffer { memory: pooled.unwrap_or_else(|| Memory::on_heap(length)), length }
+        let memory = pooled.unwrap_or_else(|| Memory::on_heap(length));
+        PooledBuffer { memory, skipped: 0, length }
     }
 
     fn take_slot(&self, class: usize) -> Option<Slot> {
@@ -142,19 +143,31 @@ impl Memory {
     }
 }
 
-/// A buffer that is aligned to 4 KiB. It may hold another client's data, so **overwrite every
-/// byte** that you expose.
+/// A buffer with a known alignment. It may hold another client's data, so **overwrite every byte**
+/// that you expose.
 pub struct PooledBuffer {
     memory: Memory,
+    /// The number of bytes of `memory` that precede the buffer.
+    skipped: usize,
     length: usize,
 }
 
 impl PooledBuffer {
-    /// Returns a buffer of `length` bytes with unspecified contents. Lengths above 128 KiB and up to
+    /// Returns a buffer of `length` bytes that is aligned to 4 KiB. Lengths above 128 KiB and up to
     /// 2 MiB come from the pool, and all others from the allocator.
     #[must_use]
     pub fn take(length: usize) -> Self {
         POOL.take(length)
+    }
+
+    /// Returns a buffer of `length` bytes whose address equals `offset` modulo 4 KiB. A direct write
+    /// needs no copy of a buffer if its offset in the file has the same remainder.
+    #[must_use]
+    pub fn take_at(length: usize, offset: usize) -> Self {
+        let skipped = offset % ALIGNMENT;
+        let mut buffer = POOL.take(skipped + length);
+        (buffer.skipped, buffer.length) = (skipped, length);
+        buffer
     }
 
     /// Returns the memory that a buffer of `length` bytes keeps allocated.
@@ -200,8 +213,8 @@ impl Deref for PooledBuffer {
 
     fn deref(&self) -> &[u8] {
         match &self.memory {
-            Memory::Pooled { slot, .. } => &slot.bytes()[..self.length],
-            Memory::Heap { bytes, start } => &bytes[*start..][..self.length],
+            Memory::Pooled { slot, .. } => &slot.bytes()[self.skipped..][..self.length],
+            Memory::Heap { bytes, start } => &bytes[*start + self.skipped..][..self.length],
         }
     }
 }
@@ -209,8 +222,8 @@ impl Deref for PooledBuffer {
 impl DerefMut for PooledBuffer {
     fn deref_mut(&mut self) -> &mut [u8] {
         match &mut self.memory {
-            Memory::Pooled { slot, .. } => &mut slot.bytes_mut()[..self.length],
-            Memory::Heap { bytes, start } => &mut bytes[*start..][..self.length],
+            Memory::Pooled { slot, .. } => &mut slot.bytes_mut()[self.skipped..][..self.length],
+            Memory::Heap { bytes, start } => &mut bytes[*start + self.skipped..][..self.length],
         }
     }
 }

@@ -60,8 +60,11 @@ pub(super) fn encode_parity(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Co
             &format!("invalid stripe (chunks: {}, chunk length: {length})", data.len()),
         ));
     }
+    // The parity chunks are aligned like the data, so that they too are written without a copy.
+    let offset = data.first().map_or(0, |chunk| chunk.as_ptr().addr());
     // Each encoder overwrites every byte of these buffers.
-    let mut parity: Vec<_> = (0..code.parity()).map(|_| PooledBuffer::take(length)).collect();
+    let mut parity: Vec<_> =
+        (0..code.parity()).map(|_| PooledBuffer::take_at(length, offset)).collect();
     let coder = coder(code)?;
     let is_full = data.len() == code.data() && data.iter().all(|chunk| chunk.len() == length);
     let encoded = if let Some(matrix) = coder.one_pass() {

@@ -66,6 +66,10 @@ pub trait BodySource: Send {
     #[doc(hidden)]
     fn prefer_chunks_of(&mut self, _bytes: usize) {}
 
+    /// Announces the number of data chunks in a stripe, after [`BodySource::prefer_chunks_of`].
+    #[doc(hidden)]
+    fn prefer_stripes_of(&mut self, _chunks: usize) {}
+
     /// Returns the next bytes, or `None` at the end of the body.
     ///
     /// # Errors

@@ -271,6 +271,7 @@ impl Catalog {
         let mut compressor = compresses.then(Compressor::default);
         if (compresses || encryptor.is_none()) && buffered.is_empty() {
             body.prefer_chunks_of(CHUNK_BYTES);
+            body.prefer_stripes_of(params.code.map_or(1, |code| code.data()));
         }
         let (mut size, mut buffered) = (0u64, buffered.into_iter());
         loop {

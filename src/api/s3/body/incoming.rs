@@ -282,6 +282,12 @@ impl BodySource for IncomingBody {
         self.regrouper.get_or_insert_with(|| Box::new(Regrouper::new(bytes)));
     }
 
+    fn prefer_stripes_of(&mut self, chunks: usize) {
+        if let Some(regrouper) = &mut self.regrouper {
+            regrouper.set_stripe_chunks(chunks);
+        }
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         let data = loop {
             if let Some(chunk) = self.regrouper.as_deref_mut().and_then(Regrouper::pop) {
