@@ -1,6 +1,8 @@
 //! Crash tests for local storage: power fails at every step of a commit and of recovery, and
 //! acknowledged writes must survive.
 
+mod padding;
+
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;

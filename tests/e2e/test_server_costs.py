@@ -1,8 +1,9 @@
-"""The costs of a real server that the simulation cannot count: page faults and thread wakeups."""
+"""The costs of a real server that the simulation cannot count: page faults, copies and thread wakeups."""
 
 import concurrent.futures
 import pathlib
 import re
+import subprocess
 import time
 from collections.abc import Callable
 
@@ -63,6 +64,26 @@ def test_large_transfers_reuse_their_memory(tmp_path: pathlib.Path, disks: int) 
                 rounds.append(faults_per_mib(request))
             print(request.__name__, "page faults per MiB:", [round(it, 2) for it in rounds])
             assert rounds[-1] < 2, rounds
+
+
+@pytest.mark.parametrize("disks", [4, 12])
+def test_large_uploads_are_written_without_staging(tmp_path: pathlib.Path, disks: int) -> None:
+    file_system = subprocess.check_output(["stat", "--file-system", "--format=%t", tmp_path], text=True).strip()
+    if file_system not in ("ef53", "58465342"):
+        pytest.skip("only ext4 and XFS get direct writes")
+    with Server(tmp_path, disks=disks, env=ENV) as server:
+        s3, keys = server.s3(), [str(number) for number in range(4)]
+        s3.create_bucket(Bucket="costs")
+
+        for key in keys:
+            s3.put_object(Bucket="costs", Key=key, Body=BODY)
+
+        staged = server.metric("quorate_store_bytes_staged_total")
+        written = server.metric("quorate_store_segment_bytes_written_total")
+        print(f"staged {staged:.0f} of {written:.0f} bytes")
+        # Each chunk of 256 KiB shares one block of 4 KiB with its record header.
+        assert written > len(keys) * len(BODY) and 0 < staged < written / 32
+        assert all(s3.get_object(Bucket="costs", Key=key)["Body"].read() == BODY for key in keys)
 
 
 @pytest.mark.parametrize("disks", [4, 12])

@@ -53,6 +53,8 @@ struct State {
     files_created: FileNumber,
     capacity: u64,
     head: Head,
+    /// Whether the files claim to write directly, so that a segment log pads its chunks.
+    writes_directly: bool,
     sync_failures: u64,
     directory_sync_failures: u64,
     /// Whether file descriptors are available for opening files.
@@ -81,6 +83,7 @@ impl SimDisk {
             files_created: 0,
             capacity: UNLIMITED,
             head: Head::default(),
+            writes_directly: false,
             sync_failures: 0,
             directory_sync_failures: 0,
             can_open: true,
@@ -102,6 +105,7 @@ impl SimDisk {
         new.files_created = old.files_created;
         new.capacity = old.capacity;
         new.head = old.head;
+        new.writes_directly = old.writes_directly;
         new.names = old.names_synced.clone();
         let surviving = rng.random_range(0..=old.names_unsynced.len());
         for change in &old.names_unsynced[..surviving] {
@@ -144,6 +148,12 @@ impl SimDisk {
     /// Sets the duration of a seek, which delays the result of the blocking work that needs it.
     pub fn set_seek_time(&self, seek_time: Duration) {
         self.state.lock().head.seek_time = seek_time;
+    }
+
+    /// Makes a segment log pad its chunks as it does for direct writes. The padding depends on the
+    /// addresses of buffers, so a run is reproducible only if the test places every buffer.
+    pub fn write_directly(&self) {
+        self.state.lock().writes_directly = true;
     }
 
     /// Moves the head to data that this disk does not model.
@@ -445,6 +455,10 @@ impl DiskFile for SimFile {
         .then_some(())
         .ok_or_else(|| StoreError::Full { path: simulated_path() })?;
         check_completed(step)
+    }
+
+    fn writes_directly(&self) -> bool {
+        self.disk.state.lock().writes_directly
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {

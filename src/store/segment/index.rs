@@ -4,12 +4,13 @@
 //! The same encoding is used in the seal (the extent's commit record in the log) and in the value
 //! of the `Family::Chunks` row.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::record::{HEADER_LENGTH, RecordAddress};
-use super::{FragmentKey, SegmentNumber};
+use super::{FragmentKey, SegmentNumber, rejection_error, saturating_u64};
 use crate::error::StoreError;
 use crate::meta::Family;
 use quorate_base::types::{DiskId, ExtentId};
@@ -135,6 +136,33 @@ impl Runs {
         }
         None
     }
+}
+
+/// Returns the runs of an extent, provided that `chunks` holds exactly the numbers below `count`.
+pub(super) fn runs_of(
+    key: FragmentKey,
+    chunks: &BTreeMap<u32, ChunkLocation>,
+    count: u32,
+) -> Result<Runs, StoreError> {
+    let mut runs = Runs::default();
+    for number in 0..count {
+        let Some(location) = chunks.get(&number) else {
+            return Err(rejection_error(
+                "seal",
+                key,
+                format!("chunk {number} of {count} is missing"),
+            ));
+        };
+        runs.push(*location);
+    }
+    if saturating_u64(chunks.len()) > u64::from(count) {
+        let reason = format!(
+            "the number of appended chunks ({}) exceeds the number in the seal ({count})",
+            chunks.len()
+        );
+        return Err(rejection_error("seal", key, reason));
+    }
+    Ok(runs)
 }
 
 /// The index entry of an extent in this log.

@@ -103,6 +103,7 @@ mod inventory;
 mod locations;
 mod log;
 mod offline;
+mod padding;
 mod reader;
 mod record;
 mod recount;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::SegmentNumber;
 use super::index::{IndexRow, Runs, sealed_runs};
+use super::padding::PADDING_CHUNK;
 use super::record::{
     FileHeader, HEADER_BYTES, RecordHeader, RecordKind, claimed_disk, decode_file_header,
 };
@@ -73,6 +74,7 @@ impl OfflineSegments {
         };
         let (mut found, mut open) = (Vec::new(), BTreeMap::<ExtentId, (u32, Runs)>::new());
         visit_records(file, disk, segment, &mut |record| match record {
+            FoundRecord::Chunk(chunk) if chunk.number == PADDING_CHUNK => {}
             FoundRecord::Chunk(chunk) => {
                 let (extent, new) = (chunk.key.extent, (chunk.number, Runs::default()));
                 let series = open.entry(extent).or_insert_with(|| new.clone());

@@ -2,6 +2,8 @@
 //!
 //! All integers are little-endian. Any change to a format requires a new format number.
 
+use bytes::{BufMut, Bytes, BytesMut};
+
 use super::{FragmentKey, SegmentNumber};
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{DiskId, ExtentId};
@@ -101,6 +103,15 @@ impl RecordHeader {
     pub(super) fn record_length(&self) -> u64 {
         HEADER_LENGTH + u64::from(self.length)
     }
+}
+
+/// Returns the payload of a seal with the index row `row` and the extent record `record`.
+pub(super) fn seal_payload(row: &[u8], record: &[u8]) -> Bytes {
+    let mut payload = BytesMut::with_capacity(4 + row.len() + record.len());
+    payload.put_u32_le(u32::try_from(row.len()).unwrap_or(u32::MAX));
+    payload.put_slice(row);
+    payload.put_slice(record);
+    payload.freeze()
 }
 
 /// The result of validating a segment's file header.

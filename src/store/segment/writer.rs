@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::disk::DiskFile;
@@ -18,16 +18,18 @@ use quorate_base::env::{leave_runtime, log, probe};
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
 use super::headroom::{Headroom, WriteSource};
-use super::index::{ChunkLocation, IndexRow, Runs, extent_key};
+use super::index::{ChunkLocation, IndexRow, Runs, extent_key, runs_of};
+use super::padding::{PADDING_CHUNK, Placement, padding_before, placements};
 use super::record::{
     HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, encode_file_header,
+    seal_payload,
 };
 use super::recovery::RecoveredLog;
 use super::request::{Action, Reply, Request, Work};
 use super::shared_index::{LogGroup, NewRow};
 use super::summary::SummaryBuilder;
 use super::usage::{Move, UsageTracker};
-use super::{FragmentKey, SegmentNumber, SegmentOptions, rejection_error, saturating_u64};
+use super::{FragmentKey, SegmentNumber, SegmentOptions, saturating_u64};
 
 /// An extent that has been appended to but not yet sealed.
 #[derive(Default)]
@@ -66,6 +68,8 @@ struct Group {
     /// Records that have not yet been written to the file.
     records: Vec<([u8; HEADER_BYTES], Bytes)>,
     length: u64,
+    /// The part of `length` that consists of payloads other than padding.
+    payload_length: u64,
     keys: Vec<FragmentKey>,
     seals: Vec<PendingSeal>,
     /// Number of entries in `seals` that have been written to the file.
@@ -132,12 +136,12 @@ impl Writer {
 
     /// Writes a group of requests and replies to its seals. Blocks the calling thread.
     pub(super) fn write(&mut self, requests: Vec<Request>) {
-        let mut group = Group::default();
-        for Request { work, permit } in requests {
+        let (mut group, placements) = (Group::default(), placements(&requests));
+        for (Request { work, permit }, placement) in requests.into_iter().zip(placements) {
             group.permits.extend(permit);
             match work {
                 Work::Extent(key, source, action) => {
-                    self.extent(&mut group, key, source, action);
+                    self.extent(&mut group, key, source, action, placement);
                 }
                 Work::Copy { key, chunks, reply } => self.copy(&mut group, key, chunks, reply),
                 // These requests read index rows, so the rows of all earlier requests are derived
@@ -160,10 +164,17 @@ impl Writer {
         self.usage.set_open_extents(saturating_u64(self.open.len()));
     }
 
-    fn extent(&mut self, group: &mut Group, key: FragmentKey, source: WriteSource, action: Action) {
+    fn extent(
+        &mut self,
+        group: &mut Group,
+        key: FragmentKey,
+        source: WriteSource,
+        action: Action,
+        placement: Placement,
+    ) {
         match action {
             Action::Chunk { number, crc, payload } => {
-                self.append(group, key, source, number, (crc, payload));
+                self.append(group, key, source, number, (crc, payload), placement);
             }
             Action::Seal { chunks, record, reply } => {
                 self.seal(group, key, chunks, record, reply);
@@ -172,7 +183,7 @@ impl Writer {
                 self.abandon(key);
                 let count = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
                 for (number, chunk) in (0..count).zip(chunks) {
-                    self.append(group, key, source, number, chunk);
+                    self.append(group, key, source, number, chunk, placement);
                 }
                 self.seal(group, key, count, record, reply);
             }
@@ -202,6 +213,7 @@ impl Writer {
         source: WriteSource,
         number: u32,
         (crc, payload): (Crc32c, Bytes),
+        placement: Placement,
     ) {
         if self.open.get(&key).is_some_and(|extent| extent.failed.is_some()) {
             return;
@@ -215,7 +227,12 @@ impl Writer {
         let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         let header =
             RecordHeader { kind: RecordKind::Chunk, key, chunk: number, length, payload: crc };
-        let pushed = self.headroom.admit(source).and_then(|()| self.push(group, header, payload));
+        let pushed = self.headroom.admit(source).and_then(|()| {
+            if let Some((padding, zeros)) = self.padding(group, &header, &payload, placement) {
+                self.push(group, padding, zeros)?;
+            }
+            self.push(group, header, payload)
+        });
         match pushed {
             Ok(address) => {
                 let location = ChunkLocation { address, length };
@@ -225,6 +242,21 @@ impl Writer {
             }
             Err(error) => self.open.entry(key).or_default().failed = Some(error),
         }
+    }
+
+    /// Returns the padding for a chunk, if the file gains from it and has room for both records.
+    fn padding(
+        &self,
+        group: &Group,
+        chunk: &RecordHeader,
+        payload: &[u8],
+        placement: Placement,
+    ) -> Option<(RecordHeader, Bytes)> {
+        let is_useful =
+            |it: &&ActiveSegment| placement == Placement::Aligned && it.file.writes_directly();
+        let end = self.active.as_ref().filter(is_useful)?.end + group.length;
+        let room = self.options.segment_size.0.saturating_sub(end + chunk.record_length());
+        padding_before(chunk.key, payload, end).filter(|(it, _)| it.record_length() <= room)
     }
 
     fn seal(
@@ -377,6 +409,9 @@ impl Writer {
         }
         group.records.push((header.encode(self.options.disk, address), payload));
         group.length += length;
+        if header.chunk != PADDING_CHUNK {
+            group.payload_length += u64::from(header.length);
+        }
         group.keys.push(header.key);
         Ok(address)
     }
@@ -434,6 +469,7 @@ impl Writer {
     fn flush(&mut self, group: &mut Group) -> Result<(), StoreError> {
         let records = std::mem::take(&mut group.records);
         let length = std::mem::take(&mut group.length);
+        let payload_length = std::mem::take(&mut group.payload_length);
         let keys = std::mem::take(&mut group.keys);
         let copies = std::mem::take(&mut group.copies);
         if let Some(stopped) = &self.stopped {
@@ -455,7 +491,7 @@ impl Writer {
             self.headroom.record_written(length);
             self.usage.set_length(active.number, active.end);
             group.seals_written = group.seals.len();
-            BYTES_APPENDED.inc_by(length - HEADER_LENGTH * saturating_u64(records.len()));
+            BYTES_APPENDED.inc_by(payload_length);
             reply_to_copies(copies, &Ok(()));
             return Ok(());
         };
@@ -539,38 +575,4 @@ fn stop(stopped: &mut Option<StoreError>, error: StoreError) -> StoreError {
     let error = error.into_stopped();
     log::error!(%error, "segment log stopped");
     stopped.get_or_insert(error).clone()
-}
-
-fn runs_of(
-    key: FragmentKey,
-    chunks: &BTreeMap<u32, ChunkLocation>,
-    count: u32,
-) -> Result<Runs, StoreError> {
-    let mut runs = Runs::default();
-    for number in 0..count {
-        let Some(location) = chunks.get(&number) else {
-            return Err(rejection_error(
-                "seal",
-                key,
-                format!("chunk {number} of {count} is missing"),
-            ));
-        };
-        runs.push(*location);
-    }
-    if saturating_u64(chunks.len()) > u64::from(count) {
-        let reason = format!(
-            "the number of appended chunks ({}) exceeds the number in the seal ({count})",
-            chunks.len()
-        );
-        return Err(rejection_error("seal", key, reason));
-    }
-    Ok(runs)
-}
-
-fn seal_payload(row: &[u8], record: &[u8]) -> Bytes {
-    let mut payload = BytesMut::with_capacity(4 + row.len() + record.len());
-    payload.put_u32_le(u32::try_from(row.len()).unwrap_or(u32::MAX));
-    payload.put_slice(row);
-    payload.put_slice(record);
-    payload.freeze()
 }
