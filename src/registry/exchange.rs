@@ -8,7 +8,8 @@
 //! committed.
 //!
 //! If all members run in this process, an idle member rests. It then compares its tables with all
-//! voters often enough to stay fresh, and at once when it becomes active.
+//! voters often enough to stay fresh, and at once when it becomes active. The idle members of one
+//! of several servers rest between their [slots](super::exchange_slots).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -35,13 +36,14 @@ use quorate_store::FamilyVersion;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
+use super::exchange_slots::Slot;
 use super::replicated_tables::{
     TABLES, has_layout_row, paxos_read, registry_row_write, tables_between,
 };
 use super::service::Registry;
 
 /// Interval between exchanges with a peer.
-const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between exchanges until this node has caught up for the first time.
 const INITIAL_EXCHANGE_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum number of exchanges without activity before a member rests.
@@ -186,6 +188,8 @@ struct ExchangeState {
     idle_turns: usize,
     /// Whether the worker has rested since the previous exchange.
     has_rested: bool,
+    /// The slot until which the worker has rested, if the cluster has other servers.
+    slot: Option<Slot>,
 }
 
 /// Returns the metadata voters against which freshness is measured. During a change of the voter
@@ -267,11 +271,11 @@ impl Registry {
                     true => Box::pin(registry.sync_after_restart()).await,
                     false => registry.exchange_next(exchange_state).await,
                 }
-                exchange_state.has_rested = registry.may_rest(exchange_state);
-                let rest = REST_MAX.min(registry.freshness.max_staleness / 4);
-                Some(match exchange_state.has_rested {
-                    true => NextStep::after(WAKE_DELAY).unless_idle_for(rest),
-                    false => registry.next_exchange(),
+                let rest = registry.plan_rest(exchange_state);
+                exchange_state.has_rested = rest.is_some();
+                Some(match rest {
+                    Some(rest) => NextStep::after(WAKE_DELAY).unless_idle_for(rest),
+                    None => registry.next_exchange(),
                 })
             }
             .boxed()
@@ -280,16 +284,24 @@ impl Registry {
         Worker::new("full copy exchange", self.next_exchange(), state, step)
     }
 
-    /// Returns whether only the activity of this process can change the registry, and whether this
-    /// node has had a turn with every peer since its last activity.
-    fn may_rest(&self, state: &ExchangeState) -> bool {
-        let Ok(layout) = self.coordinator.layout() else { return false };
-        let (me, transport) = (self.coordinator.context().node, self.coordinator.transport());
-        let is_nearby = |node| transport.is_local(node) && self.coordinator.is_live(node);
-        state.idle_turns >= IDLE_TURNS_MIN.max(layout.members().len())
+    /// Returns the time for which this node may rest, once it has had a turn with every peer since
+    /// its last activity. The rest is long if only this process can change the registry.
+    fn plan_rest(&self, state: &mut ExchangeState) -> Option<Duration> {
+        state.slot = None;
+        let layout = self.coordinator.layout().ok()?;
+        let is_settled = state.idle_turns >= IDLE_TURNS_MIN.max(layout.members().len())
             && state.pending.is_empty()
-            && self.freshness.has_synced()
-            && layout.members().iter().all(|it| it.node == me || is_nearby(it.node))
+            && self.freshness.has_synced();
+        if !is_settled {
+            return None;
+        }
+        let (context, transport) = (self.coordinator.context(), self.coordinator.transport());
+        let is_nearby = |node| transport.is_local(node) && self.coordinator.is_live(node);
+        if layout.members().iter().all(|it| it.node == context.node || is_nearby(it.node)) {
+            return Some(REST_MAX.min(self.freshness.max_staleness / 4));
+        }
+        state.slot = self.slot(&layout);
+        state.slot.map(|slot| slot.due_in(context.clock.wall()))
     }
 
     fn next_exchange(&self) -> NextStep {
@@ -301,6 +313,31 @@ impl Registry {
         } else {
             INITIAL_EXCHANGE_INTERVAL
         })
+    }
+
+    /// Returns those of the live `peers` whose turn it is.
+    fn choose_peers(
+        &self,
+        state: &ExchangeState,
+        peers: &[NodeId],
+        voters: &[NodeId],
+    ) -> Vec<NodeId> {
+        let (voting, mut others): (Vec<NodeId>, Vec<NodeId>) =
+            peers.iter().copied().partition(|peer| voters.contains(peer));
+        // A wide erasure code adds voters, of which a majority must be reached in the same time.
+        let count = voters.len().div_ceil(METADATA_VOTERS_MAX);
+        let Some(slot) = state.slot else {
+            let (turn, count) =
+                (state.peer_index, if state.has_rested { voters.len() } else { count });
+            return in_turn(&voting, turn, count).chain(in_turn(&others, turn, 1)).collect();
+        };
+        // Every slot must reach another server. Freshness may also need the local voters.
+        let is_local = |peer: &NodeId| self.coordinator.transport().is_local(*peer);
+        let (local, remote): (Vec<NodeId>, Vec<NodeId>) = voting.into_iter().partition(is_local);
+        others.retain(|peer| !is_local(peer));
+        let turn = slot.turn(self.coordinator.context().clock.wall());
+        let chosen = in_turn(&remote, turn, count).chain(in_turn(&local, turn, count));
+        chosen.chain(in_turn(&others, turn, 1)).collect()
     }
 
     async fn exchange_next(&self, exchange_state: &mut ExchangeState) {
@@ -316,16 +353,9 @@ impl Registry {
         exchange_state.peer_index = exchange_state.peer_index.wrapping_add(1);
         let voters = established_voters(&layout);
         self.coordinator.set_registry_voters(&voters);
-        let (voting, others): (Vec<NodeId>, Vec<NodeId>) =
-            peers.iter().copied().partition(|peer| voters.contains(peer));
-        let turn = exchange_state.peer_index;
-        // A wide erasure code adds voters, of which a majority must be reached in the same time.
-        let voters_per_turn = match exchange_state.has_rested {
-            true => voters.len(),
-            false => voters.len().div_ceil(METADATA_VOTERS_MAX),
-        };
-        let chosen = in_turn(&voting, turn, voters_per_turn).chain(in_turn(&others, turn, 1));
-        join_all(chosen.map(|peer| self.compare_with(peer))).await;
+        exchange_state.slot.take_if(|_| !is_idle);
+        let chosen = self.choose_peers(exchange_state, &peers, &voters);
+        self.compare_and_wake_siblings(&layout, chosen).await;
         exchange_state.pending =
             self.resolve_uncommitted(std::mem::take(&mut exchange_state.pending)).await;
         if peers.is_empty() && members.len() > 1 {

@@ -28,6 +28,7 @@ mod entries;
 mod entry_swap;
 mod error;
 mod exchange;
+mod exchange_slots;
 mod export;
 mod fencing;
 mod freshness;
