@@ -63,15 +63,23 @@ impl PeerClocks {
         peers.insert(peer, Peer { latest, lead });
     }
 
-    /// Counts the last reading of a peer on this machine as a vote again, if it still equals this
-    /// node's `own` clocks. Returns whether it does.
-    pub(super) fn renew(&self, peer: NodeId, own: Reading, now: Monotonic) -> bool {
+    /// Counts the last reading of `peer` as a vote again, if it equals the vote that `sibling`, a node
+    /// of the same server, has cast in this round. Returns whether it does.
+    pub(super) fn renew_from(&self, peer: NodeId, sibling: NodeId, now: Monotonic) -> bool {
+        let sample = self.peers.read().get(&sibling).map(|it| it.latest);
+        let vote = sample.filter(|it| it.is_vote && it.reading.uncertainty <= RENEWAL_TOLERANCE_MS);
+        vote.is_some_and(|it| self.renew(peer, it.reading, now))
+    }
+
+    /// Counts the last reading of `peer` as a vote again, if it still equals the `current` clocks of
+    /// another node on its machine. Returns whether it does.
+    pub(super) fn renew(&self, peer: NodeId, current: Reading, now: Monotonic) -> bool {
         let is_near = |one: i64, other: i64| (one - other).abs() <= RENEWAL_TOLERANCE_MS;
         let mut peers = self.peers.write();
         let Some(Peer { latest, .. }) = peers.get_mut(&peer) else { return false };
         let Reading { system, agreed, uncertainty } = latest.reading;
-        let is_valid = is_near(system, own.system)
-            && agreed.zip(own.agreed).is_some_and(|(theirs, ours)| is_near(theirs, ours))
+        let is_valid = is_near(system, current.system)
+            && agreed.zip(current.agreed).is_some_and(|(theirs, ours)| is_near(theirs, ours))
             && uncertainty <= RENEWAL_TOLERANCE_MS;
         if is_valid {
             (latest.taken_at, latest.is_vote) = (now, true);
@@ -202,6 +210,27 @@ mod tests {
 
         assert!(clocks.renew(peer, own, later));
         assert_eq!((clocks.votes().len(), clocks.ahead(peer, later)), (1, Some(8_000)));
+    }
+
+    #[test]
+    fn remote_reading_is_renewed_only_by_an_equal_vote_of_the_same_round() {
+        let clocks = PeerClocks::default();
+        let [peer, sibling] = [1, 2].map(|number| NodeId::from_bytes([number; 16]));
+        let same = vote(Some(1_005));
+        clocks.record(peer, same);
+        clocks.record(sibling, same);
+        clocks.end_round(&clocks.votes(), 1_000);
+        assert!(!clocks.renew_from(peer, sibling, NOW), "the sibling has not responded");
+
+        let jumped = Reading { system: 12_000, ..same.reading };
+        for reading in [jumped, Reading { uncertainty: 900, ..same.reading }] {
+            clocks.record(sibling, Sample { reading, ..same });
+            assert!(!clocks.renew_from(peer, sibling, NOW));
+        }
+
+        clocks.record(sibling, same);
+        assert!(clocks.renew_from(peer, sibling, NOW));
+        assert_eq!(clocks.votes().len(), 2);
     }
 
     #[test]

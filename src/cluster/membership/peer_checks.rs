@@ -1,5 +1,9 @@
 //! The periodic membership worker. Every few seconds, it compares clocks with the peers, checks for
 //! a rolled-back data directory, updates the address book and publishes a liveness marker.
+//!
+//! An idle node of a server asks only one node of each other server, whose nodes share a clock. It
+//! does not leave that request to a sibling, because the response also reveals its own rollback. Any
+//! peer can reveal that, because a node asks all peers after each commit until it is idle again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -9,7 +13,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
 use quorate_base::env::{Idleness, NextStep, Step, Worker, blocking, deadline_in, log, timeout_at};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_store::StoreError;
 
 use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
@@ -69,10 +73,11 @@ impl Membership {
         let peers = self.env.gossip.peers();
         self.log_foreign_nodes(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
+        let groups = self.group_by_clock(up.collect());
         let started = self.env.clock.monotonic();
         // Check the peers' records of this node first, because publishing a new marker would change
         // those records.
-        let responses = join_all(up.map(|peer| self.read_clock(me, peer))).await;
+        let responses = join_all(groups.iter().map(|it| self.read_group(me, it, round))).await;
         self.agree_on_time(started);
         let is_newly_confirmed = self.confirm_data_directory().await;
         if let Some(idleness) = self.idleness().filter(|_| is_newly_confirmed) {
@@ -92,6 +97,37 @@ impl Membership {
             *writes = None;
         }
         responses.iter().all(Option::is_some)
+    }
+
+    /// Divides `peers` into groups that need one request each. A busy or separate node asks every peer.
+    fn group_by_clock<'a>(&self, peers: Vec<&'a PeerState>) -> Vec<Vec<&'a PeerState>> {
+        let is_local = |peer: &PeerState| self.env.transport.is_local(peer.node);
+        let may_share = peers.iter().any(|peer| is_local(peer)) && self.is_idle();
+        let (mut groups, mut servers) = (Vec::new(), SortedMap::<_, Vec<_>>::new());
+        for peer in peers {
+            match peer.facts.get(facts::SERVER).filter(|_| may_share && !is_local(peer)) {
+                Some(server) => servers.entry(server).or_default().push(peer),
+                None => groups.push(vec![peer]),
+            }
+        }
+        groups.extend(servers.into_values());
+        groups
+    }
+
+    /// Reads the clock of the peer whose turn it is in `group`, and then the clocks of the peers whose
+    /// last reading differs from it. Returns `None` if any of them did not respond.
+    async fn read_group(&self, me: NodeId, group: &[&PeerState], round: u64) -> Option<()> {
+        let first = *group.get(round.checked_rem(group.len() as u64)? as usize)?;
+        let response = self.read_clock(me, first).await;
+        let (clocks, now) = (self.peer_clocks(), self.env.clock.monotonic());
+        let mut readings = Vec::new();
+        for peer in group {
+            if peer.node != first.node && !clocks.renew_from(peer.node, first.node, now) {
+                readings.push(self.read_clock(me, peer));
+            }
+        }
+        let responses = join_all(readings).await;
+        response.filter(|()| responses.iter().all(Option::is_some))
     }
 
     /// Reads one peer's clock, and checks its records of this node.
