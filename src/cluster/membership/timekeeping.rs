@@ -8,7 +8,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
+use quorate_base::consensus::majority;
 use quorate_base::env::{Clock, Idleness, Monotonic, PerNode, UnixMillis, blocking, log, metrics};
+use quorate_base::ring::{Layout, Member};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
@@ -167,10 +169,28 @@ impl Membership {
         let (layout, me) = (self.holder.current(), self.identity().node);
         let mut readings = keeper.clock.peers().votes();
         readings.retain(|(peer, _)| layout.as_ref().is_none_or(|it| it.member(*peer).is_some()));
+        // A node without agreed time may still take that of its siblings.
+        let has_time = keeper.clock.vote().1.is_some();
+        if has_time && layout.as_ref().is_some_and(|it| self.is_server_cut_off(it, &readings)) {
+            readings.clear();
+        }
         // A node that has not joined yet adds its own vote to those of the members.
         let members = layout.map(|it| it.members().len() + usize::from(it.member(me).is_none()));
         keeper.clock.apply_round(started, &readings, members);
         self.report_time(keeper);
+    }
+
+    /// Returns whether all `readings` come from this server, whose nodes are a minority. They share one
+    /// clock, so they are no witnesses for each other (I20). One of only two servers is exempt, because
+    /// it holds the quorums of some partitions, whose leases must end.
+    fn is_server_cut_off(&self, layout: &Layout, readings: &[(NodeId, Reading)]) -> bool {
+        let members = layout.members();
+        let mut machines = members.iter().map(Member::machine);
+        let first = machines.next();
+        let second = machines.find(|it| Some(*it) != first);
+        readings.iter().all(|(peer, _)| self.env.transport.is_local(*peer))
+            && readings.len() + 1 < majority(members.len())
+            && machines.any(|it| ![first, second].contains(&Some(it)))
     }
 
     /// Stores the time before a shutdown, because an idle node may have stored it many hours ago.
