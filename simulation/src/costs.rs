@@ -35,6 +35,8 @@ pub struct Cost {
     pub bytes_sent: u64,
     /// The number of opened bulk streams.
     pub streams: u64,
+    /// The number of requests over the network. Unlike their messages, they count for the caller.
+    pub calls: u64,
 }
 
 /// The accesses to one column family, summed over all nodes.

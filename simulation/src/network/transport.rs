@@ -210,6 +210,7 @@ impl Transport for SimTransport {
             let reason = format!("a request of {bytes} bytes is over {MESSAGE_BYTES_MAX}");
             return Err(PeerError::Unreachable { peer, reason });
         }
+        crate::costs::count(|cost| cost.calls += 1);
         let result = match self.connect(peer, deadline).await {
             Ok(connection) => {
                 let (sender, response) = oneshot::channel();

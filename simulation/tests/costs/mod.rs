@@ -9,6 +9,7 @@ mod fetches;
 mod fragments;
 mod frontends;
 mod idle;
+mod idle_servers;
 mod jobs;
 mod lifetime;
 mod media;

@@ -15,9 +15,9 @@ use quorate_base::env::{Clock, Tasks, deadline_in, timeout_at};
 use quorate_macros::boxed;
 use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{DEFAULT_STALL_TIMEOUT, Outbound, OutboundBody, full_body};
-use quorate_node::Service;
 use quorate_node::server::{Router, SharedResources};
 use quorate_node::supervision::Fitness;
+use quorate_node::{Node, Service};
 use quorate_supervisor::{Command, Ending, EventLoop, Machine, ServerSetup};
 
 use super::{Mount, Server, server_config};
@@ -126,6 +126,13 @@ impl Server {
     pub(super) fn ready_gateways(&self) -> usize {
         let gateways = self.process.lock().as_ref().map(|it| it.router.gateways());
         gateways.iter().flatten().filter(|it| it.condition().fitness == Fitness::Ready).count()
+    }
+
+    /// Returns the nodes that receive the requests.
+    #[must_use]
+    pub fn gateway_nodes(&self) -> Vec<Arc<Node>> {
+        let gateways = self.process.lock().as_ref().map(|it| it.router.gateways());
+        gateways.iter().flatten().map(|it| Arc::clone(it.node())).collect()
     }
 
     /// Refuses further requests, and returns the wait for the running ones.
