@@ -180,18 +180,12 @@ impl Topology {
         let local_assignments = &self.coordinator.replica().local_status().tenures;
         let since = local_assignments.joining(METADATA_PARTITION);
         let (voters, local) = (layout.voters(), since.is_none().then(|| self.me()));
-        let (assignments, mut merged) = (ReplicaAssignments::of_voters(&voters), BTreeSet::new());
-        for source in voters.shift.before.iter().map(|assignment| assignment.node) {
-            if source == self.me() || has_merged_enough(&assignments, &merged, local) {
-                continue;
-            }
-            if self.registry.agrees_with(source).await.unwrap_or(false)
-                && self.repair.take_promises(METADATA_PARTITION, source).await.unwrap_or(false)
-            {
-                merged.insert(source);
-            }
-        }
-        if !has_merged_enough(&assignments, &merged, local) {
+        let assignments = ReplicaAssignments::of_voters(&voters);
+        let merge = |source| self.clone().merge_voter(source).map(Ok).boxed();
+        let is_enough = |merged: &BTreeSet<NodeId>| has_merged_enough(&assignments, merged, local);
+        let before = voters.shift.before.iter().map(|assignment| assignment.node);
+        let sources = before.filter(|node| *node != self.me()).collect();
+        if !is_enough(&self.repair.merge_sources(sources, &merge, &is_enough).await?) {
             return Ok(false);
         }
         if let Some(since) = since {
@@ -200,6 +194,12 @@ impl Topology {
         }
         self.state.lock().settled.insert(METADATA_PARTITION, voters.shift.epoch);
         Ok(true)
+    }
+
+    /// Merges the rows and promises of a previous metadata voter. Returns whether that voter counts.
+    async fn merge_voter(self, source: NodeId) -> bool {
+        self.registry.agrees_with(source).await.unwrap_or(false)
+            && self.repair.take_promises(METADATA_PARTITION, source).await.unwrap_or(false)
     }
 }
 

@@ -13,8 +13,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate_base::consensus::majority;
-use quorate_base::env::Monotonic;
+use quorate_base::env::{Monotonic, deadline_in};
 use quorate_base::types::{NodeId, SortedMap};
+use quorate_macros::boxed;
 
 use super::QuorumCoordinator;
 use super::plan::ReplicaPlan;
@@ -29,6 +30,10 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(50);
 const TIMEOUT_MAX_DIVISOR: u32 = 8;
 /// The initial hedge delay of a scan, as a multiple of the initial hedge delay of a read.
 const SCAN_HEDGE_FACTOR: u32 = 2;
+/// The time without a finished commit after which the local disk counts as stalled.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
+/// The interval at which a caller checks whether that commit has finished.
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A class of requests with similar response times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,6 +207,29 @@ impl QuorumCoordinator {
         (node != self.context.node && !is_reachable())
             || !self.peers.takes_writes(node)
             || self.response_times.with(node, RequestKind::Write, |state| state.is_silent(now))
+    }
+
+    /// Returns whether the local disk fails to finish its oldest pending commit in time. A disk is
+    /// declared hung only much later. The check does no I/O, so an idle disk passes it at once.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn is_disk_stalled(&self) -> bool {
+        let (rows, clock) = (&self.replica.rows, &*self.context.clock);
+        let Some(oldest) = rows.oldest_pending() else { return false };
+        let until = deadline_in(clock, STALLED_AFTER);
+        while rows.oldest_pending() == Some(oldest) {
+            if clock.monotonic() >= until {
+                return true;
+            }
+            clock.sleep(COMMIT_POLL_INTERVAL).await;
+        }
+        false
+    }
+
+    /// Returns whether `node` has recently fallen behind in any kind of request.
+    pub(in crate::tables) fn is_lagging(&self, node: NodeId) -> bool {
+        let (now, nodes) = (self.context.clock.monotonic(), self.response_times.0.lock());
+        nodes.get(&node).is_some_and(|kinds| kinds.iter().any(|state| state.is_lagging(now)))
     }
 
     /// Records that other replicas overtook `node`, or that it lacks their rows.

@@ -3,18 +3,20 @@
 //! [`reconfiguration`](quorate_base::reconfiguration)).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 
 use quorate_macros::boxed;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{log, probe};
+use quorate_base::env::probe;
 use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
 use quorate_base::ring::{Layout, LayoutAssignment, Partition};
-use quorate_base::types::{NodeId, SortSmall};
+use quorate_base::types::NodeId;
 
 use super::message::{RepairOperation, RepairReply};
 use super::service::{Repair, unexpected};
@@ -50,23 +52,14 @@ impl Repair {
         let is_joining =
             status.tenures.joining(partition).is_some() && !has_bug("joiner-is-own-source");
         let local = (status.rebuilt.has(partition) && !is_joining).then_some(me);
-        let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
-        sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
-        // Try nodes that appear to be down last, because their requests are slow to fail.
-        sources.sort_small_by_key(|source| !self.is_up(*source));
-        for source in sources {
-            if has_enough_sources(&assignments, &merged, local) {
-                break;
-            }
-            match self.merge_replica(partition, source).await {
-                Ok(true) => drop(merged.insert(source)),
-                Ok(false) => {}
-                Err(error @ ReplicationError::Store(_)) => return Err(error),
-                Err(error) => {
-                    log::debug!(%partition, %source, %error, "failed to merge a previous replica");
-                }
-            }
-        }
+        let Some(this) = self.this.upgrade() else { return Ok(false) };
+        let merge = |source| {
+            let this = Arc::clone(&this);
+            async move { this.merge_replica(partition, source).await }.boxed()
+        };
+        let is_enough = |merged: &BTreeSet<NodeId>| has_enough_sources(&assignments, merged, local);
+        let sources = before.iter().map(|assignment| assignment.node).filter(|node| *node != me);
+        let merged = self.merge_sources(sources.collect(), &merge, &is_enough).await?;
         // This rule is weaker than the rule in the model checker. Data that only abandoned nodes
         // held is lost, so merging all other previous replicas is enough.
         let abandoned = &layout.rebalance().lost;
@@ -75,7 +68,7 @@ impl Repair {
             assignment.node == me || merged.contains(&assignment.node) || is_lost
         };
         let has_all_available = !abandoned.is_empty() && before.iter().all(is_merged_or_lost);
-        Ok(has_enough_sources(&assignments, &merged, local) || has_all_available)
+        Ok(is_enough(&merged) || has_all_available)
     }
 
     /// Merges one replica's rows, buckets and promises. Returns false if that replica does not

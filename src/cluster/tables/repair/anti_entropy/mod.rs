@@ -74,6 +74,7 @@ mod round;
 mod sample;
 mod scheduler;
 mod service;
+mod sources;
 mod stale_leaves;
 mod tree_summary;
 mod verification;

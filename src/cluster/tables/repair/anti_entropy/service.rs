@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -98,6 +98,8 @@ pub(super) struct RepairCounters {
 /// The anti-entropy service. It compares partitions with other replicas, transfers differences,
 /// records verifications and purges tombstones.
 pub struct Repair {
+    /// This service, for work that may outlast its caller.
+    pub(super) this: Weak<Self>,
     pub(super) coordinator: Coordinator,
     pub(super) hints: Arc<Hints>,
     pub(super) settings: RepairSettings,
@@ -187,12 +189,14 @@ impl Repair {
         let rows = coordinator.replica().rows().clone();
         let paused = rows.get(Family::Local, PAUSED_KEY)?.is_some();
         let built = super::rebuild_leaves::is_built(&rows)?;
-        Ok(Arc::new(Self {
+        let verifications = VerificationStore::open(rows)?;
+        Ok(Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             started_at: coordinator.context().now(),
             coordinator,
             hints,
             settings,
-            verifications: VerificationStore::open(rows)?,
+            verifications,
             roots: RootCache::default(),
             summaries: Mutex::default(),
             all_flagged_at: Mutex::default(),
