@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, Either, select};
 use futures_util::stream::StreamExt;
 
 use crate::tables::quorum::CallRoute;
+use crate::tables::quorum::catch_up_watch::CatchUpWatch;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::quorum::response_times::RequestKind;
@@ -96,6 +97,10 @@ pub(super) struct ProposerDriver {
     pub(super) blind_ballot: Option<Ballot>,
     /// The number of times that the replicas were asked again about an unclear outcome.
     pub(super) inquiries: u32,
+    /// The replicas that have rejected the current request because of a reassignment.
+    pub(super) watch: CatchUpWatch,
+    /// The number of rounds that ended early because such a replica had caught up.
+    pub(super) restarts: u32,
     /// Whether the operation has continued on a new replica set.
     pub(super) was_reassigned: bool,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
@@ -142,6 +147,9 @@ impl ProposerDriver {
                     decode_response(&*schema, *answer, inline).unwrap_or_else(|error| {
                         VoteResult::Unknown(FailureCause::Failed(error.to_string()))
                     })
+                }
+                Ok((stale @ ReplicaReply::StaleLayout { .. }, _)) => {
+                    VoteResult::OtherEpoch(FailureCause::Rejected(stale.reason()))
                 }
                 Ok((other, _)) => VoteResult::NotDelivered(FailureCause::Rejected(other.reason())),
                 Err(error) => classify_failure(error),
@@ -335,6 +343,7 @@ impl ProposerDriver {
         self.until = deadline_in(clock, self.coordinator.timeouts.answer / PHASE_TIMEOUT_DIVISOR);
         self.request_number += 1;
         self.objectors.clear();
+        self.watch = CatchUpWatch::default();
         self.offer = None;
         self.is_preparing = matches!(proposal.request, Request::Prepare { .. });
         Ok(match &proposal.request {
@@ -383,12 +392,17 @@ impl ProposerDriver {
         }
         let until = self.until;
         let mut timeout = self.coordinator.context.clock.sleep_until(until.min(deadline));
-        while let Either::Left((Some(response), _)) =
-            select(self.responses.next(), &mut timeout).await
-        {
+        loop {
+            let next = select(self.responses.next(), &mut timeout);
+            let response = match self.watch.interrupt(next).await {
+                Some(Either::Left((Some(response), _))) => response,
+                Some(_) => break,
+                None => return self.restart_after_catch_up(),
+            };
             if self.is_tied(&response) {
                 return self.start_attempt(self.last_ballot_time, RetryMode::Prepared);
             }
+            self.watch_if_behind(&response);
             match self.handle_response(response) {
                 Step::Wait if self.until == until => {}
                 step => return step,
@@ -514,7 +528,7 @@ impl ProposerDriver {
             }
             VoteResult::Declined if is_current => self.proposer.unsent(from),
             VoteResult::Declined => Step::Wait,
-            VoteResult::NotDelivered(reason) => {
+            VoteResult::NotDelivered(reason) | VoteResult::OtherEpoch(reason) => {
                 self.reasons.push(from, reason);
                 if is_current { self.proposer.unsent(from) } else { Step::Wait }
             }

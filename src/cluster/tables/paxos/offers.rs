@@ -124,7 +124,7 @@ impl ProposerDriver {
                 probe::sometimes("a replica declines an offer");
                 sent.offer.record_decline(response.from);
             }
-            VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => {}
+            VoteResult::NotDelivered(_) | VoteResult::OtherEpoch(_) | VoteResult::Unknown(_) => {}
         }
         for replica in sent.offer.release(&SafetyRules) {
             let accept = PaxosRequest::Accept { record: sent.record.clone(), next: None };

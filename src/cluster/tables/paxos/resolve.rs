@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quorate_macros::boxed;
 
+use crate::tables::quorum::catch_up_watch::CatchUpWatch;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
@@ -180,6 +181,8 @@ impl Coordinator {
             voting: BTreeMap::new(),
             blind_ballot: None,
             inquiries: 0,
+            watch: CatchUpWatch::default(),
+            restarts: 0,
             was_reassigned: false,
             objection: None,
             objectors: BTreeSet::new(),

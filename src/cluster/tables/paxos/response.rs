@@ -18,6 +18,8 @@ pub(super) enum VoteResult {
     Declined,
     /// The request definitely did not reach the replica.
     NotDelivered(FailureCause),
+    /// The replica uses another partition epoch, and stored nothing.
+    OtherEpoch(FailureCause),
     /// The replica may or may not have processed the request.
     Unknown(FailureCause),
 }
@@ -41,7 +43,10 @@ impl VoteResponse {
                 }
                 _ => None,
             },
-            VoteResult::Declined | VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => None,
+            VoteResult::Declined
+            | VoteResult::NotDelivered(_)
+            | VoteResult::OtherEpoch(_)
+            | VoteResult::Unknown(_) => None,
         }
     }
 }

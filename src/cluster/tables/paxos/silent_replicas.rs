@@ -3,6 +3,7 @@
 //! A replica that has seen a later ballot, or that declines an offer, can vote in the next round.
 //! That round is therefore faster than waiting for a replica that may have crashed. A long wait
 //! also lets competing writes displace the evidence that R3 needs, which leaves the outcome unknown.
+//! The same holds for a replica that is joining or uses another epoch, but only once it has caught up.
 //!
 //! If a write loses a race, the silent replica may be the only one that knows whether the write was
 //! chosen. R13 does without that knowledge if nothing read the key during the race. R11 and R12 also
@@ -26,6 +27,9 @@ const INQUIRIES_MAX: u32 = 3;
 /// The same number after a reassignment. The replica that adopts the new layout last is the one that
 /// accepted the write under the old layout, and only its promise can prove the outcome (R10).
 const REASSIGNED_INQUIRIES_MAX: u32 = 10;
+/// The number of rounds that an operation ends early for a replica that has caught up. A replica that
+/// serves reads may still be unable to vote, and a slow replica must then be awaited.
+const RESTARTS_MAX: u32 = 2;
 
 impl ProposerDriver {
     pub(super) fn silent_replicas(&self) -> impl Iterator<Item = NodeId> {
@@ -102,6 +106,39 @@ impl ProposerDriver {
         self.start_attempt(self.last_ballot_time, RetryMode::Prepared)
     }
 
+    /// Watches the sender of `response` if a reassignment may have kept it from voting.
+    pub(super) fn watch_if_behind(&mut self, response: &VoteResponse) {
+        let is_behind = match &response.result {
+            VoteResult::OtherEpoch(_) => true,
+            VoteResult::Answer(answer, None) => matches!(
+                &**answer,
+                AcceptorResponse::Refused(AcceptorRejection { why: RejectionReason::Abstains, .. })
+            ),
+            _ => false,
+        };
+        // A read does not show whether a metadata voter has caught up.
+        if is_behind
+            && response.request == self.request_number
+            && self.restarts < RESTARTS_MAX
+            && !self.row.table.is_full_copy()
+        {
+            self.watch.add(self.coordinator.catch_up_of(response.from, &self.plan, &self.row));
+        }
+    }
+
+    /// Ends the round if a replica that has caught up completes the majority of the next one. A write
+    /// that was sent keeps waiting in an outdated epoch, whose evidence does not carry over (R10).
+    pub(super) fn restart_after_catch_up(&mut self) -> Step<Value> {
+        let voters = self.voting.values().filter(|it| **it == self.request_number).count();
+        let needs_evidence =
+            self.sent.is_some() && self.coordinator.is_outdated(&self.plan, &self.row);
+        if voters + 1 != self.plan.writes() || needs_evidence {
+            return Step::Wait;
+        }
+        self.restarts += 1;
+        self.proposer.time_out()
+    }
+
     /// Limits the wait for the remaining replicas if `response` shows that another round can succeed.
     pub(super) fn shorten_timeout(&mut self, response: &VoteResponse) {
         let can_vote_again = match &response.result {
@@ -115,7 +152,9 @@ impl ProposerDriver {
                     ..
                 }) if seen.era <= self.operation.era
             ),
-            VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => false,
+            VoteResult::NotDelivered(_) | VoteResult::OtherEpoch(_) | VoteResult::Unknown(_) => {
+                false
+            }
         };
         let is_current = response.request == self.request_number;
         if can_vote_again && is_current {

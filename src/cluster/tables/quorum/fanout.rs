@@ -9,6 +9,8 @@
 //!   soon as the failure is known.
 //! - *A replica does not respond.* A fallback node receives the write after a timeout. If the
 //!   replica responds after all, the hint is delivered redundantly.
+//! - *A replica does not respond, and another one has caught up since its rejection.* The fan-out
+//!   fails early, so that the write is retried.
 //! - *A fallback node fails.* The next fallback node is tried, until none is left.
 //! - *A replica fails after the quorum is reached.* The fan-out continues in the background and
 //!   still uses fallback nodes, so a replica that missed an acknowledged write gets a hint.
@@ -16,6 +18,7 @@
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +33,7 @@ use quorate_base::env::{FutureSet, Monotonic, deadline_in, log};
 use quorate_base::types::NodeId;
 
 use super::QuorumCoordinator;
+use super::catch_up_watch::CatchUpWatch;
 use super::plan::ReplicaPlan;
 use super::tally::{WriteAnswer, WriteDecision, WriteTally};
 
@@ -53,6 +57,15 @@ pub trait Payload: Send + Sync + 'static {
     /// Returns whether a fallback node should be tried after a node failed with this remark.
     fn may_go_elsewhere(_remark: &Self::Remark) -> bool {
         true
+    }
+
+    /// Returns a future that completes once a retry would not get the same rejection as `response`.
+    #[doc(hidden)]
+    fn catch_up_after(
+        &self,
+        _response: &WriteResponse<Self::Remark>,
+    ) -> Option<BoxFuture<'static, ()>> {
+        None
     }
 }
 
@@ -168,8 +181,10 @@ impl<C: Payload> Fanout<C> {
         true
     }
 
-    /// Waits for the quorum. Returns false if the quorum cannot be reached.
+    /// Waits for the quorum. Returns false if the quorum cannot be reached, or if a retry reaches it
+    /// sooner.
     pub async fn reached(&mut self) -> bool {
+        let mut watch = CatchUpWatch::default();
         loop {
             match self.tally.decision() {
                 WriteDecision::Reached => return true,
@@ -177,8 +192,13 @@ impl<C: Payload> Fanout<C> {
                     return false;
                 }
                 WriteDecision::Pending | WriteDecision::Impossible => {
-                    if !self.step().await {
+                    let seen = self.responses.len();
+                    if watch.interrupt(pin!(self.step())).await != Some(true) {
                         return false;
+                    }
+                    let response = self.responses.get(seen);
+                    if let Some(it) = response.and_then(|it| self.payload.catch_up_after(it)) {
+                        watch.add(it);
                     }
                 }
             }

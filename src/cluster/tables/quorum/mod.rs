@@ -11,6 +11,7 @@
 //!    that starts after another write was acknowledged therefore supersedes it, regardless of clock
 //!    skew.
 
+pub(super) mod catch_up_watch;
 mod fanout;
 mod feature_gate;
 mod forward;

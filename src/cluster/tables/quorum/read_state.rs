@@ -24,6 +24,7 @@ use quorate_base::env::{
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortedMap};
 
 use super::QuorumCoordinator;
+use super::catch_up_watch::CatchUpWatch;
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
 use super::read::{HeldBy, ReadReceipt, ReadResponse};
@@ -60,6 +61,10 @@ pub(super) struct QuorumRead<'a> {
     /// Whether a replica reported a corrupt row.
     has_corruption: bool,
     reasons: ReplicaFailures,
+    /// The replicas that have rejected the read.
+    watch: CatchUpWatch,
+    /// Whether a new attempt can do without the replicas that have not responded.
+    should_restart: bool,
 }
 
 impl<'a> QuorumRead<'a> {
@@ -90,6 +95,8 @@ impl<'a> QuorumRead<'a> {
             reported_record: BTreeSet::new(),
             has_corruption: false,
             reasons: ReplicaFailures::default(),
+            watch: CatchUpWatch::default(),
+            should_restart: false,
         };
         for position in 0..plan.reads() {
             read.query_next(if position == 0 { want } else { ReadDetail::Digest });
@@ -129,7 +136,7 @@ impl<'a> QuorumRead<'a> {
                 ReadDecision::Pending => {}
             }
             // Every candidate has been queried, and the responses are not sufficient.
-            if self.in_flight == 0 && !self.query_next(self.want) {
+            if self.should_restart || (self.in_flight == 0 && !self.query_next(self.want)) {
                 return Err(self.quorum_error());
             }
             self.handle_next_response(self.want).await;
@@ -243,7 +250,11 @@ impl<'a> QuorumRead<'a> {
         let arrived = if let Some(ready) = self.responses.next().now_or_never() {
             ready
         } else if self.unqueried.is_empty() && self.plan.fallbacks.is_empty() {
-            self.responses.next().await
+            let Some(ready) = self.watch.interrupt(self.responses.next()).await else {
+                self.should_restart = true;
+                return;
+            };
+            ready
         } else {
             let coordinator = self.coordinator;
             let hedge = coordinator.context.clock.sleep(self.hedge_delay());
@@ -266,6 +277,11 @@ impl<'a> QuorumRead<'a> {
             return;
         };
         self.in_flight -= 1;
+        self.record_response(replica, response, want);
+    }
+
+    /// Records a response. If the request has failed, queries one more node for `want`.
+    fn record_response(&mut self, replica: NodeId, response: ReadResponse, want: ReadDetail) {
         if !self.late.contains(&replica) && self.plan.is_owner(replica) {
             for overtaken in self.awaited(&self.late) {
                 self.coordinator.record_lag(overtaken, RequestKind::Read);
@@ -296,6 +312,9 @@ impl<'a> QuorumRead<'a> {
                 self.query_next(want);
             }
             ReadResponse::Failed(reason) => {
+                if matches!(reason, FailureCause::Rejected(_)) {
+                    self.watch.add(self.coordinator.catch_up_of(replica, self.plan, self.row));
+                }
                 self.fail(replica, reason);
                 self.query_next(want);
             }

@@ -48,6 +48,7 @@ pub(super) enum Rejection {
     Full(String),
     Busy(String),
     ClockSkew(String),
+    StaleLayout(String),
     Other(FailureCause),
 }
 
@@ -85,6 +86,18 @@ impl Payload for VersionedRow {
 
     fn may_go_elsewhere(remark: &Remark) -> bool {
         !matches!(remark, Remark::Rejection(Rejection::StaleBucket | Rejection::ClockSkew(_)))
+    }
+
+    fn catch_up_after(&self, response: &WriteResponse<Remark>) -> Option<BoxFuture<'static, ()>> {
+        let is_behind = matches!(
+            response.remark,
+            Some(Remark::Rejection(
+                Rejection::StaleLayout(_) | Rejection::Other(FailureCause::Rebuilding)
+            ))
+        );
+        // A fallback node replaces a silent replica sooner.
+        (is_behind && self.plan.fallbacks.is_empty())
+            .then(|| self.coordinator.catch_up_of(response.node, &self.plan, &self.row))
     }
 }
 
@@ -167,9 +180,8 @@ fn classify_reply(reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
         ReplicaReply::Full { reason } => Rejection::Full(reason),
         ReplicaReply::Busy { reason } => Rejection::Busy(reason),
         ReplicaReply::ClockSkew { reason } => Rejection::ClockSkew(reason),
-        reply @ (ReplicaReply::StaleLayout { .. } | ReplicaReply::Refused { .. }) => {
-            Rejection::Other(FailureCause::Rejected(reply.reason()))
-        }
+        reply @ ReplicaReply::StaleLayout { .. } => Rejection::StaleLayout(reply.reason()),
+        ReplicaReply::Refused { reason } => Rejection::Other(FailureCause::Rejected(reason)),
         other => {
             let rejection = Rejection::Other(FailureCause::Failed(other.reason()));
             return (WriteAnswer::Uncertain, Some(Remark::Rejection(rejection)));
@@ -210,9 +222,12 @@ pub(super) fn quorum_error(
                 FailureCause::Rejected("the bucket was deleted or changed".to_owned())
             }
             (Rejection::Full(reason), _) => FailureCause::DiskFull(reason),
-            (Rejection::Busy(reason) | Rejection::ClockSkew(reason), _) => {
-                FailureCause::Rejected(reason)
-            }
+            (
+                Rejection::Busy(reason)
+                | Rejection::ClockSkew(reason)
+                | Rejection::StaleLayout(reason),
+                _,
+            ) => FailureCause::Rejected(reason),
             (Rejection::Other(cause), _) => cause,
         };
         failures.push(node, cause);

@@ -38,15 +38,20 @@ impl QuorumCoordinator {
             | ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. }
                 if self.layout.current().is_some_and(|it| !it.rebalance().shifts.is_empty()) =>
             {
-                self.epoch_mismatches.0.fetch_add(1, Ordering::Relaxed);
+                self.record_reassignment();
             }
             _ => {}
         }
     }
 
+    /// Makes the current attempts of all requests worth retrying.
+    pub(super) fn record_reassignment(&self) {
+        self.epoch_mismatches.0.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Records that a peer uses partition epoch `epoch` instead of the requested one.
     pub(super) fn record_epoch_mismatch(&self, epoch: Epoch) {
-        self.epoch_mismatches.0.fetch_add(1, Ordering::Relaxed);
+        self.record_reassignment();
         self.layout.hear(epoch.version());
     }
 

@@ -5,7 +5,8 @@
 //! - *A replica has missed many writes.* Reading each differing key would take far longer than the
 //!   scan. One more replica is asked instead, and the quorum with the fewest differences is used.
 //!
-//! In both cases, the following scans ask that replica last.
+//! In both cases, the following scans ask that replica last. While a slice waits for a slow replica, it
+//! also repeats its request to a joining replica, which may have caught up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -74,6 +75,8 @@ pub(super) struct SliceResponses {
     pending: BTreeSet<NodeId>,
     /// The pending nodes that have exceeded the hedge delay.
     late: BTreeSet<NodeId>,
+    /// The failed replicas that did not count toward quorums yet.
+    joining: Vec<NodeId>,
     reasons: ReplicaFailures,
 }
 
@@ -92,7 +95,7 @@ impl PageScan<'_> {
             responses.entry(index).or_default().failed.clone_from(unavailable);
             delay = delay.max(self.coordinator.timeout_for(RequestKind::Scan, &plan.owners));
         }
-        let mut requests = FuturesUnordered::new();
+        let (mut requests, repeat_until) = (FuturesUnordered::new(), self.coordinator.deadline());
         while responses.iter().any(|(index, it)| self.missing(&slices[*index].plan, it) > 0) {
             let mut calls = Calls::new();
             for (&index, responses) in &mut responses {
@@ -105,7 +108,12 @@ impl PageScan<'_> {
             }
             match timeout_at(clock, deadline_in(clock, delay), requests.next()).await.flatten() {
                 Some(result) => record_result(slices, &mut responses, result),
-                None => responses.values_mut().for_each(|it| it.late.clone_from(&it.pending)),
+                None => {
+                    responses.values_mut().for_each(|it| it.late.clone_from(&it.pending));
+                    if clock.monotonic() < repeat_until {
+                        responses.values_mut().for_each(SliceResponses::forget_joining);
+                    }
+                }
             }
         }
         for &node in responses.values().flat_map(|it| &it.late) {
@@ -267,19 +275,27 @@ impl PageScan<'_> {
             let scanned = scanned.ok_or_else(|| {
                 FailureCause::Failed("the disk did not respond in time".to_owned())
             })?;
-            return scanned.map_err(|reply| FailureCause::Rejected(reply.reason()));
+            return scanned.map_err(|reply| rejection(&reply));
         }
         let request = ReplicaRequest::Scan { layout, scan };
         match coordinator.call_replica(node_id, &request, Bytes::new()).await {
             Ok((ReplicaReply::Rows, attachment)) => decode_slices(attachment, indexes.len())
                 .ok_or_else(|| FailureCause::Failed("malformed scan response".to_owned())),
-            Ok((other, _)) => Err(FailureCause::Rejected(other.reason())),
+            Ok((other, _)) => Err(rejection(&other)),
             Err(error) => Err(error.into()),
         }
     }
 }
 
 impl SliceResponses {
+    /// Allows another request to each joining replica.
+    fn forget_joining(&mut self) {
+        for node in self.joining.drain(..) {
+            self.failed.remove(&node);
+            self.asked.remove(&node);
+        }
+    }
+
     /// Returns whether a node has sent records, or is expected to send them in time.
     fn expects_records(&self) -> bool {
         self.asked.iter().any(|(node, rows)| {
@@ -334,6 +350,13 @@ impl SliceResponses {
     }
 }
 
+fn rejection(reply: &ReplicaReply) -> FailureCause {
+    match reply {
+        ReplicaReply::Rebuilding => FailureCause::Rebuilding,
+        other => FailureCause::Rejected(other.reason()),
+    }
+}
+
 fn record_result(slices: &[Slice], responses: &mut Responses, (call, indexes, result): CallResult) {
     let (node, mut result) = (call.node_id, result.map(Vec::into_iter));
     for index in indexes {
@@ -348,6 +371,10 @@ fn record_result(slices: &[Slice], responses: &mut Responses, (call, indexes, re
             Ok(rows) => responses.from_fallbacks.extend(rows.next()),
             Err(reason) => {
                 responses.failed.insert(node);
+                // A fallback node counts in place of a failed replica, so that failure must stand.
+                if *reason == FailureCause::Rebuilding && slices[index].plan.fallbacks.is_empty() {
+                    responses.joining.push(node);
+                }
                 responses.reasons.push(node, reason.clone());
             }
         }
