@@ -29,7 +29,8 @@ const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Returns whether `partition` has a bare majority because a replica that it keeps is down.
+/// Returns whether `partition` has a bare majority because a replica that it keeps is down or has a
+/// stalled disk.
 ///
 /// A joining replica does not count, so a join could cost that majority. The join might then never
 /// finish, because it needs a majority to resolve an interrupted write. The replacement of a member
@@ -98,7 +99,8 @@ impl Topology {
         }
         let length_min = self.list_length_min(layout, &responses);
         let is_layout_spreading = responses.values().any(|response| response.progress.is_none());
-        let responding: BTreeSet<NodeId> = responses.keys().copied().collect();
+        let responding = responses.iter().filter(|(_, response)| !response.is_stalled);
+        let responding: BTreeSet<NodeId> = responding.map(|(node, _)| *node).collect();
         let reports =
             responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
         let mut reports: BTreeMap<NodeId, MoveProgress> = reports.collect();

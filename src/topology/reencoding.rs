@@ -58,7 +58,7 @@ impl Topology {
         let code = self.code_too_wide_for(layout.target()).filter(|_| layout.is_shrinking());
         let Some(code) = code else { return 0 };
         let is_finished = |node: NodeId| match responses.get(&node) {
-            Some(MemberProgress { progress: Some(_), transfer }) => {
+            Some(MemberProgress { progress: Some(_), transfer, .. }) => {
                 transfer.reencoding.as_ref().is_some_and(|progress| !progress.blocks_plan)
             }
             _ => layout.rebalance().lost.contains(&node) || layout.rebalance().is_out(node),

@@ -58,12 +58,16 @@ enum TopologyResponse {
         #[serde(rename = "told")]
         progress: MoveProgress,
         transfer: TransferProgress,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_stalled: bool,
     },
     /// The node has a different active layout version. Its progress is only for display.
     #[serde(rename = "Elsewhere")]
     OtherLayout {
         version: LayoutVersion,
         transfer: TransferProgress,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_stalled: bool,
     },
     Uncounted {
         partitions: BTreeSet<Partition>,
@@ -78,6 +82,8 @@ pub(super) struct MemberProgress {
     /// The progress, or `None` if the member has a different layout version than requested.
     pub(super) progress: Option<MoveProgress>,
     pub(super) transfer: TransferProgress,
+    /// Whether the member's disk does not finish its commits. Earlier releases never report this.
+    pub(super) is_stalled: bool,
 }
 
 /// This node's in-memory rebalance state. All of it can be rebuilt after a restart.
@@ -228,16 +234,17 @@ impl Topology {
 
     async fn query_progress(&self, node: NodeId, layout: &Layout) -> Option<MemberProgress> {
         if node == self.me() {
+            let is_stalled = self.coordinator.is_disk_stalled().await;
             let (progress, transfer) = self.local_progress(layout);
-            return Some(MemberProgress { progress: Some(progress), transfer });
+            return Some(MemberProgress { progress: Some(progress), transfer, is_stalled });
         }
         match self.call(node, &TopologyRequest::GetProgress { version: layout.version() }).await? {
-            TopologyResponse::Progress { progress, transfer } => {
-                Some(MemberProgress { progress: Some(progress), transfer })
+            TopologyResponse::Progress { progress, transfer, is_stalled } => {
+                Some(MemberProgress { progress: Some(progress), transfer, is_stalled })
             }
-            TopologyResponse::OtherLayout { version, transfer } => {
+            TopologyResponse::OtherLayout { version, transfer, is_stalled } => {
                 log::debug!(%node, %version, "a member reported a different layout version");
-                Some(MemberProgress { progress: None, transfer })
+                Some(MemberProgress { progress: None, transfer, is_stalled })
             }
             TopologyResponse::Uncounted { .. } | TopologyResponse::View { .. } => None,
         }
@@ -294,7 +301,7 @@ impl Topology {
         let reply = match topology_request
             .map_err(|error| HandlerError::Refused(error.to_string()))?
         {
-            TopologyRequest::GetProgress { version } => self.progress_reply(version),
+            TopologyRequest::GetProgress { version } => self.progress_reply(version).await,
             TopologyRequest::Uncounted => {
                 TopologyResponse::Uncounted { partitions: self.own_uncounted(&*layout()?) }
             }
@@ -305,15 +312,16 @@ impl Topology {
             .map_err(|error| HandlerError::Failed(error.to_string()))
     }
 
-    fn progress_reply(&self, version: LayoutVersion) -> TopologyResponse {
+    async fn progress_reply(&self, version: LayoutVersion) -> TopologyResponse {
+        let is_stalled = self.coordinator.is_disk_stalled().await;
         let own = self.membership.holder().current();
         let (progress, transfer) =
             own.as_ref().map(|own| self.local_progress(own)).unwrap_or_default();
         match own.map_or(LayoutVersion(0), |own| own.version()) {
-            own if own == version => TopologyResponse::Progress { progress, transfer },
+            own if own == version => TopologyResponse::Progress { progress, transfer, is_stalled },
             own => {
                 self.membership.holder().hear(version);
-                TopologyResponse::OtherLayout { version: own, transfer }
+                TopologyResponse::OtherLayout { version: own, transfer, is_stalled }
             }
         }
     }
