@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{Either, join, join_all, select};
 use prometheus::IntCounterVec;
 
 use quorate_base::codec::{EncodeError, decode_format, encode_format, encode_message};
@@ -106,9 +106,21 @@ impl Membership {
         if let Some(base) = before.clone().filter(|base| base.version() < layout.version()) {
             self.compute_delta(base, Arc::clone(&layout)).await;
         }
-        let installed = self.activate_layout(Arc::clone(&layout)).await;
-        // Send the layout to the other members even if the local installation failed.
-        let layout = installed.as_ref().map_or(layout, Arc::clone);
+        let (clock, mut activating) = (&*self.env.clock, self.activate_layout(Arc::clone(&layout)));
+        // Send the layout to the other members even if the local disk fails or hangs, because this
+        // node's requests then use the layout.
+        match timeout_at(clock, deadline_in(clock, STORE_WAIT_MAX), &mut activating).await {
+            Some(installed) => {
+                self.push_to_members(before, installed.as_ref().map_or(layout, Arc::clone)).await;
+                installed.map(drop)
+            }
+            None => join(activating, self.push_to_members(before, layout)).await.0.map(drop),
+        }
+    }
+
+    /// Sends `layout` to the live members of that layout and of the one `before` it.
+    #[boxed]
+    async fn push_to_members(&self, before: Option<Arc<Layout>>, layout: Arc<Layout>) {
         let members = before.iter().chain([&layout]).flat_map(|layout| layout.members());
         let me = self.identity().node;
         let up = self.env.gossip.peers().into_iter();
@@ -122,7 +134,6 @@ impl Membership {
             let Err(reason) = result else { continue };
             log::debug!(%node, %reason, "failed to push the layout to a member, which will fetch it later");
         }
-        installed.map(drop)
     }
 
     /// Runs a loop that fetches the layout whenever a peer has a later version. A member that
