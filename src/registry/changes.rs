@@ -132,6 +132,19 @@ impl RegistryRequest {
         }
     }
 
+    /// Returns whether the request only reads the receiver's state.
+    const fn is_query(&self) -> bool {
+        matches!(
+            self,
+            Self::SecretState
+                | Self::Digest { .. }
+                | Self::Rows { .. }
+                | Self::Row { .. }
+                | Self::LayoutVersion
+                | Self::StoredValues { .. }
+        )
+    }
+
     /// Returns whether a duplicate of this request fails instead of taking effect again.
     fn applies_at_most_once(&self) -> bool {
         matches!(self, Self::CreateBucket(_) | Self::DeleteBucket { .. })
@@ -420,7 +433,15 @@ impl Registry {
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let request = decode_message::<RegistryRequest>(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
-        let reply = self.apply_detached(request).await;
+        // A change that this node cannot store would end with an unknown outcome. The sender takes
+        // over a change that has not begun.
+        let reply = if !request.is_query() && self.coordinator.is_disk_stalled().await {
+            let reason = "the disk of the change coordinator does not respond".to_owned();
+            let error = RegistryError::Unavailable { outcome: Outcome::None, reason };
+            RegistryReply::Failed { error }
+        } else {
+            self.apply_detached(request).await
+        };
         encode_message(&reply)
             .map(Message::from)
             .map_err(|error| HandlerError::Failed(error.to_string()))
