@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use http::Method;
 use quorate_admin::admin_api::ServerDiskState;
+use quorate_base::ring::Partition;
+use quorate_base::types::{Key, NodeId};
+use quorate_cluster::tables::ReplicaSet;
 use quorate_network::client::s3::S3Request;
-use quorate_simulation::cluster::server::{Mount, ServerOptions, Servers, Workload};
+use quorate_node::Node;
+use quorate_registry::routing_of;
+use quorate_simulation::cluster::server::{BUCKET, Mount, ServerOptions, Servers, Workload};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::io_counters;
 use quorate_simulation::scenario::{self, RunOptions};
@@ -115,8 +120,6 @@ fn erased_disk_is_replaced_and_rebuilt() {
 fn stall_one_disk(mount: Mount) {
     run(SOLE, async |servers, workload| {
         let (server, time) = (&servers.all[0], servers.cluster.world().time());
-        // The bucket is being widened. A joining and a hung replica together leave no quorum of four.
-        sleep(servers, 60_000).await;
         let faults = async {
             sleep(servers, 700).await;
             server.set_mount(1, mount);
@@ -150,13 +153,109 @@ fn hung_directory_stalls_no_request_and_neither_stop_nor_start() {
     stall_one_disk(Mount::Hung);
 }
 
+/// A key that the workload's clients keep reading and writing.
+const COUNTER: &str = "counter-0";
+
+/// Returns the partition of [`COUNTER`] and its replicas in the layout of `node`. A joiner is the last.
+fn counter_replicas(node: &Node) -> (Partition, Vec<NodeId>) {
+    let (bucket, key) = (node.registry().bucket(BUCKET).unwrap(), Key::new(COUNTER).unwrap());
+    let layout = node.topology.layout().unwrap();
+    let partition = layout.partition_of_key(&routing_of(&bucket, &key), key.as_bytes());
+    (partition, ReplicaSet::of(&layout, partition).owners(bucket.n.into()).to_vec())
+}
+
+/// Waits until `condition` holds on all nodes.
+async fn await_all_nodes(servers: &Servers, condition: fn(&Node) -> bool) {
+    for _ in 0..60_000 {
+        if servers.all[0].gateway_nodes().iter().all(|node| condition(node)) {
+            return;
+        }
+        sleep(servers, 1).await;
+    }
+    panic!("the widening is stuck");
+}
+
+fn is_counter_wide(node: &Node) -> bool {
+    counter_replicas(node).1.len() == 4
+}
+
+/// Freezes the counter's replica at `position` once `moment` has completed. The first large object has
+/// just started the widening of the bucket's metadata from three to four replicas.
+fn freeze_during_widening(position: usize, moment: impl AsyncFnOnce(&Servers)) {
+    run(SOLE, async |servers, workload| {
+        let (server, time) = (&servers.all[0], servers.cluster.world().time());
+        let send = async |request: S3Request| {
+            let started = time.elapsed();
+            server.client().s3_ok(BUCKET, request).await.unwrap();
+            assert!(time.elapsed() - started < STALLED_AFTER, "a request was stalled");
+        };
+        // A listing scans, and the start of an upload is a quorum write without Paxos. The first replica
+        // coordinates that write, so it must have a working disk.
+        let other_requests = async {
+            let upload = S3Request::new(Method::POST, COUNTER).query("uploads", "");
+            let requests = [Some(S3Request::bucket(Method::GET)), (position > 0).then_some(upload)];
+            join_all(requests.into_iter().flatten().map(&send)).await
+        };
+        let faults = async {
+            moment(servers).await;
+            let wide_nodes =
+                || server.gateway_nodes().iter().filter(|it| is_counter_wide(it)).count();
+            let was_narrow = wide_nodes() == 0;
+            let victim = counter_replicas(&server.gateway_nodes()[0]).1[position];
+            let disk = (1..=4).find(|disk| server.node_of(*disk) == victim).unwrap();
+            server.set_mount(disk, Mount::Frozen);
+            join(sleep(servers, 6_000), other_requests).await;
+            assert!(!was_narrow || wide_nodes() == 0, "a join began beside a frozen replica");
+            server.set_mount(disk, Mount::Healthy);
+        };
+        workload.during(faults).await;
+
+        let slowest = workload.slowest.take();
+        assert!(slowest.0 < STALLED_AFTER, "{slowest:?} {:?}", workload.failures.take());
+        servers.recover().await.unwrap();
+        await_all_nodes(servers, is_counter_wide).await;
+    });
+}
+
+/// Waits until all nodes have adopted the epoch in which the counter's fourth replica joins.
+async fn await_join(servers: &Servers) {
+    await_all_nodes(servers, is_counter_wide).await;
+    let is_joining = |node: &Node| node.coordinator.is_rebuilding(counter_replicas(node).0);
+    assert!(servers.all[0].gateway_nodes().iter().any(|it| is_joining(it)), "the join is over");
+}
+
 #[test]
-fn bucket_that_a_frozen_disk_has_missed_is_usable_at_once() {
+fn replica_that_freezes_as_another_joins_stalls_no_request() {
+    for position in 0..3 {
+        freeze_during_widening(position, await_join);
+    }
+}
+
+#[test]
+fn replica_that_freezes_while_it_is_merged_stalls_no_request() {
+    for (position, millis) in [(0, 15), (1, 40)] {
+        freeze_during_widening(position, async |servers| {
+            await_join(servers).await;
+            sleep(servers, millis).await;
+        });
+    }
+}
+
+#[test]
+fn no_replica_joins_while_another_is_frozen() {
+    freeze_during_widening(1, async |servers| {
+        let is_planned = |node: &Node| node.topology.layout().unwrap().rebalance().goal.is_some();
+        await_all_nodes(servers, is_planned).await;
+        assert!(!is_counter_wide(&servers.all[0].gateway_nodes()[0]), "the join has begun");
+    });
+}
+
+/// Creates and uses buckets while a disk is frozen, but not yet declared hung.
+fn create_buckets_without(disk: usize) {
     run(SOLE, async |servers, workload| {
         let (server, client) = (&servers.all[0], servers.all[0].client());
         workload.during(sleep(servers, 2_000)).await;
-        // The first disk coordinates the change, and the second one merely misses it.
-        server.set_mount(2, Mount::Frozen);
+        server.set_mount(disk, Mount::Frozen);
         workload.during(sleep(servers, 1_500)).await;
 
         let create_and_use = async |number: u8| {
@@ -166,6 +265,16 @@ fn bucket_that_a_frozen_disk_has_missed_is_usable_at_once() {
         };
         join_all((0..12).map(create_and_use)).await;
     });
+}
+
+#[test]
+fn bucket_that_a_frozen_disk_has_missed_is_usable_at_once() {
+    create_buckets_without(2);
+}
+
+#[test]
+fn bucket_is_created_although_the_change_coordinator_is_frozen() {
+    create_buckets_without(1);
 }
 
 #[test]
