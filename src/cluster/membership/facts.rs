@@ -14,6 +14,8 @@ pub const NAME: &str = "name";
 pub const ZONE: &str = "zone";
 /// The node's server. It is absent unless `node.server` is set.
 pub const SERVER: &str = "server";
+/// The ID and the port of the endpoint of the node's server, as `ID:PORT`.
+pub const ENDPOINT: &str = "endpoint";
 /// The node's data directory, which is published together with [`SERVER`].
 pub const DATA_DIR: &str = "data_dir";
 /// The node's capacity in GiB.

@@ -11,19 +11,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chitchat::{Chitchat, ChitchatId, Deserializable, Serializable};
+use chitchat::{Chitchat, ChitchatId, Serializable};
 
 use quorate_base::types::SortSmall;
+
+use super::gossip_digest::{DigestMessage, VERSIONS_BYTES};
 
 /// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
 pub(super) const INCARNATION_BYTES_MAX: usize = 65_404;
 const UNRESERVED_BYTES: usize = INCARNATION_BYTES_MAX * 2 / 3;
 /// The number of incarnations at which a node may no longer use the reserve.
 const RESTARTS_MAX: usize = 4;
-/// The size of the heartbeat and the two versions that follow each ID in a digest.
-const VERSIONS_BYTES: usize = 24;
-/// The last header byte of the messages that start with a digest, which are SYN and SYN-ACK.
-const TYPES_WITH_DIGEST: [u8; 2] = [0, 1];
 
 /// Returns the size of an incarnation in a digest.
 pub(super) fn digest_bytes(id: &ChitchatId) -> usize {
@@ -36,30 +34,30 @@ pub(super) fn admit(chitchat: &Chitchat, message: &[u8]) -> Option<Vec<u8>> {
     if known().map(digest_bytes).sum::<usize>() + message.len() <= UNRESERVED_BYTES {
         return None;
     }
+    filter_digest(&counted_incarnations(chitchat), message)
+}
+
+/// Returns whether an incarnation of one of this server's nodes may be added.
+pub(super) fn has_room_for(chitchat: &Chitchat, id: &ChitchatId) -> bool {
+    let counted = counted_incarnations(chitchat).into_iter().chain([id]);
+    counted.map(digest_bytes).sum::<usize>() <= INCARNATION_BYTES_MAX
+}
+
+fn counted_incarnations(chitchat: &Chitchat) -> BTreeSet<&ChitchatId> {
+    let known = || chitchat.node_states().keys();
     // An expiring incarnation is not gossiped, but a node's latest one returns after a partition.
     let expiring: BTreeSet<_> = chitchat.scheduled_for_deletion_nodes().collect();
     let latest: BTreeMap<_, _> = known().map(|id| (&id.node_id, id)).collect();
-    let counted =
-        known().filter(|id| !expiring.contains(id) || latest.get(&id.node_id) == Some(id));
-    filter_digest(&counted.collect(), message)
+    known().filter(|id| !expiring.contains(id) || latest.get(&id.node_id) == Some(id)).collect()
 }
 
 fn filter_digest(known: &BTreeSet<&ChitchatId>, message: &[u8]) -> Option<Vec<u8>> {
-    let (header, mut rest) = message.split_first_chunk::<4>()?;
-    if !TYPES_WITH_DIGEST.contains(&header[3]) {
-        return None;
-    }
-    let mut entries = BTreeMap::new();
-    for _ in 0..u16::deserialize(&mut rest).ok()? {
-        let id = ChitchatId::deserialize(&mut rest).ok()?;
-        let (versions, following) = rest.split_at_checked(VERSIONS_BYTES)?;
-        entries.insert(id, versions);
-        rest = following;
-    }
+    let mut message = DigestMessage::decode(message)?;
+    let entries = &message.entries;
     let latest: BTreeMap<_, _> = entries.keys().map(|id| (&id.node_id, id)).collect();
     let is_latest = |id: &ChitchatId| latest.get(&id.node_id).is_some_and(|it| *it == id);
-    let (mut admitted, mut new): (Vec<_>, Vec<_>) =
-        entries.keys().partition(|id| known.contains(id));
+    let mut new: Vec<_> = entries.keys().filter(|id| !known.contains(id)).collect();
+    let mut rejected = BTreeSet::new();
     new.sort_small_by_key(|id| !is_latest(id));
     let mut used: usize = known.iter().copied().map(digest_bytes).sum();
     for id in new {
@@ -68,20 +66,15 @@ fn filter_digest(known: &BTreeSet<&ChitchatId>, message: &[u8]) -> Option<Vec<u8
         let limit = if may_use_reserve { INCARNATION_BYTES_MAX } else { UNRESERVED_BYTES };
         if used + digest_bytes(id) <= limit {
             used += digest_bytes(id);
-            admitted.push(id);
+        } else {
+            rejected.insert(id.clone());
         }
     }
-    if admitted.len() == entries.len() {
+    if rejected.is_empty() {
         return None;
     }
-    let mut filtered = header.to_vec();
-    u16::try_from(admitted.len()).ok()?.serialize(&mut filtered);
-    for id in admitted {
-        id.serialize(&mut filtered);
-        filtered.extend_from_slice(entries.get(id)?);
-    }
-    filtered.extend_from_slice(rest);
-    Some(filtered)
+    message.entries.retain(|id, _| !rejected.contains(id));
+    Some(message.encode())
 }
 
 #[cfg(test)]

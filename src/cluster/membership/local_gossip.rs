@@ -82,7 +82,7 @@ impl GossipHub {
         state.notify(|_| true);
     }
 
-    /// Records that another server exists, so that all nodes gossip over the network from now on.
+    /// Records that another server exists, so that this server gossips over the network from now on.
     pub fn note_other_server(&self) {
         self.has_other_servers.send_replace(true);
     }
@@ -98,8 +98,11 @@ impl GossipHub {
         drop(self.has_other_servers.subscribe().wait_for(|exists| *exists).await);
     }
 
-    pub(super) fn address_of(&self, node: NodeId) -> Option<SocketAddr> {
-        Some(self.state.lock().nodes.get(&node)?.state.peer_address)
+    /// Returns the current address of each node, by its ID and boot counter.
+    pub(super) fn addresses(&self) -> BTreeMap<(NodeId, u32), SocketAddr> {
+        let state = self.state.lock();
+        let nodes = state.nodes.values().map(|entry| &entry.state);
+        nodes.map(|it| ((it.node, it.boot), it.peer_address)).collect()
     }
 
     /// Forgets the absent siblings that `remote` shows to be running on another server.

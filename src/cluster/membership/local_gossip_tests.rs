@@ -12,11 +12,15 @@ use quorate_base::env::{
 };
 use quorate_base::types::NodeId;
 use quorate_network::net::{
-    ClusterSecret, FrameMetadata, LocalNode, LocalTransport, PeerIdentity, QuicConfig, QuicLimits,
-    QuicTransport, Transport,
+    ClusterSecret, FrameMetadata, LocalNode, LocalTransport, Message, PeerError, PeerIdentity,
+    PortClaim, QuicConfig, QuicLimits, QuicTransport, ServerEndpoint, ServiceId, Transport,
+    TransportEnvironment,
 };
 
-use super::{ChitchatGossip, Gossip, GossipConfig, GossipHub, Liveness, LocalGossip, PeerState};
+use super::{
+    ChitchatGossip, Gossip, GossipConfig, GossipHub, HostedGossip, Liveness, LocalGossip,
+    PeerState, ServerGossip,
+};
 
 const ROUND: Duration = Duration::from_millis(50);
 
@@ -117,51 +121,90 @@ impl FrameMetadata for NoMetadata {
     fn incoming(&self, _: NodeId, _: u64, _: u64) {}
 }
 
-/// A node with a peer port, whose metrics are in a slot of its own.
-struct Node {
-    quic: Arc<QuicTransport>,
-    chitchat: Arc<ChitchatGossip>,
-    gossip: Arc<dyn Gossip>,
+fn scope(number: u8) -> Arc<TaskScope> {
+    TaskScope::new(Arc::new(TokioTasks::current()), NodeSlot(300 + u16::from(number)))
+}
+
+fn port_config(number: u8) -> QuicConfig {
+    let secret = ClusterSecret::parse(&"5e".repeat(32)).unwrap();
+    let identity = PeerIdentity::derive(&secret, id(number)).unwrap();
+    QuicConfig { listen: ([127, 0, 0, 1], 0).into(), identity, limits: QuicLimits::default() }
+}
+
+fn gossip_config(number: u8, advertise: SocketAddr, seeds: &[SocketAddr]) -> GossipConfig {
+    let (cluster_id, seeds) = ("test".into(), seeds.iter().map(ToString::to_string).collect());
+    GossipConfig { cluster_id, node: id(number), boot: 1, advertise, seeds, interval: ROUND }
+}
+
+/// Starts a separate node, which gossips like one of an earlier release.
+async fn separate_node(number: u8, seed: SocketAddr) -> Arc<ChitchatGossip> {
+    let (clock, tasks) = (Arc::new(OsClock::new()), scope(number));
+    let (entropy, metadata) = (Arc::new(OsEntropy::new()), Arc::new(NoMetadata));
+    let bound =
+        QuicTransport::bind(port_config(number), clock.clone(), entropy, tasks.clone(), metadata);
+    let quic = bound.unwrap();
+    let config = gossip_config(number, quic.local_address().unwrap(), &[seed]);
+    ChitchatGossip::start(quic, config, clock, tasks).await.unwrap()
+}
+
+/// A server whose metrics are in a slot of its own.
+struct Server {
+    hub: GossipHub,
+    endpoint: Arc<ServerEndpoint>,
+    gossip: ServerGossip,
     scope: Arc<TaskScope>,
 }
 
-impl Node {
-    /// Starts a node of the server `hub`, or a separate node like one of an earlier release.
-    async fn start(number: u8, hub: Option<&GossipHub>, seeds: &[SocketAddr]) -> Self {
-        let (clock, limits) = (Arc::new(OsClock::new()), QuicLimits::default());
-        let scope =
-            TaskScope::new(Arc::new(TokioTasks::current()), NodeSlot(300 + u16::from(number)));
-        let secret = ClusterSecret::parse(&"5e".repeat(32)).unwrap();
-        let identity = PeerIdentity::derive(&secret, id(number)).unwrap();
-        let config = QuicConfig { listen: ([127, 0, 0, 1], 0).into(), identity, limits };
-        let (entropy, metadata) = (Arc::new(OsEntropy::new()), Arc::new(NoMetadata));
-        let quic = QuicTransport::bind(config, clock.clone(), entropy, scope.clone(), metadata);
-        let quic = quic.unwrap();
-        let (node, advertise) = (id(number), quic.local_address().unwrap());
-        let (cluster_id, seeds) = ("test".into(), seeds.iter().map(ToString::to_string).collect());
-        let config = GossipConfig { cluster_id, node, boot: 1, advertise, seeds, interval: ROUND };
-        let Some(hub) = hub else {
-            let started = ChitchatGossip::start(quic.clone(), config, clock, scope.clone());
-            let chitchat = started.await.unwrap();
-            return Self { quic, gossip: chitchat.clone(), chitchat, scope };
-        };
-        let started =
-            ChitchatGossip::start_dormant(hub, quic.clone(), config, clock.clone(), &*scope);
-        let (chitchat, metadata) = (started.unwrap(), Arc::new(NoMetadata));
-        let local =
-            LocalNode { id: node, clock: clock.clone(), tasks: scope.clone(), metadata, limits };
-        LocalTransport::attach(hub.network(), local, advertise, quic.clone())
-            .share_gossip_inbox(&quic);
-        let gossip =
-            LocalGossip::attach(hub, (node, 1, advertise), chitchat.clone(), clock, &*scope);
-        Self { quic, chitchat, gossip, scope }
+struct Node {
+    quic: Arc<QuicTransport>,
+    transport: Arc<LocalTransport>,
+    hosted: Arc<HostedGossip>,
+    gossip: Arc<LocalGossip>,
+}
+
+impl Server {
+    fn start(number: u8) -> Self {
+        let (hub, scope, clock) = (GossipHub::default(), scope(number), Arc::new(OsClock::new()));
+        let (server, entropy) = ((hub.network(), 2), Arc::new(OsEntropy::new()));
+        let (claim, config) = (PortClaim::First, port_config(number));
+        let bound =
+            ServerEndpoint::bind(server, claim, config, clock.clone(), entropy, scope.clone());
+        let endpoint = bound.unwrap();
+        let address = endpoint.local_address().unwrap();
+        let config = gossip_config(number, address, &[]);
+        let gossip = ServerGossip::start(&hub, (&endpoint, address.port()), config, clock, &*scope);
+        Self { hub, endpoint, gossip, scope }
     }
 
-    /// Returns whether this node has run chitchat or used its socket.
+    fn node(&self, number: u8, seeds: &[SocketAddr]) -> Node {
+        let (clock, tasks) = (Arc::new(OsClock::new()), self.scope.clone());
+        let (entropy, metadata) = (Arc::new(OsEntropy::new()), Arc::new(NoMetadata));
+        let environment = TransportEnvironment {
+            clock: clock.clone(),
+            entropy,
+            tasks: tasks.clone(),
+            metadata: metadata.clone(),
+        };
+        let quic = self.endpoint.open_port(PortClaim::First, &port_config(number), environment);
+        let (quic, limits) = (quic.unwrap(), QuicLimits::default());
+        let address = quic.local_address().unwrap();
+        let hosted = self.gossip.host(&gossip_config(number, address, seeds), &*quic);
+        let local = LocalNode { id: id(number), clock: clock.clone(), tasks, metadata, limits };
+        let transport = LocalTransport::attach(self.hub.network(), local, address, quic.clone());
+        let member = (id(number), 1, address);
+        let gossip = LocalGossip::attach(&self.hub, member, hosted.clone(), clock, &*self.scope);
+        Node { quic, transport, hosted, gossip }
+    }
+
+    /// Returns whether this server has run chitchat or used a socket.
     fn has_gossiped(&self) -> bool {
         let page = self.scope.slot().enter(metrics::exposition);
         page.contains("quorate_gossip_lives") || page.contains("quorate_peer_")
     }
+}
+
+fn is_up(peer: &PeerState) -> bool {
+    peer.liveness == Liveness::Up
 }
 
 async fn await_state(gossip: &dyn Gossip, number: u8, condition: impl Fn(PeerState) -> bool) {
@@ -176,26 +219,48 @@ async fn await_state(gossip: &dyn Gossip, number: u8, condition: impl Fn(PeerSta
 }
 
 #[tokio::test]
-async fn sole_server_is_silent_until_another_node_contacts_it() {
-    let hub = GossipHub::default();
-    let one = Node::start(1, Some(&hub), &[]).await;
-    let two = Node::start(2, Some(&hub), &[]).await;
+async fn sole_server_is_silent_until_a_separate_node_contacts_it_and_then_sees_each_of_its_nodes() {
+    let server = Server::start(10);
+    let [one, two] = [1, 2].map(|number| server.node(number, &[]));
     two.gossip.publish("name", "two".to_owned());
     OsClock::new().sleep(ROUND * 4).await;
-    assert!(!one.has_gossiped() && !two.has_gossiped());
+    assert!(!server.has_gossiped());
 
-    let other = Node::start(3, None, &[one.quic.local_address().unwrap()]).await;
+    let other = separate_node(3, two.quic.local_address().unwrap()).await;
 
-    let is_up = |peer: PeerState| peer.liveness == Liveness::Up;
-    await_state(&*other.gossip, 2, |peer| peer.facts.contains_key("name") && is_up(peer)).await;
-    await_state(&*two.gossip, 3, is_up).await;
-    assert!(one.has_gossiped() && two.has_gossiped());
+    await_state(&*other, 2, |peer| peer.facts.contains_key("name") && is_up(&peer)).await;
+    await_state(&*other, 1, |peer| is_up(&peer)).await;
+    await_state(&*two.gossip, 3, |peer| is_up(&peer)).await;
+    assert!(server.has_gossiped());
     assert_eq!((one.quic.round_trip(id(2)), two.quic.round_trip(id(1))), (None, None));
+    assert!(scope(3).slot().enter(metrics::exposition).contains("quorate_gossip_lives 3\n"));
 
     let moved: SocketAddr = ([127, 0, 0, 2], one.quic.local_address().unwrap().port()).into();
-    one.chitchat.advertise(moved);
-    await_state(&*other.gossip, 1, |peer| peer.peer_address == moved).await;
+    one.hosted.advertise(moved);
+    await_state(&*other, 1, |peer| peer.peer_address == moved).await;
+    two.gossip.publish("name", "last".to_owned());
     two.gossip.withdraw();
-    await_state(&*other.gossip, 2, |peer| !is_up(peer)).await;
-    assert_eq!(*two.chitchat.ended().borrow(), None);
+    await_state(&*other, 2, |peer| !is_up(&peer) && peer.facts["name"] == "last").await;
+    await_state(&*other, 1, |peer| is_up(&peer)).await;
+    assert_eq!(*two.hosted.ended().borrow(), None);
+}
+
+#[tokio::test]
+async fn servers_find_each_other_by_the_seeds_of_any_node_and_then_need_no_node_ports() {
+    let (near, far) = (Server::start(40), Server::start(50));
+    let [three, four] = [51, 52].map(|number| far.node(number, &[]));
+    let [one, two] = [near.node(41, &[]), near.node(42, &[three.quic.local_address().unwrap()])];
+    near.hub.note_other_server();
+
+    await_state(&*one.gossip, 52, |peer| is_up(&peer)).await;
+    await_state(&*four.gossip, 42, |peer| is_up(&peer)).await;
+    for node in [&one, &two, &three, &four] {
+        node.quic.close(ROUND).await;
+    }
+    two.gossip.publish("name", "two".to_owned());
+
+    await_state(&*four.gossip, 42, |peer| peer.facts.contains_key("name") && is_up(&peer)).await;
+    let deadline = deadline_in(&OsClock::new(), Duration::from_secs(120));
+    let refusal = four.transport.call(id(42), ServiceId(1), Message::default(), deadline).await;
+    assert!(matches!(refusal, Err(PeerError::Refused { .. })), "{refusal:?}");
 }

@@ -25,7 +25,10 @@ pub mod facts;
 mod features;
 mod gossip;
 mod gossip_admission;
+mod gossip_digest;
+mod gossip_engine;
 mod gossip_socket;
+mod gossip_view;
 mod identity;
 mod incarnations;
 mod layout_delta;
@@ -36,6 +39,7 @@ mod messages;
 mod peer_checks;
 mod rebuild_approval;
 mod rejoin;
+mod server_gossip;
 mod state;
 mod testimony;
 mod time_agreement;
@@ -68,6 +72,7 @@ pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_
 pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,
 };
+pub use server_gossip::{HostedGossip, ServerGossip};
 pub use state::MembershipState;
 pub(crate) use testimony::Testimony;
 pub use witness::Witness;

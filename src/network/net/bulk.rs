@@ -53,8 +53,10 @@ fn stream(
         writer: Some(writer),
         write_in_progress: false,
         return_writer,
+        _transfer: Arc::clone(&link.transfers),
     };
-    let receiver = Receiver { link: Arc::clone(link), reader, pending_prefix: None, _permit };
+    let (link, _transfer) = (Arc::clone(link), Arc::clone(&link.transfers));
+    let receiver = Receiver { link, reader, pending_prefix: None, _permit, _transfer };
     BulkStream { sender: Box::new(sender), receiver: Box::new(receiver) }
 }
 
@@ -122,6 +124,7 @@ struct Sender {
     /// Channel that returns an unfinished writer to `serve_bulk`, so that the handler's error can
     /// still be sent.
     return_writer: Option<oneshot::Sender<StreamWriter>>,
+    _transfer: Arc<()>,
 }
 
 impl Sender {
@@ -208,6 +211,7 @@ struct Receiver {
     /// Length prefix of the piece being read. It is stored here to make `next` cancel-safe.
     pending_prefix: Option<u32>,
     _permit: Option<OwnedSemaphorePermit>,
+    _transfer: Arc<()>,
 }
 
 #[boxed]

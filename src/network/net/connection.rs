@@ -6,7 +6,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +46,10 @@ pub(super) struct PeerConnection {
     pub(super) pending: PendingCalls,
     /// Whether any task has seen that the connection is closed.
     seen_closed: AtomicBool,
+    /// The token of which each transfer and each large call holds a clone.
+    pub(super) transfers: Arc<()>,
+    /// The number of data frames at the last call of [`Self::was_unused`].
+    frames_seen: AtomicU64,
     _open_guard: metrics::OpenConnectionGuard,
 }
 
@@ -69,11 +73,13 @@ impl PeerConnection {
             peer,
             connection,
             class,
-            tcp_pool: BulkTcpPool::new(),
+            tcp_pool: BulkTcpPool::new(manager.owner.nodes() as usize),
             writer,
             lanes,
             pending: PendingCalls::default(),
             seen_closed: AtomicBool::new(false),
+            transfers: Arc::default(),
+            frames_seen: AtomicU64::new(u64::MAX),
             _open_guard: metrics::OpenConnectionGuard::new(name),
         });
         let lanes =
@@ -111,6 +117,16 @@ impl PeerConnection {
 
     fn mark_closed(&self) {
         self.seen_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether nothing is in progress, and no data has passed since the previous call.
+    pub(super) fn was_unused(&self) -> bool {
+        let quinn::ConnectionStats { frame_tx, frame_rx, .. } = self.connection.stats();
+        let frames = frame_tx.stream + frame_tx.datagram + frame_rx.stream + frame_rx.datagram;
+        self.frames_seen.swap(frames, Ordering::Relaxed) == frames
+            && self.pending.is_empty()
+            && Arc::strong_count(&self.transfers) == 1
+            && self.peer.calls.available_permits() == self.manager.limits.calls_per_peer
     }
 
     /// Sends a small request on a lane and waits for the response.
@@ -152,7 +168,7 @@ impl PeerConnection {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        let clock = &*self.manager.clock;
+        let (clock, _transfer) = (&*self.manager.clock, Arc::clone(&self.transfers));
         let (mut writer, mut reader) = self.open_stream(deadline).await?;
         let frame = self.frame(FrameKind::StreamRequest, service, 0, deadline, request);
         let exchange = Box::pin(async {

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +14,11 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
 use super::connection::PeerConnection;
-use super::endpoint::{ConnectionClass, ConnectionConfigs, QuicLimits};
+use super::endpoint::{ConnectionClass, ConnectionConfigs, Owner, QuicLimits};
 use super::identity::{certificate_name, certificate_node_id};
 use super::metrics;
 use super::peer::{DialTarget, Peer, Route};
-use super::purpose::ConnectionPurpose;
+use super::purpose::{Addressee, ConnectionPurpose};
 use super::runtime::with_connection_class;
 use super::server::serve_connection;
 use super::stream::code;
@@ -50,9 +51,13 @@ pub struct GossipPacket {
 /// State shared by all connections of a node.
 pub(super) struct ConnectionManager {
     pub(super) node: NodeId,
+    pub(super) owner: Owner,
     pub(super) endpoint: Endpoint,
+    /// The node that shares the endpoint of this server.
+    pub(super) guest: RwLock<Weak<Self>>,
+    pub(super) is_closed: AtomicBool,
     pub(super) configs: ConnectionConfigs,
-    pub(super) tcp: BulkTcpEndpoint,
+    pub(super) tcp: Arc<BulkTcpEndpoint>,
     pub(super) limits: QuicLimits,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
@@ -81,13 +86,38 @@ impl ConnectionManager {
     /// authenticated peers, so the cluster size bounds the table.
     pub(super) fn peer(&self, node: NodeId) -> Arc<Peer> {
         let mut peer_table = self.peer_table.write();
-        let make = || Arc::new(Peer::new(node, &self.limits));
+        let make = || Arc::new(Peer::new(node, &self.limits, self.owner));
         Arc::clone(peer_table.peers.entry(node).or_insert_with(make))
     }
 
     /// Returns the entry for `node`, if it exists.
     pub(super) fn find_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.peer_table.read().peers.get(&node).cloned()
+    }
+
+    /// Returns the connections to the peers that `selects` accepts.
+    pub(super) fn connections(&self, selects: &dyn Fn(NodeId) -> bool) -> Vec<Arc<PeerConnection>> {
+        let peers: Vec<_> = self.peer_table.read().peers.values().cloned().collect();
+        peers.iter().filter(|peer| selects(peer.node)).flat_map(|it| it.connections()).collect()
+    }
+
+    /// Closes all connections, including those whose handshakes complete later.
+    pub(super) fn close_connections(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+        for link in self.connections(&|_| true) {
+            link.connection.close(code::CLOSED, b"the node stops");
+        }
+    }
+
+    /// Returns the manager that serves an incoming connection for `addressee`, if one runs.
+    pub(super) fn acceptor_for(self: &Arc<Self>, addressee: Addressee) -> Option<Arc<Self>> {
+        let guest =
+            || self.guest.read().upgrade().filter(|it| !it.is_closed.load(Ordering::SeqCst));
+        match (self.owner, addressee) {
+            (Owner::Node, _) | (Owner::Server(_), Addressee::Server) => Some(Arc::clone(self)),
+            (Owner::Server(_), Addressee::Node) => guest(),
+            (Owner::Server(_), Addressee::Anyone) => guest().or_else(|| Some(Arc::clone(self))),
+        }
     }
 
     /// Records the address of `node`.
@@ -130,16 +160,21 @@ impl ConnectionManager {
         target: DialTarget,
         class: ConnectionClass,
     ) -> Result<Arc<PeerConnection>, String> {
-        let name = match target {
-            DialTarget::Node(node, _) => certificate_name(node),
-            DialTarget::AnyNode(_) => ANY_NODE.to_owned(),
+        let (name, addressee) = match (target, self.owner) {
+            (DialTarget::Node(node, _), Owner::Node) => (certificate_name(node), Addressee::Node),
+            (DialTarget::Node(id, _), Owner::Server(_)) => {
+                (certificate_name(id), Addressee::Server)
+            }
+            (DialTarget::AnyNode(_), _) => (ANY_NODE.to_owned(), Addressee::Anyone),
         };
         let address = target.address();
         let round_trip =
             self.control_connection_at(address).map(|control| control.connection.min_rtt());
         let purpose = ConnectionPurpose::of(class, round_trip);
         metrics::record_dial(purpose);
-        let config = self.configs.client_config(purpose);
+        let (mut config, id) =
+            (self.configs.client_config(purpose), purpose.initial_cid(addressee, &*self.entropy));
+        config.initial_dst_cid_provider(Arc::new(move || id));
         let connecting =
             with_connection_class(class, || self.endpoint.connect_with(config, address, &name))
                 .map_err(|error| error.to_string())?;
@@ -201,6 +236,12 @@ impl ConnectionManager {
         }
         let link = PeerConnection::start(self, peer, connection, class);
         link.peer.route(class).install(Arc::clone(&link));
+        // The flag is read last, so `close_connections` either finds the link or is seen here.
+        if self.is_closed.load(Ordering::SeqCst) {
+            link.connection.close(code::CLOSED, b"the node stops");
+            self.clear_peers();
+            return Err("this node is shutting down".to_owned());
+        }
         log::debug!(peer = %node, address = %remote, ?class, "connected");
         let serving = serve_connection(Arc::clone(&link));
         link.spawn("peer connection", serving);

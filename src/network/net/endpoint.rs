@@ -136,16 +136,60 @@ const DATAGRAM_BUFFER_BYTES: usize = 1 << 20;
 /// Initial RTT estimate, which determines how soon a lost first packet is retransmitted.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
-/// A bound endpoint and its connection configurations.
-pub(super) struct BoundEndpoint {
-    pub(super) endpoint: Endpoint,
-    pub(super) configs: ConnectionConfigs,
+/// The maximum number of streams that one server may have open with one node of another server.
+pub(super) const STREAMS_PER_NODE_MAX: u32 = 1_024;
+
+/// The party whose traffic a transport carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    Node,
+    /// A server with this many nodes. Its limits are the sums of those that separate connections
+    /// would have, so that the traffic to a hung disk cannot exhaust them.
+    Server(u32),
+}
+
+impl Owner {
+    /// Returns the number of nodes that share each connection.
+    pub(super) const fn nodes(self) -> u32 {
+        match self {
+            Self::Node => 1,
+            Self::Server(nodes) => nodes,
+        }
+    }
+
+    const fn streams_max(self) -> u32 {
+        match self {
+            Self::Node => BIDI_STREAMS_MAX,
+            Self::Server(nodes) => STREAMS_PER_NODE_MAX * nodes + BIDI_STREAMS_MAX,
+        }
+    }
 }
 
 /// Client and server configuration for each purpose, in the order of [`ConnectionPurpose::ALL`].
 pub(super) struct ConnectionConfigs(Vec<(ClientConfig, Arc<ServerConfig>)>);
 
 impl ConnectionConfigs {
+    pub(super) fn new(
+        identity: &PeerIdentity,
+        limits: &QuicLimits,
+        owner: Owner,
+    ) -> Result<Self, NetError> {
+        let server = server_config(identity)?;
+        let configs_for = |purpose: ConnectionPurpose| {
+            let window =
+                if purpose == ConnectionPurpose::Control { CONTROL_WINDOW } else { BULK_WINDOW };
+            let transport = Arc::new(transport_config(limits, owner, purpose, window)?);
+            let dial_config = client_config(identity, purpose.class(), transport)?;
+            // A peer that does not declare a purpose may still send bulk data. Accepting it with the
+            // larger window is harmless, because a window is only an upper limit.
+            let transport = transport_config(limits, owner, purpose, BULK_WINDOW)?;
+            let mut accept_config = server.clone();
+            accept_config.transport_config(Arc::new(transport));
+            Ok((dial_config, Arc::new(accept_config)))
+        };
+        ConnectionPurpose::ALL.into_iter().map(configs_for).collect::<Result<_, _>>().map(Self)
+    }
+
     pub(super) fn client_config(&self, purpose: ConnectionPurpose) -> ClientConfig {
         self.0[purpose as usize].0.clone()
     }
@@ -159,32 +203,13 @@ impl ConnectionConfigs {
 pub(super) fn open(
     (listen, claim): (SocketAddr, PortClaim),
     identity: &PeerIdentity,
-    limits: &QuicLimits,
     entropy: Arc<dyn Entropy>,
     tasks: Arc<dyn Tasks>,
-) -> Result<BoundEndpoint, NetError> {
-    let server = server_config(identity)?;
-    let configs_for = |purpose: ConnectionPurpose| {
-        let window =
-            if purpose == ConnectionPurpose::Control { CONTROL_WINDOW } else { BULK_WINDOW };
-        let transport = Arc::new(transport_config(limits, purpose, window)?);
-        let mut dial_config = client_config(identity, purpose.class(), transport)?;
-        let entropy = Arc::clone(&entropy);
-        dial_config.initial_dst_cid_provider(Arc::new(move || purpose.initial_cid(&*entropy)));
-        // A peer that does not declare a purpose may still send bulk data. Accepting it with the
-        // larger window is harmless, because a window is only an upper limit.
-        let mut accept_config = server.clone();
-        accept_config.transport_config(Arc::new(transport_config(limits, purpose, BULK_WINDOW)?));
-        Ok((dial_config, Arc::new(accept_config)))
-    };
-    let configs = ConnectionConfigs(
-        ConnectionPurpose::ALL.into_iter().map(configs_for).collect::<Result<_, NetError>>()?,
-    );
+) -> Result<Endpoint, NetError> {
     let failed = |source| NetError::Listen { address: listen, source };
+    let (server, config) = (server_config(identity)?, endpoint_config(identity, entropy)?);
     let socket = bind(listen, claim).map_err(failed)?;
-    let config = endpoint_config(identity, entropy)?;
-    let endpoint = Endpoint::new(config, Some(server), socket, Arc::new(QuinnRuntime(tasks)));
-    Ok(BoundEndpoint { endpoint: endpoint.map_err(failed)?, configs })
+    Endpoint::new(config, Some(server), socket, Arc::new(QuinnRuntime(tasks))).map_err(failed)
 }
 
 fn bind(listen: SocketAddr, claim: PortClaim) -> io::Result<std::net::UdpSocket> {
@@ -236,6 +261,7 @@ impl quinn::ConnectionIdGenerator for RandomCidGenerator {
 
 fn transport_config(
     limits: &QuicLimits,
+    owner: Owner,
     purpose: ConnectionPurpose,
     window: u32,
 ) -> Result<TransportConfig, NetError> {
@@ -243,17 +269,17 @@ fn transport_config(
         .map_err(|source| NetError::Limit { limit: "idle_timeout", reason: source.to_string() })?;
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(MTU_MAX);
-    let mut config = TransportConfig::default();
+    let (mut config, nodes) = (TransportConfig::default(), owner.nodes());
     config
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(limits.keep_alive))
         .initial_rtt(INITIAL_RTT)
         .mtu_discovery_config(Some(discovery))
         .stream_receive_window(VarInt::from_u32(purpose.windows().stream))
-        .receive_window(VarInt::from_u32(window))
-        .send_window(purpose.windows().send)
-        .max_concurrent_bidi_streams(VarInt::from_u32(BIDI_STREAMS_MAX))
-        .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX))
+        .receive_window(VarInt::from_u32(window.saturating_mul(nodes * nodes)))
+        .send_window(purpose.windows().send * u64::from(nodes))
+        .max_concurrent_bidi_streams(VarInt::from_u32(owner.streams_max()))
+        .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX * nodes))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
         .datagram_send_buffer_size(DATAGRAM_BUFFER_BYTES);
     Ok(config)

@@ -1,6 +1,6 @@
 //! Peer transport: request/response RPC and bulk transfers between nodes over QUIC. Large writes
-//! use a separate TCP connection when one is available. The nodes of one server talk in memory
-//! (`local/`).
+//! use a separate TCP connection when one is available. The nodes of one server talk in memory,
+//! and share one endpoint for other servers (`local/`).
 //!
 //! # Invariants
 //! 1. Both ends of a connection have proved that they know the cluster secret. A peer's node id is
@@ -49,6 +49,7 @@ mod metrics;
 mod purpose;
 mod runtime;
 
+mod accept;
 mod bulk;
 mod connection;
 mod connection_manager;
@@ -77,8 +78,11 @@ pub use large_call::{
     LARGE_CALL_BYTES_MAX, LargeCallResponder, LargeCallServer, call_in_bulk, call_large,
     inline_response,
 };
-pub use local::{LocalNetwork, LocalNode, LocalTransport, refuse_requests};
-pub use quic::{QuicConfig, QuicTransport};
+pub use local::{
+    GossipPath, LocalNetwork, LocalNode, LocalTransport, RemoteNode, ServerEndpoint,
+    refuse_requests,
+};
+pub use quic::{QuicConfig, QuicTransport, TransportEnvironment};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, WeakSecret};
 pub use silence::{SILENCE_POLL_INTERVAL, SilenceDetector};
 pub use transport::{

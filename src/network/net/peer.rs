@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::connection::PeerConnection;
 use super::connection_manager::ConnectionManager;
-use super::endpoint::{ConnectionClass, QuicLimits};
+use super::endpoint::{ConnectionClass, Owner, QuicLimits};
 use super::silence::SilenceDetector;
 use super::stream::code;
 use super::transport::LinkStats;
@@ -58,10 +58,13 @@ pub(super) struct Peer {
     tcp_activity: AtomicU64,
     /// Number of connection attempts from the peer's address.
     inbound_attempts: AtomicU64,
+    /// The time of the last probe of a server's TCP port, and whether the port was blocked.
+    pub(super) tcp_probe: tokio::sync::Mutex<Option<(Monotonic, bool)>>,
 }
 
 impl Peer {
-    pub(super) fn new(node: NodeId, limits: &QuicLimits) -> Self {
+    pub(super) fn new(node: NodeId, limits: &QuicLimits, owner: Owner) -> Self {
+        let nodes = owner.nodes() as usize;
         Self {
             node,
             address: Mutex::new(None),
@@ -69,11 +72,13 @@ impl Peer {
             routes: ConnectionClass::ALL.map(|class| Arc::new(Route::new(class))),
             calls: Arc::new(Semaphore::new(limits.calls_per_peer)),
             bulk: Arc::new(Semaphore::new(limits.bulk_per_peer)),
-            request_kib: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
-            control_budget: Arc::new(Semaphore::new(CONTROL_BUDGET_BYTES)),
+            // Each node of a server admits twice the budget of a peer.
+            request_kib: Arc::new(Semaphore::new(REQUEST_KIB_MAX * (2 * nodes - 1))),
+            control_budget: Arc::new(Semaphore::new(CONTROL_BUDGET_BYTES * nodes)),
             silence: SilenceDetector::default(),
             tcp_activity: AtomicU64::new(0),
             inbound_attempts: AtomicU64::new(0),
+            tcp_probe: tokio::sync::Mutex::default(),
         }
     }
 
@@ -136,6 +141,15 @@ impl Peer {
     pub(super) fn is_removable(&self) -> bool {
         let is_gone = self.routes.iter().all(|route| route.live().is_none());
         is_gone && !self.is_registered.load(Ordering::Relaxed)
+    }
+
+    /// Returns the connections of all classes, including the superseded ones.
+    pub(super) fn connections(&self) -> Vec<Arc<PeerConnection>> {
+        let of_route = |route: &Arc<Route>| {
+            let state = route.state.lock();
+            state.link.iter().chain(&state.old).cloned().collect::<Vec<_>>()
+        };
+        self.routes.iter().flat_map(of_route).collect()
     }
 
     /// Drops all connections.

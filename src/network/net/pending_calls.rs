@@ -59,6 +59,10 @@ impl PendingCalls {
         Some(PendingCall { table: self, id, receiver })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.state.lock().calls.is_empty()
+    }
+
     /// Returns whether the caller of request `id` is still waiting.
     pub(super) fn contains(&self, id: u64) -> bool {
         self.state.lock().calls.contains_key(&id)

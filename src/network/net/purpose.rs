@@ -37,6 +37,37 @@ pub(super) enum ConnectionPurpose {
     FarBulk,
 }
 
+/// The party that a dialler wants to reach. A server shares its first peer port with the node of its
+/// first disk, and must choose the certificate before the handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Addressee {
+    /// The node that has the port. Earlier releases address nothing else.
+    Node,
+    /// The server that has the port.
+    Server,
+    /// The node, or its server while the node does not run.
+    Anyone,
+}
+
+impl Addressee {
+    /// Returns the first byte of the initial connection id. It is part of the wire format.
+    const fn tag(self) -> u8 {
+        match self {
+            Self::Node => b'Q',
+            Self::Server => b'S',
+            Self::Anyone => b'A',
+        }
+    }
+
+    /// Decodes the addressee from an initial connection id.
+    pub(super) fn from_initial_cid(id: &ConnectionId) -> Self {
+        let is_tagged = |it: &Self| id.first() == Some(&it.tag());
+        let found = [Self::Server, Self::Anyone].into_iter().find(is_tagged);
+        // The id of another dialler may be entirely random.
+        found.filter(|_| ConnectionPurpose::declared_in(id).is_some()).unwrap_or(Self::Node)
+    }
+}
+
 /// Flow control windows, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Windows {
@@ -75,23 +106,28 @@ impl ConnectionPurpose {
         }
     }
 
-    /// Returns the prefix of the initial connection id. It is part of the wire format.
-    const fn cid_prefix(self) -> [u8; 4] {
+    /// Returns the bytes that follow the addressee in the initial connection id. They are part of
+    /// the wire format.
+    const fn tag(self) -> [u8; 3] {
         match self {
-            Self::Control => *b"Qctl",
-            Self::NearBulk => *b"Qblk",
-            Self::FarBulk => *b"Qfar",
+            Self::Control => *b"ctl",
+            Self::NearBulk => *b"blk",
+            Self::FarBulk => *b"far",
         }
     }
 
     /// Generates the initial id for a new connection.
-    pub(super) fn initial_cid(self, entropy: &dyn Entropy) -> ConnectionId {
-        ConnectionId::new(&[&self.cid_prefix()[..], &entropy.next_id()].concat())
+    pub(super) fn initial_cid(self, addressee: Addressee, entropy: &dyn Entropy) -> ConnectionId {
+        ConnectionId::new(&[&[addressee.tag()][..], &self.tag(), &entropy.next_id()].concat())
     }
 
     /// Decodes the purpose from an initial connection id.
     pub(super) fn from_initial_cid(id: &ConnectionId) -> Self {
-        Self::ALL.into_iter().find(|it| id.starts_with(&it.cid_prefix())).unwrap_or(Self::Control)
+        Self::declared_in(id).unwrap_or(Self::Control)
+    }
+
+    fn declared_in(id: &ConnectionId) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| id.get(1..4) == Some(&it.tag()[..]))
     }
 }
 
@@ -104,16 +140,22 @@ mod tests {
     fn initial_ids_encode_purpose_and_are_unique() {
         let entropy = OsEntropy::new();
         for purpose in ConnectionPurpose::ALL {
-            let id = purpose.initial_cid(&entropy);
+            for addressee in [Addressee::Node, Addressee::Server, Addressee::Anyone] {
+                let id = purpose.initial_cid(addressee, &entropy);
 
-            assert_eq!(ConnectionPurpose::from_initial_cid(&id), purpose);
-            assert_ne!(purpose.initial_cid(&entropy), id);
+                assert_eq!(ConnectionPurpose::from_initial_cid(&id), purpose);
+                assert_eq!(Addressee::from_initial_cid(&id), addressee);
+                assert_ne!(purpose.initial_cid(addressee, &entropy), id);
+            }
         }
+        let released = ConnectionPurpose::FarBulk.initial_cid(Addressee::Node, &entropy);
+        assert!(released.starts_with(b"Qfar"));
     }
 
     #[test]
     fn unknown_id_prefix_means_control() {
-        for id in [&[][..], b"Qfa", &[7; 20]] {
+        for id in [&[][..], b"Qfa", &[7; 20], &[b'S'; 20]] {
+            assert_eq!(Addressee::from_initial_cid(&ConnectionId::new(id)), Addressee::Node);
             assert_eq!(
                 ConnectionPurpose::from_initial_cid(&ConnectionId::new(id)),
                 ConnectionPurpose::Control

@@ -2,28 +2,29 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quinn::Incoming;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use quinn::Endpoint;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use quorate_macros::boxed;
 
+use super::accept::start_listeners;
 use super::bulk::outbound_stream;
 use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{
     ConnectionManager, GossipPacket, PeerTable, WarningLimiter, canonical_address,
 };
-use super::endpoint::{ConnectionClass, PortClaim, QuicLimits, open};
+use super::endpoint::{ConnectionClass, ConnectionConfigs, Owner, PortClaim, QuicLimits, open};
 use super::error::NetError;
 use super::frame::{FRAME_BYTES_MAX, FrameKind};
 use super::identity::PeerIdentity;
 use super::metrics;
 use super::peer::{DialTarget, Peer};
-use super::purpose::{ConnectionPurpose, is_far};
-use super::runtime::with_connection_class;
+use super::purpose::is_far;
 use super::server::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_and_finish};
 use super::stream::{StreamWriter, code, oversized_length, pack};
 use super::tcp::{self, BulkTcpEndpoint};
@@ -36,9 +37,7 @@ use quorate_base::env::{Clock, Entropy, Monotonic, TaskHandle, Tasks, log, timeo
 use quorate_base::types::{ByteCount, NodeId};
 
 /// Capacity of the incoming gossip queue, in messages. Further messages are dropped.
-const GOSSIP_QUEUE_CAPACITY: usize = 1_024;
-/// Maximum number of concurrent incoming handshakes. Further connections are refused.
-const HANDSHAKES_MAX: usize = 64;
+pub(super) const GOSSIP_QUEUE_CAPACITY: usize = 1_024;
 /// Placeholder in errors for a node whose id is not known yet.
 pub(super) const UNKNOWN_NODE: NodeId = NodeId::from_bytes([0; 16]);
 
@@ -54,11 +53,25 @@ pub struct QuicConfig {
     pub limits: QuicLimits,
 }
 
+/// The injected dependencies of a transport.
+pub struct TransportEnvironment {
+    /// The clock to which deadlines refer.
+    pub clock: Arc<dyn Clock>,
+    /// The source of connection ids and jitter.
+    pub entropy: Arc<dyn Entropy>,
+    /// The spawner on which connections and handlers run.
+    pub tasks: Arc<dyn Tasks>,
+    /// The source and sink of the metadata in each frame.
+    pub metadata: Arc<dyn FrameMetadata>,
+}
+
 /// [`Transport`] over QUIC. Dropping it closes its connections.
 pub struct QuicTransport {
     pub(super) manager: Arc<ConnectionManager>,
     gossip: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
     accept_tasks: Mutex<Vec<TaskHandle>>,
+    /// Whether the port belongs to the node's server, and thus outlives this transport.
+    is_guest: bool,
 }
 
 impl QuicTransport {
@@ -91,14 +104,52 @@ impl QuicTransport {
         tasks: Arc<dyn Tasks>,
         metadata: Arc<dyn FrameMetadata>,
     ) -> Result<Arc<Self>, NetError> {
-        let (port, ids) = ((config.listen, claim), entropy.fork("connection ids"));
-        let endpoint = open(port, &config.identity, &config.limits, ids, Arc::clone(&tasks))?;
+        let environment = TransportEnvironment { clock, entropy, tasks, metadata };
+        Self::bind_for(Owner::Node, claim, &config, environment)
+    }
+
+    pub(super) fn bind_for(
+        owner: Owner,
+        claim: PortClaim,
+        config: &QuicConfig,
+        environment: TransportEnvironment,
+    ) -> Result<Arc<Self>, NetError> {
+        let (ids, tasks) = (environment.entropy.fork("connection ids"), &environment.tasks);
+        let endpoint = open((config.listen, claim), &config.identity, ids, Arc::clone(tasks))?;
+        let tcp = Arc::new(BulkTcpEndpoint::new(config.listen.ip(), config.limits.pipes));
+        let mut transport = Self::on_sockets(owner, (endpoint, tcp), config, environment)?;
+        *transport.accept_tasks.get_mut() = start_listeners(&transport.manager);
+        transport.is_guest = false;
+        Ok(Arc::new(transport))
+    }
+
+    /// Returns the transport of a node that shares the port of this server's transport.
+    pub(super) fn admit_guest(
+        &self,
+        config: &QuicConfig,
+        environment: TransportEnvironment,
+    ) -> Result<Arc<Self>, NetError> {
+        let sockets = (self.manager.endpoint.clone(), Arc::clone(&self.manager.tcp));
+        let guest = Self::on_sockets(Owner::Node, sockets, config, environment)?;
+        *self.manager.guest.write() = Arc::downgrade(&guest.manager);
+        Ok(Arc::new(guest))
+    }
+
+    fn on_sockets(
+        owner: Owner,
+        (endpoint, tcp): (Endpoint, Arc<BulkTcpEndpoint>),
+        config: &QuicConfig,
+        TransportEnvironment { clock, entropy, tasks, metadata }: TransportEnvironment,
+    ) -> Result<Self, NetError> {
         let (gossip, inbox) = mpsc::channel(GOSSIP_QUEUE_CAPACITY);
         let manager = Arc::new(ConnectionManager {
             node: config.identity.node(),
-            endpoint: endpoint.endpoint,
-            configs: endpoint.configs,
-            tcp: BulkTcpEndpoint::new(config.listen.ip(), config.limits.pipes),
+            owner,
+            endpoint,
+            guest: RwLock::default(),
+            is_closed: AtomicBool::new(false),
+            configs: ConnectionConfigs::new(&config.identity, &config.limits, owner)?,
+            tcp,
             limits: config.limits,
             clock,
             entropy,
@@ -111,14 +162,8 @@ impl QuicTransport {
             fallback_warnings: WarningLimiter::default(),
             mismatches: Mutex::default(),
         });
-        let mut accept_tasks =
-            vec![manager.tasks.spawn("peer accept", Box::pin(accept(Arc::clone(&manager))))];
-        accept_tasks.extend(start_tcp_listener(&manager));
-        Ok(Arc::new(Self {
-            manager,
-            gossip: Mutex::new(Some(inbox)),
-            accept_tasks: Mutex::new(accept_tasks),
-        }))
+        let (gossip, accept_tasks) = (Mutex::new(Some(inbox)), Mutex::default());
+        Ok(Self { manager, gossip, accept_tasks, is_guest: true })
     }
 
     /// Returns the bound address. If the configured port was 0, it contains the port that the
@@ -133,24 +178,51 @@ impl QuicTransport {
     /// Closes all connections and waits up to `timeout` for the peers to be notified.
     #[boxed]
     pub async fn close(&self, timeout: Duration) {
-        self.manager.endpoint.close(code::CLOSED, b"the node stops");
+        self.start_closing();
+        if self.is_guest {
+            return;
+        }
         let deadline = self.manager.clock.monotonic() + timeout;
         timeout_at(&*self.manager.clock, deadline, self.manager.endpoint.wait_idle()).await;
         self.accept_tasks.lock().clear();
     }
 
+    fn start_closing(&self) {
+        self.manager.close_connections();
+        if !self.is_guest {
+            self.manager.endpoint.close(code::CLOSED, b"the node stops");
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.manager.is_closed.load(Ordering::SeqCst)
+    }
+
     /// Sends a gossip message to `address` without blocking. If there is no connection, it starts a
     /// dial and drops the message, because the next gossip round repeats the information.
     pub fn send_gossip(&self, address: SocketAddr, message: Bytes) {
-        if message.len() > GOSSIP_BYTES_MAX {
-            log::warn!(%address, length = message.len(), "oversized gossip message dropped");
-            return;
-        }
         // Connections are indexed by canonical address, which may differ from the configured form.
         let address = canonical_address(address);
         match self.manager.control_connection_at(address) {
             Some(link) => send_gossip_on(&link, message),
             None => self.start_dial(address),
+        }
+    }
+
+    /// Returns whether there is a control connection to `peer` that is not known to be closed.
+    pub(super) fn is_connected(&self, peer: NodeId) -> bool {
+        let peer = self.manager.find_peer(peer);
+        peer.is_some_and(|peer| peer.route(ConnectionClass::Control).newest().is_some())
+    }
+
+    /// Works like [`Self::send_gossip`], for a peer whose address has been learned.
+    pub(super) fn send_gossip_to(&self, peer: NodeId, message: Bytes) {
+        let Some(entry) = self.manager.find_peer(peer) else { return };
+        let route = entry.route(ConnectionClass::Control);
+        match (route.live(), entry.address()) {
+            (Some(link), _) => send_gossip_on(&link, message),
+            (None, Some(at)) => route.start_dial(&self.manager, DialTarget::Node(peer, at)),
+            (None, None) => {}
         }
     }
 
@@ -203,7 +275,7 @@ impl QuicTransport {
         route.link(&self.manager, target, deadline).await.map_err(|reason| unreachable(&reason))
     }
 
-    async fn call_once(
+    pub(super) async fn call_once(
         &self,
         peer: NodeId,
         service: ServiceId,
@@ -230,19 +302,19 @@ impl QuicTransport {
         self.manager.find_peer(peer)?.reserve_control_budget(bytes)
     }
 
-    /// Opens a transfer on the control connection if `permit` is `Some`, and on the bulk connection
-    /// otherwise.
-    async fn open_with(
+    /// Opens a transfer on the control connection if its size is known and fits into the budget,
+    /// and on the bulk connection otherwise. Its waits count for `resource`.
+    pub(super) async fn open_once(
         &self,
-        permit: Option<OwnedSemaphorePermit>,
-        peer: NodeId,
-        service: ServiceId,
+        bytes: Option<ByteCount>,
+        (peer, service): (NodeId, ServiceId),
+        resource: Resource,
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
         check_header(peer, &header)?;
+        let permit = bytes.and_then(|it| self.reserve_control_budget(peer, it.as_usize()));
         let message = Message { body: header, attachment: Bytes::new() };
-        let resource = Resource::Peer(peer, service.0);
         let _wait = timeline::wait(resource);
         let link = self.link(peer, class_for_permit(permit.as_ref()), deadline).await?;
         let (mut writer, reader) = link.open_stream(deadline).await?;
@@ -302,7 +374,8 @@ impl Transport for QuicTransport {
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
-        self.open_with(None, peer, service, header, deadline).await
+        let resource = Resource::Peer(peer, service.0);
+        self.open_once(None, (peer, service), resource, header, deadline).await
     }
 
     async fn open_for(
@@ -313,8 +386,8 @@ impl Transport for QuicTransport {
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
-        let permit = self.reserve_control_budget(peer, bytes.as_usize());
-        self.open_with(permit, peer, service, header, deadline).await
+        let resource = Resource::Peer(peer, service.0);
+        self.open_once(Some(bytes), (peer, service), resource, header, deadline).await
     }
 
     async fn identify(
@@ -381,12 +454,16 @@ impl Transport for QuicTransport {
 
 impl Drop for QuicTransport {
     fn drop(&mut self) {
-        self.manager.endpoint.close(code::CLOSED, b"the node stops");
+        self.start_closing();
         self.manager.clear_peers();
     }
 }
 
 fn send_gossip_on(link: &Arc<PeerConnection>, message: Bytes) {
+    if message.len() > GOSSIP_BYTES_MAX {
+        log::warn!(peer = %link.node(), length = message.len(), "oversized gossip message dropped");
+        return;
+    }
     let fits = link.connection.max_datagram_size().is_some_and(|limit| message.len() <= limit);
     if fits {
         metrics::record_sent(message.len());
@@ -410,73 +487,4 @@ fn send_gossip_on(link: &Arc<PeerConnection>, message: Bytes) {
         timeout_at(&*clock, deadline, write).await;
     };
     manager.tasks.spawn("peer gossip", Box::pin(sending)).detach();
-}
-
-/// Starts the bulk TCP listener if possible. Without it, the node receives all data over QUIC.
-fn start_tcp_listener(manager: &Arc<ConnectionManager>) -> Option<TaskHandle> {
-    let address = manager.endpoint.local_addr().ok().filter(|_| manager.limits.pipes > 0)?;
-    let listener = tcp::listen(address).inspect_err(|error| {
-        log::warn!(%address, %error, "failed to bind the bulk TCP port; incoming bulk data will use QUIC, which needs \
-             more CPU; free the port and restart the node, or set peer.tcp = false");
-    });
-    Some(
-        manager
-            .tasks
-            .spawn("pipe accept", Box::pin(tcp::accept(Arc::clone(manager), listener.ok()?))),
-    )
-}
-
-/// Accepts connections until the endpoint closes.
-async fn accept(manager: Arc<ConnectionManager>) {
-    let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    while let Some(incoming) = manager.endpoint.accept().await {
-        // Under load, require address validation first, so that spoofed packets cannot use up all
-        // handshake permits.
-        if permits.available_permits() < HANDSHAKES_MAX / 2 && incoming.may_retry() {
-            drop(incoming.retry());
-            continue;
-        }
-        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            metrics::record_rejection("handshakes");
-            incoming.refuse();
-            continue;
-        };
-        let task_manager = Arc::clone(&manager);
-        let handshake = async move {
-            accept_connection(task_manager, incoming).await;
-            drop(permit);
-        };
-        manager.tasks.spawn("peer handshake", Box::pin(handshake)).detach();
-    }
-}
-
-async fn accept_connection(manager: Arc<ConnectionManager>, incoming: Incoming) {
-    let address = canonical_address(incoming.remote_address());
-    if let Some(peer) = manager.peer_at(address) {
-        peer.record_inbound_attempt();
-    }
-    let deadline = manager.clock.monotonic() + manager.limits.idle_timeout;
-    let purpose = ConnectionPurpose::from_initial_cid(&incoming.orig_dst_cid());
-    let accepted = with_connection_class(purpose.class(), || {
-        incoming.accept_with(manager.configs.server_config(purpose))
-    });
-    let connection = match timeout_at(&*manager.clock, deadline, async { accepted?.await }).await {
-        Some(Ok(connection)) => connection,
-        Some(Err(error)) => {
-            manager.report_handshake_failure(address, &error);
-            return;
-        }
-        None => return,
-    };
-    let class = connection
-        .handshake_data()
-        .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok())
-        .and_then(|data| ConnectionClass::from_protocol(&data.protocol?));
-    let Some(class) = class else {
-        connection.close(code::VIOLATION, b"unknown protocol");
-        return;
-    };
-    if let Err(reason) = manager.register_connection(connection, class) {
-        log::warn!(%address, %reason, "peer connection rejected");
-    }
 }

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 
 use quorate_base::env::{Monotonic, PerNode, deadline_in, metrics};
 use quorate_base::types::{ExponentialBackoff, NodeId, SortSmall};
-use quorate_cluster::membership::{ChitchatGossip, Liveness};
+use quorate_cluster::membership::Liveness;
 
 use super::addresses::preferred_address;
 use super::peer_readiness::{PeerReadiness, Visibility};
@@ -89,11 +89,14 @@ impl Seed {
     }
 }
 
+/// The function that starts a gossip round with the node at an address.
+pub(super) type Contact = Arc<dyn Fn(SocketAddr) + Send + Sync>;
+
 /// The background task that looks for missing members.
 #[derive(Clone)]
 pub(crate) struct Discovery {
     node: Arc<Node>,
-    gossip: Option<Arc<ChitchatGossip>>,
+    contact: Option<Contact>,
     /// The address of the peer port. Its address family determines which peer addresses are
     /// reachable.
     listen: SocketAddr,
@@ -106,11 +109,11 @@ impl Discovery {
         config: &Config,
         node: &Arc<Node>,
         hosts: Vec<HostPort>,
-        gossip: Option<Arc<ChitchatGossip>>,
+        contact: Option<Contact>,
     ) -> Arc<PeerReadiness> {
         let now = node.environment().clock.monotonic();
         let readiness = Arc::new(PeerReadiness::new(&config.cluster.peers, now));
-        let discovery = Self { node: Arc::clone(node), gossip, listen: config.peer.listen };
+        let discovery = Self { node: Arc::clone(node), contact, listen: config.peer.listen };
         node.environment()
             .tasks
             .spawn("peer discovery", discovery.run(hosts, Arc::clone(&readiness)).boxed())
@@ -223,10 +226,10 @@ impl Discovery {
         let (coordinator, clock) = (&self.node.coordinator, &*self.node.environment().clock);
         let peer =
             coordinator.transport().identify(address, deadline_in(clock, DIAL_TIMEOUT)).await;
-        if let Some(gossip) = &self.gossip
+        if let Some(contact) = &self.contact
             && peer.is_ok_and(|peer| self.node.is_remote(peer))
         {
-            gossip.contact(address);
+            contact(address);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! A node's links to its peers: the transport and gossip. The nodes of one server use memory among
-//! themselves, and their peer ports only for other servers.
+//! themselves, and share an endpoint and gossip for other servers.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -9,20 +9,20 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use quorate_base::env::TaskHandle;
-use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig};
+use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig, Identity};
 use quorate_network::net::{
-    PortClaim, QuicConfig, QuicLimits, QuicTransport, Transport, refuse_requests,
+    QuicConfig, QuicLimits, QuicTransport, Transport, TransportEnvironment, refuse_requests,
 };
 use quorate_store::{max_peer_connections, raise_descriptor_limit};
 
 use super::addresses::resolve_addresses;
-use super::discovery::Discovery;
+use super::discovery::{Contact, Discovery};
 use super::peer_readiness::PeerReadiness;
 use super::siblings::{Attachment, Siblings};
 use crate::config::{Config, HostPort};
 use crate::ports::listeners::http_limits;
 use crate::process::secrets::Secrets;
-use crate::start::{Node, StoredState};
+use crate::start::{Node, NodeEnvironment, StoredState};
 use crate::startup::directory_check::{previous_address, record_address, reject_clone};
 
 /// The transport and gossip of one node. Dropping this value detaches the node from its server,
@@ -39,7 +39,9 @@ pub struct PeerLinks {
 
 struct PeerPort {
     transport: Arc<QuicTransport>,
-    gossip: Arc<ChitchatGossip>,
+    /// The reason why gossip terminated.
+    ended: watch::Receiver<Option<String>>,
+    contact: Contact,
     /// The entries of `cluster.peers` that may lead to other servers.
     seeds: Vec<HostPort>,
     /// The task that follows the server's address, and the reason why it stopped the node.
@@ -64,52 +66,58 @@ impl PeerLinks {
         siblings: Option<&Siblings>,
         gossip_interval: Duration,
     ) -> anyhow::Result<Self> {
-        let environment = &stored_state.seams;
-        let previous = previous_address(&*environment.meta);
-        if let Some(previous) = previous {
+        let previous = previous_address(&*stored_state.seams.meta);
+        let (advertise, resolved) = resolve_addresses(config, previous).await?;
+        // The server itself holds the previous address of its first disk.
+        let is_held = |it: SocketAddr| it == advertise && siblings.is_some_and(|all| all.holds(it));
+        if let Some(previous) = previous.filter(|it| !is_held(*it)) {
             reject_clone(config, secrets, stored_state, previous).await?;
         }
-        let transport = bind(config, secrets, stored_state, siblings)?;
-        let (advertise, resolved) = resolve_addresses(config, previous).await?;
-        record_address(stored_state, previous, advertise).await;
-        let mut seeds = config.cluster.peers.clone();
-        let mut gossip_config = GossipConfig {
-            cluster_id: secrets.gossip_name(),
-            node: stored_state.identity.node,
-            boot: stored_state.identity.boot,
-            advertise,
-            seeds: Vec::new(),
-            interval: gossip_interval,
-        };
-        let (clock, tasks) = (Arc::clone(&environment.clock), Arc::clone(&environment.tasks));
+        let Identity { node, boot, .. } = stored_state.identity;
+        let (listen, limits) = (config.peer.listen, peer_limits(config));
+        let port = QuicConfig { listen, identity: secrets.identity(node)?, limits };
+        let (cluster_id, interval) = (secrets.gossip_name(), gossip_interval);
+        let mut gossip =
+            GossipConfig { cluster_id, node, boot, advertise, seeds: Vec::new(), interval };
         let Some(siblings) = siblings else {
-            let known = stored_state.memory.book.all().into_iter().map(|known| known.address);
-            gossip_config.seeds = gossip_seeds(&seeds, resolved.into_iter().chain(known));
-            let gossip =
-                ChitchatGossip::start(Arc::clone(&transport), gossip_config, clock, tasks).await?;
-            return Ok(Self {
-                transport: Arc::clone(&transport) as Arc<dyn Transport>,
-                gossip: Arc::clone(&gossip) as Arc<dyn Gossip>,
-                attachment: None,
-                port: Some(PeerPort { transport, gossip, seeds, follower: None }),
-            });
+            let (seeds, known) = (config.cluster.peers.clone(), stored_state.memory.book.all());
+            let addresses = resolved.into_iter().chain(known.into_iter().map(|it| it.address));
+            gossip.seeds = gossip_seeds(&seeds, addresses);
+            return Self::open_separate(stored_state, (port, gossip), seeds, previous).await;
         };
         let foreign = siblings.foreign_peers(config, stored_state, advertise, resolved);
-        seeds = foreign.hosts;
-        gossip_config.seeds = gossip_seeds(&seeds, foreign.addresses.into_iter());
-        let gossip = ChitchatGossip::start_dormant(
-            siblings.hub(),
-            Arc::clone(&transport),
-            gossip_config,
-            clock,
-            &*tasks,
-        )?;
+        gossip.seeds = gossip_seeds(&foreign.hosts, foreign.addresses.into_iter());
+        let transport = siblings.open_port(secrets, &port, transport_environment(stored_state))?;
+        record_address(stored_state, previous, advertise).await;
+        let gossip = siblings.host_gossip(&gossip, &transport)?;
         let remote = (Arc::clone(&transport) as _, Arc::clone(&gossip) as _);
-        let attachment = siblings.join(stored_state, advertise, remote, peer_limits(config));
-        attachment.transport.share_gossip_inbox(&transport);
+        let attachment = siblings.join(stored_state, advertise, remote, limits);
         let follower = Some(siblings.follow_host(stored_state, advertise, &transport, &gossip));
-        let port = Some(PeerPort { transport, gossip, seeds, follower });
+        let (ended, contact) = (gossip.ended(), Arc::new(move |address| gossip.contact(address)));
+        let port = Some(PeerPort { transport, ended, contact, seeds: foreign.hosts, follower });
         Ok(Self { port, ..Self::of_sibling(attachment) })
+    }
+
+    async fn open_separate(
+        stored_state: &StoredState,
+        (port, gossip): (QuicConfig, GossipConfig),
+        seeds: Vec<HostPort>,
+        previous: Option<SocketAddr>,
+    ) -> anyhow::Result<Self> {
+        let TransportEnvironment { clock, entropy, tasks, metadata } =
+            transport_environment(stored_state);
+        let transport =
+            QuicTransport::bind(port, Arc::clone(&clock), entropy, Arc::clone(&tasks), metadata)?;
+        record_address(stored_state, previous, gossip.advertise).await;
+        let gossip = ChitchatGossip::start(Arc::clone(&transport), gossip, clock, tasks).await?;
+        let (ended, own) = (gossip.ended(), Arc::clone(&gossip));
+        let contact = Arc::new(move |address| own.contact(address));
+        Ok(Self {
+            transport: Arc::clone(&transport) as Arc<dyn Transport>,
+            gossip,
+            attachment: None,
+            port: Some(PeerPort { transport, ended, contact, seeds, follower: None }),
+        })
     }
 
     /// Waits until the node can no longer take part in gossip, and returns the reason.
@@ -118,7 +126,7 @@ impl PeerLinks {
         let cloned = port.follower.as_ref().map(|(_, reason)| reason.clone());
         tokio::select! {
             biased;
-            reason = await_reason(Some(port.gossip.ended())) => reason,
+            reason = await_reason(Some(port.ended.clone())) => reason,
             reason = await_reason(cloned) => reason,
         }
     }
@@ -126,8 +134,8 @@ impl PeerLinks {
     /// Starts the search for missing members, and returns the readiness state that it maintains.
     pub(crate) fn discover(&self, config: &Config, node: &Arc<Node>) -> Arc<PeerReadiness> {
         let seeds = self.port.as_ref().map(|port| port.seeds.clone()).unwrap_or_default();
-        let gossip = self.port.as_ref().map(|port| Arc::clone(&port.gossip));
-        Discovery::start(config, node, seeds, gossip)
+        let contact = self.port.as_ref().map(|port| Arc::clone(&port.contact));
+        Discovery::start(config, node, seeds, contact)
     }
 
     /// Rejects all requests of peers and siblings, which then see the node as down. The node's own
@@ -176,26 +184,9 @@ fn gossip_seeds(hosts: &[HostPort], addresses: impl Iterator<Item = SocketAddr>)
     seeds
 }
 
-fn bind(
-    config: &Config,
-    secrets: &Secrets,
-    stored_state: &StoredState,
-    siblings: Option<&Siblings>,
-) -> anyhow::Result<Arc<QuicTransport>> {
-    let (environment, listen) = (&stored_state.seams, config.peer.listen);
-    let identity = secrets.identity(stored_state.identity.node)?;
-    let transport = QuicTransport::bind_with(
-        siblings.map_or(PortClaim::Exclusive, |siblings| siblings.claim_on(listen.port())),
-        QuicConfig { listen, identity, limits: peer_limits(config) },
-        Arc::clone(&environment.clock),
-        Arc::clone(&environment.entropy),
-        Arc::clone(&environment.tasks),
-        Arc::clone(&stored_state.site) as _,
-    )?;
-    if let Some(siblings) = siblings {
-        siblings.note_bound(listen.port());
-    }
-    Ok(transport)
+fn transport_environment(stored_state: &StoredState) -> TransportEnvironment {
+    let NodeEnvironment { clock, entropy, tasks, .. } = stored_state.seams.clone();
+    TransportEnvironment { clock, entropy, tasks, metadata: Arc::clone(&stored_state.site) as _ }
 }
 
 fn peer_limits(config: &Config) -> QuicLimits {

@@ -10,17 +10,25 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use quorate_base::env::{TaskHandle, deadline_in, log};
-use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipHub, LocalGossip, clone_message};
+use quorate_cluster::membership::{
+    Gossip, GossipConfig, GossipHub, HostedGossip, LocalGossip, clone_message,
+};
+use quorate_macros::boxed;
 use quorate_network::net::{
-    LocalNode, LocalTransport, PortClaim, QuicLimits, QuicTransport, Transport,
+    LocalNode, LocalTransport, QuicConfig, QuicLimits, QuicTransport, Transport,
+    TransportEnvironment,
 };
 
 use super::join::PeerLinks;
+use super::peer_ports::{EndpointPlan, PeerPorts};
 use crate::config::{Config, HostPort};
+use crate::process::secrets::Secrets;
 use crate::start::StoredState;
 
 /// The time for which a node that has moved looks for its original at its previous address.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for which a stopping server waits for its peers to be notified.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The nodes of one server. Clones refer to the same server.
 #[derive(Clone, Default)]
@@ -28,16 +36,9 @@ pub struct Siblings {
     hub: GossipHub,
     /// The host of the server, if it has changed since the start.
     host: watch::Sender<Option<IpAddr>>,
-    ports: Arc<Mutex<Ports>>,
-}
-
-#[derive(Default)]
-struct Ports {
     /// The advertised port of each of the server's nodes, by name.
-    advertised: BTreeMap<String, u16>,
-    /// The ports that this process has bound. A stopped node may release its socket late.
-    bound: BTreeSet<u16>,
-    has_dead_predecessor: bool,
+    names: Arc<Mutex<BTreeMap<String, u16>>>,
+    peer_ports: Arc<Mutex<PeerPorts>>,
 }
 
 /// The seeds of a node that are not its siblings.
@@ -69,7 +70,7 @@ impl Siblings {
     /// Sets the name and the advertised peer port of every node of the server, whether it runs or
     /// not. Call this before a node starts.
     pub fn expect_nodes(&self, nodes: Vec<(String, u16)>) {
-        self.ports.lock().advertised = nodes.into_iter().collect();
+        *self.names.lock() = nodes.into_iter().collect();
     }
 
     /// Makes all nodes advertise the IP address `host`, without restarting them.
@@ -84,9 +85,18 @@ impl Siblings {
         });
     }
 
-    /// Lets the nodes take over peer ports that a killed process of this server still holds.
-    pub fn expect_dead_predecessor(&self) {
-        self.ports.lock().has_dead_predecessor = true;
+    /// Describes the server's endpoint. Call this before a node with a peer port starts.
+    pub fn expect_endpoint(&self, plan: EndpointPlan) {
+        self.peer_ports.lock().plan = Some(plan);
+    }
+
+    /// Tells the other servers that this one stops.
+    #[boxed]
+    pub async fn close(&self) {
+        let endpoint = self.peer_ports.lock().release();
+        if let Some(endpoint) = endpoint {
+            endpoint.close(CLOSE_TIMEOUT).await;
+        }
     }
 
     /// Adds a node without a peer port, which reaches other servers through `remote` and `gossip`.
@@ -102,20 +112,30 @@ impl Siblings {
         PeerLinks::of_sibling(self.join(stored_state, address, (remote, gossip), limits))
     }
 
-    pub(super) const fn hub(&self) -> &GossipHub {
-        &self.hub
+    /// Returns whether `address` is on this machine, and has the port of the server's endpoint.
+    pub(super) fn holds(&self, address: SocketAddr) -> bool {
+        self.peer_ports.lock().is_first(address.port())
+            && UdpSocket::bind((address.ip(), 0)).is_ok()
     }
 
-    pub(super) fn claim_on(&self, port: u16) -> PortClaim {
-        let ports = self.ports.lock();
-        match ports.has_dead_predecessor || ports.bound.contains(&port) {
-            true => PortClaim::Successor,
-            false => PortClaim::First,
-        }
+    /// Opens the own transport of a node.
+    pub(super) fn open_port(
+        &self,
+        secrets: &Secrets,
+        config: &QuicConfig,
+        environment: TransportEnvironment,
+    ) -> anyhow::Result<Arc<QuicTransport>> {
+        let server = (self.hub.network(), self.names.lock().len());
+        self.peer_ports.lock().open(server, secrets, config, environment)
     }
 
-    pub(super) fn note_bound(&self, port: u16) {
-        self.ports.lock().bound.insert(port);
+    /// Adds a node whose port is open to the gossip with other servers.
+    pub(super) fn host_gossip(
+        &self,
+        config: &GossipConfig,
+        transport: &QuicTransport,
+    ) -> anyhow::Result<Arc<HostedGossip>> {
+        self.peer_ports.lock().host_gossip(&self.hub, config, transport)
     }
 
     pub(super) fn join(
@@ -129,7 +149,7 @@ impl Siblings {
         let (clock, tasks) = (Arc::clone(&environment.clock), Arc::clone(&environment.tasks));
         // Only the name identifies a sibling, because the server's address may have changed.
         for known in stored_state.memory.book.all() {
-            if self.ports.lock().advertised.contains_key(&known.name) {
+            if self.names.lock().contains_key(&known.name) {
                 self.hub.network().expect_node(known.node);
             }
         }
@@ -155,7 +175,7 @@ impl Siblings {
         advertise: SocketAddr,
         resolved: Vec<SocketAddr>,
     ) -> ForeignPeers {
-        let (network, nodes) = (self.hub.network(), self.ports.lock().advertised.clone());
+        let (network, nodes) = (self.hub.network(), self.names.lock().clone());
         let ports: BTreeSet<u16> = nodes.values().copied().chain([advertise.port()]).collect();
         let host = self.host.borrow();
         for port in &ports {
@@ -189,7 +209,7 @@ impl Siblings {
         stored_state: &StoredState,
         mut address: SocketAddr,
         transport: &Arc<QuicTransport>,
-        gossip: &Arc<ChitchatGossip>,
+        gossip: &Arc<HostedGossip>,
     ) -> (TaskHandle, watch::Receiver<Option<String>>) {
         let (node, clock) = (stored_state.identity.node, Arc::clone(&stored_state.seams.clock));
         let (hub, transport, gossip) =

@@ -182,7 +182,7 @@ impl Supervision {
         Ok(self.require()?.report())
     }
 
-    /// Returns the time between gossip rounds, which take most of an idle server's CPU time.
+    /// Returns the time between gossip rounds, whose messages grow with the number of disks.
     pub(crate) fn gossip_interval(&self) -> Duration {
         let disks = self.report().map_or(1, |report| report.disks.len());
         let steps = disks.div_ceil(DISKS_PER_GOSSIP_STEP).clamp(1, GOSSIP_STEPS_MAX);

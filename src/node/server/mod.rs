@@ -12,6 +12,7 @@ mod lifecycle;
 mod router;
 mod shared;
 
+pub use crate::cluster::peer_ports::EndpointPlan;
 pub use gateway::Gateway;
 pub use lifecycle::serve_opened_disk;
 pub use router::Router;

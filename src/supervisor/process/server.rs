@@ -16,7 +16,7 @@ use quorate_base::env::{Clock, OsClock, Tasks, blocking};
 use quorate_macros::boxed;
 use quorate_network::http::{PassedPort, Tls};
 use quorate_node::config::Config;
-use quorate_node::server::{Router, SharedResources};
+use quorate_node::server::{EndpointPlan, Router, SharedResources};
 use quorate_node::{HttpPort, Listeners, StopSignals};
 
 use super::channel::{Channel, Outcome, PortRequest, ToServer, ToSupervisor};
@@ -158,16 +158,23 @@ impl ServerProcess {
             listeners.adopt(port, passed, tls.as_ref(), router.handler(port.service));
         }
         let resources = Arc::new(SharedResources::new(&config, tls));
-        if is_lingering {
-            resources.siblings.expect_dead_predecessor();
-        }
         // Only an operator's start may claim empty directories, which may be unmounted disks.
         let replaces_empty_disks = options.rebuild && self.start == Start::First;
         let (listen, advertise) = (config.peer.listen, config.peer.advertise.as_ref());
+        let first_peer_port = advertise.map_or(listen.port(), |it| it.port);
+        let siblings = resources.siblings.clone();
+        siblings.expect_endpoint(EndpointPlan {
+            id: plan.record.endpoint_id(),
+            listen_port: listen.port(),
+            advertised_port: first_peer_port,
+            has_dead_predecessor: is_lingering,
+            clock: Arc::clone(&clock),
+            tasks: Arc::clone(tasks),
+        });
         let machine = Arc::new(OsMachine {
             options,
             peering: Mutex::new(peering),
-            first_peer_port: advertise.map_or(listen.port(), |it| it.port),
+            first_peer_port,
             followed: Mutex::new(None),
             certificate,
             resources: Arc::clone(&resources),
@@ -191,7 +198,9 @@ impl ServerProcess {
         if replaces_empty_disks {
             server.replace_empty_disks();
         }
-        server.run(commands).await
+        let ending = server.run(commands).await;
+        siblings.close().await;
+        ending
     }
 
     /// Tells the supervisor how this process ends.

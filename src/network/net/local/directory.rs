@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 
 use quorate_base::types::NodeId;
 
+use super::relay::{Relay, ServerRoute};
 use super::sibling::Sibling;
-use crate::net::connection_manager::{GossipPacket, canonical_address};
+use crate::net::connection_manager::canonical_address;
+use crate::net::quic::QuicTransport;
+
+/// The nodes that are reached through the endpoints of their servers.
+pub(super) type Routes = BTreeMap<NodeId, Arc<ServerRoute>>;
 
 #[derive(Clone, Default)]
 struct Directory {
@@ -18,12 +22,19 @@ struct Directory {
     nodes: BTreeMap<NodeId, Option<Arc<Sibling>>>,
     /// The peer addresses of the server, each with the node that last attached there.
     addresses: BTreeMap<SocketAddr, Option<NodeId>>,
+    endpoint: Weak<QuicTransport>,
+    routes: Arc<Routes>,
 }
 
 impl Directory {
     fn attached_at(&self, address: SocketAddr) -> Option<&Arc<Sibling>> {
         let node = self.addresses.get(&canonical_address(address))?.as_ref()?;
         self.nodes.get(node)?.as_ref()
+    }
+
+    fn relay_to(&self, node: NodeId) -> Option<Relay> {
+        let (route, endpoint) = (self.routes.get(&node)?, self.endpoint.upgrade()?);
+        endpoint.is_connected(route.server).then(|| Relay { endpoint, route: Arc::clone(route) })
     }
 }
 
@@ -32,6 +43,9 @@ pub(super) enum Location {
     Attached(Arc<Sibling>),
     /// The node belongs to this server, but does not run.
     Absent,
+    /// The node belongs to a server to whose endpoint this server is connected.
+    OtherServer(Relay),
+    /// The node is reached at its own port.
     Remote,
 }
 
@@ -95,32 +109,41 @@ impl LocalNetwork {
         directory.nodes.iter().filter(|(_, it)| it.is_none()).map(|(node, _)| *node).collect()
     }
 
-    /// Passes a gossip message from `peer` to the sibling at `to`. The message is dropped if that
-    /// sibling is absent or busy, because the next round repeats the information.
-    pub fn send_gossip(&self, peer: NodeId, to: SocketAddr, message: Bytes) {
+    pub(super) fn locate(&self, node: NodeId) -> Location {
         let directory = self.0.load();
-        let from = directory.addresses.iter().find(|(_, node)| **node == Some(peer));
-        let inbox = directory.attached_at(to).and_then(|sibling| sibling.gossip.get());
-        if let (Some((&address, _)), Some(inbox)) = (from, inbox) {
-            drop(inbox.try_send(GossipPacket { peer, address, message }));
+        match directory.nodes.get(&node) {
+            Some(Some(sibling)) => Location::Attached(Arc::clone(sibling)),
+            Some(None) => Location::Absent,
+            None => directory.relay_to(node).map_or(Location::Remote, Location::OtherServer),
         }
     }
 
-    pub(super) fn locate(&self, node: NodeId) -> Location {
-        match self.0.load().nodes.get(&node) {
-            Some(Some(sibling)) => Location::Attached(Arc::clone(sibling)),
-            Some(None) => Location::Absent,
-            None => Location::Remote,
-        }
+    /// Returns the transport that this server's nodes share.
+    pub(super) fn endpoint(&self) -> Option<Arc<QuicTransport>> {
+        self.0.load().endpoint.upgrade()
+    }
+
+    pub(super) fn set_endpoint(&self, endpoint: &Arc<QuicTransport>) {
+        self.change(|directory| directory.endpoint = Arc::downgrade(endpoint));
+    }
+
+    pub(super) fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.0.load().routes)
+    }
+
+    pub(super) fn set_routes(&self, routes: Routes) {
+        let routes = Arc::new(routes);
+        self.change(|directory| directory.routes = Arc::clone(&routes));
     }
 
     pub(super) fn node_at(&self, address: SocketAddr) -> Option<NodeId> {
         self.0.load().attached_at(address).map(|sibling| sibling.node.id)
     }
 
-    /// Returns the number of siblings that may call one node, which is at least 1.
+    /// Returns the number of nodes that share the limits of one node, which is at least 1.
     pub(super) fn callers(&self) -> usize {
-        self.0.load().nodes.len().max(2) - 1
+        let directory = self.0.load();
+        directory.nodes.len().max(2) - 1 + directory.routes.len()
     }
 
     pub(super) fn insert(&self, sibling: &Arc<Sibling>, address: SocketAddr) {

@@ -1,26 +1,26 @@
-//! The serving side of an attached node, which admits the requests of its siblings and runs them.
+//! The serving side of an attached node, which admits and runs the requests of its siblings and of
+//! other servers.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use quorate_base::env::{Clock, Tasks, deadline_in, is_bulk, timeline};
 use quorate_base::types::NodeId;
 
+use super::envelope::Envelope;
 use super::pipe::{self, unshared};
-use crate::net::connection_manager::GossipPacket;
 use crate::net::endpoint::{ConnectionClass, QuicLimits};
 use crate::net::metrics;
 use crate::net::server::checked_response;
 use crate::net::transport::{
-    BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext, ServiceId,
+    BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
 };
 
 /// The maximum size of the requests and abandoned streams that wait for one node, in bytes.
@@ -72,25 +72,20 @@ impl Drop for Share {
     }
 }
 
-/// The equivalent of a request's frame header.
-pub(super) struct Envelope {
-    pub(super) from: NodeId,
-    pub(super) service: ServiceId,
-    /// The time until the caller's deadline. Each node's clock has its own origin.
-    pub(super) timeout: Duration,
-    pub(super) metadata: (u64, u64),
-    /// The number of siblings that share the limits of the called node.
-    pub(super) callers: usize,
-}
-
 /// The result of a handler, and the frame metadata of its node.
 pub(super) type Reply = (Result<Message, HandlerError>, (u64, u64));
+
+/// A transfer that counts against the limit of its node.
+struct StreamAdmission {
+    handler: Arc<dyn Handler>,
+    context: RequestContext,
+    share: Share,
+}
 
 /// An attached node, as its siblings see it.
 pub(super) struct Sibling {
     pub(super) node: LocalNode,
     pub(super) stage: RwLock<Stage>,
-    pub(super) gossip: OnceLock<mpsc::Sender<GossipPacket>>,
     pub(super) waiting_bytes: Load,
     calls: Load,
     streams: Load,
@@ -101,7 +96,6 @@ impl Sibling {
         Arc::new(Self {
             node,
             stage: RwLock::new(Stage::Starting),
-            gossip: OnceLock::new(),
             waiting_bytes: Load::default(),
             calls: Load::default(),
             streams: Load::default(),
@@ -155,19 +149,46 @@ impl Sibling {
         header: Bytes,
         bytes: Option<u64>,
     ) -> Result<BulkStream, PeerError> {
-        let (handler, context) = self.accept(&envelope)?;
+        let admission = self.admit_stream(&envelope)?;
+        let (opened, accepted, outcome) = pipe::connect(envelope.from, &self);
+        let serving = Arc::clone(&self).serve_stream(admission, envelope, header, accepted);
+        self.spawn(class_of(bytes), "local stream", Box::pin(serving.map(|it| outcome.report(it))));
+        Ok(opened)
+    }
+
+    /// Starts the handler of a transfer from another server. The receiver fails if the handler is
+    /// cancelled.
+    pub(super) fn adopt_stream(
+        self: Arc<Self>,
+        class: ConnectionClass,
+        envelope: Envelope,
+        header: Bytes,
+        stream: BulkStream,
+    ) -> Result<oneshot::Receiver<Result<(), HandlerError>>, PeerError> {
+        let (admission, (report, outcome)) = (self.admit_stream(&envelope)?, oneshot::channel());
+        let serving = Arc::clone(&self).serve_stream(admission, envelope, header, stream);
+        self.spawn(class, "relayed stream", Box::pin(serving.map(|it| drop(report.send(it)))));
+        Ok(outcome)
+    }
+
+    fn admit_stream(&self, envelope: &Envelope) -> Result<StreamAdmission, PeerError> {
+        let (handler, context) = self.accept(envelope)?;
         let limit = self.node.limits.bulk_per_peer.saturating_mul(envelope.callers);
         let share = self.streams.add(1, limit).ok_or_else(|| self.busy())?;
-        let (opened, accepted, outcome) = pipe::connect(envelope.from, &self);
-        let callee = Arc::clone(&self);
-        let serve = async move {
-            callee.observe(&envelope);
-            let result = handler.bulk(context, envelope.service, header, accepted).await;
-            drop(share);
-            outcome.report(result);
-        };
-        self.spawn(class_of(bytes), "local stream", Box::pin(serve));
-        Ok(opened)
+        Ok(StreamAdmission { handler, context, share })
+    }
+
+    async fn serve_stream(
+        self: Arc<Self>,
+        StreamAdmission { handler, context, share }: StreamAdmission,
+        envelope: Envelope,
+        header: Bytes,
+        stream: BulkStream,
+    ) -> Result<(), HandlerError> {
+        self.observe(&envelope);
+        let result = handler.bulk(context, envelope.service, header, stream).await;
+        drop(share);
+        result
     }
 
     fn accept(&self, envelope: &Envelope) -> Result<(Arc<dyn Handler>, RequestContext), PeerError> {
@@ -191,7 +212,6 @@ impl Sibling {
 
     /// Spawns a handler. It does not inherit the caller's timeline, which names the caller's disks.
     fn spawn(&self, class: ConnectionClass, name: &'static str, task: BoxFuture<'static, ()>) {
-        metrics::record_local_request();
         timeline::sync_scope(None, || class.spawn(&*self.node.tasks, name, task));
     }
 }

@@ -24,17 +24,17 @@ use crate::net::{
     QuicLimits, RequestContext, ServiceId, Transport,
 };
 
-const ECHO: ServiceId = ServiceId(1);
+pub(super) const ECHO: ServiceId = ServiceId(1);
 /// Waits for `Probe::release`, and then echoes.
-const WAIT: ServiceId = ServiceId(2);
+pub(super) const WAIT: ServiceId = ServiceId(2);
 const PANIC: ServiceId = ServiceId(3);
 /// Sends one piece if it is a stream, and then rejects the request.
-const REFUSE: ServiceId = ServiceId(4);
+pub(super) const REFUSE: ServiceId = ServiceId(4);
 const OVERSIZED: ServiceId = ServiceId(5);
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 const LIMIT: usize = 200;
 
-fn id(number: u8) -> NodeId {
+pub(super) fn id(number: u8) -> NodeId {
     NodeId::from_bytes([number; 16])
 }
 
@@ -42,7 +42,7 @@ fn address(number: u8) -> SocketAddr {
     ([127, 0, 0, 1], u16::from(number)).into()
 }
 
-fn data(length: usize) -> Bytes {
+pub(super) fn data(length: usize) -> Bytes {
     vec![7; length].into()
 }
 
@@ -52,12 +52,12 @@ fn with_attachment(attachment: Bytes) -> Message {
 
 /// A node's handler, frame metadata and transport to other servers, which record their use.
 #[derive(Default)]
-struct Probe {
+pub(super) struct Probe {
     number: u8,
-    release: Notify,
-    completed: Mutex<Vec<(RequestContext, NodeSlot)>>,
-    observed: Mutex<Vec<(NodeId, u64, u64)>>,
-    dials: AtomicUsize,
+    pub(super) release: Notify,
+    pub(super) completed: Mutex<Vec<(RequestContext, NodeSlot)>>,
+    pub(super) observed: Mutex<Vec<(NodeId, u64, u64)>>,
+    pub(super) dials: AtomicUsize,
 }
 
 impl Probe {
@@ -160,15 +160,15 @@ impl Transport for Probe {
     fn serve(&self, _: Arc<dyn Handler>) {}
 }
 
-struct Node {
-    transport: Arc<LocalTransport>,
-    probe: Arc<Probe>,
+pub(super) struct Node {
+    pub(super) transport: Arc<LocalTransport>,
+    pub(super) probe: Arc<Probe>,
     clock: Arc<OsClock>,
-    scope: Arc<TaskScope>,
+    pub(super) scope: Arc<TaskScope>,
 }
 
 impl Node {
-    fn start(network: &LocalNetwork, number: u8) -> Self {
+    pub(super) fn start(network: &LocalNetwork, number: u8) -> Self {
         let probe = Arc::new(Probe { number, ..Probe::default() });
         let clock = Arc::new(OsClock::new());
         let scope = TaskScope::new(Arc::new(TokioTasks::current()), NodeSlot(number.into()));
@@ -188,19 +188,24 @@ impl Node {
         Self { transport, probe, clock, scope }
     }
 
-    fn deadline(&self) -> Monotonic {
+    pub(super) fn deadline(&self) -> Monotonic {
         deadline_in(&*self.clock, TIMEOUT)
     }
 
-    async fn call(&self, to: u8, service: ServiceId, data: Bytes) -> Result<Message, PeerError> {
+    pub(super) async fn call(
+        &self,
+        to: u8,
+        service: ServiceId,
+        data: Bytes,
+    ) -> Result<Message, PeerError> {
         self.transport.call(id(to), service, with_attachment(data), self.deadline()).await
     }
 
-    async fn ping(&self, to: u8, service: ServiceId) -> Result<Message, PeerError> {
+    pub(super) async fn ping(&self, to: u8, service: ServiceId) -> Result<Message, PeerError> {
         self.call(to, service, Bytes::new()).await
     }
 
-    async fn open(&self, to: u8, service: ServiceId) -> Result<BulkStream, PeerError> {
+    pub(super) async fn open(&self, to: u8, service: ServiceId) -> Result<BulkStream, PeerError> {
         self.transport.open(id(to), service, data(3), self.deadline()).await
     }
 }

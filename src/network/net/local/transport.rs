@@ -1,6 +1,7 @@
-//! The [`Transport`] of one node of a server, which calls siblings in memory and delegates all other
-//! traffic.
+//! The [`Transport`] of one node of a server, which calls siblings in memory, and other servers
+//! through the shared endpoint. It delegates all other traffic.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +15,12 @@ use quorate_base::types::{ByteCount, NodeId};
 use quorate_macros::boxed;
 
 use super::directory::{LocalNetwork, Location};
+use super::envelope::{Envelope, Label};
 use super::pipe::unshared;
-use super::sibling::{Envelope, LocalNode, Sibling, Stage, not_running, peer_error};
+use super::relay::Relay;
+use super::sibling::{LocalNode, Sibling, Stage, not_running, peer_error};
 use crate::net::metrics;
-use crate::net::quic::{QuicTransport, UNKNOWN_NODE, check_header, check_request};
+use crate::net::quic::{UNKNOWN_NODE, check_header, check_request};
 use crate::net::timed_stream::timed;
 use crate::net::transport::{
     BulkStream, Handler, HandlerError, LinkStats, Message, PeerError, RequestContext, ServiceId,
@@ -44,11 +47,6 @@ impl LocalTransport {
         let own = Sibling::new(node);
         network.insert(&own, address);
         Arc::new(Self { network: network.clone(), own, remote: RwLock::new(Some(remote)) })
-    }
-
-    /// Delivers the gossip messages of siblings together with those that `transport` receives.
-    pub fn share_gossip_inbox(&self, transport: &QuicTransport) {
-        self.own.gossip.get_or_init(|| transport.manager.gossip.clone());
     }
 
     /// Drops the handler, and rejects all further requests. The node's own calls still work.
@@ -83,11 +81,6 @@ impl LocalTransport {
         self.remote().ok_or_else(|| unreachable(peer, "this node has stopped"))
     }
 
-    /// Returns the transport that leads to `peer`, unless `peer` is a sibling.
-    fn remote_unless_local(&self, peer: NodeId) -> Option<Arc<dyn Transport>> {
-        if self.is_local(peer) { None } else { self.remote() }
-    }
-
     /// Returns the sibling at `location`, and the envelope of a request to it.
     fn address_to(
         &self,
@@ -103,8 +96,17 @@ impl LocalTransport {
         if self.remote.read().is_none() {
             return Err(unreachable(peer, "this node has stopped"));
         }
+        metrics::record_local_request();
         let (metadata, callers) = (metadata.outgoing(), self.network.callers());
         Ok((sibling, Envelope { from: *from, service, timeout, metadata, callers }))
+    }
+
+    /// Returns the label of a request to the node `to` on another server.
+    fn label_for(&self, to: NodeId) -> Result<Label, PeerError> {
+        if self.remote.read().is_none() {
+            return Err(unreachable(to, "this node has stopped"));
+        }
+        Ok(Label { from: self.own.node.id, to, metadata: self.own.node.metadata.outgoing() })
     }
 
     async fn call_sibling(
@@ -137,7 +139,13 @@ impl LocalTransport {
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
         let location = self.network.locate(peer);
-        if matches!(location, Location::Remote) {
+        let timeout = deadline.since(self.own.node.clock.monotonic());
+        if let Location::OtherServer(relay) = &location
+            && Relay::carries_header(&header)
+        {
+            return relay.open(self.label_for(peer)?, bytes, service, &header, timeout).await;
+        }
+        if matches!(location, Location::Remote | Location::OtherServer(_)) {
             let remote = self.remote_for(peer)?;
             return match bytes {
                 Some(bytes) => remote.open_for(bytes, peer, service, header, deadline).await,
@@ -145,7 +153,6 @@ impl LocalTransport {
             };
         }
         check_header(peer, &header)?;
-        let timeout = deadline.since(self.own.node.clock.monotonic());
         let (sibling, envelope) = self.address_to((peer, location), service, timeout)?;
         let stream = sibling.start_stream(envelope, header, bytes.map(|bytes| bytes.0))?;
         Ok(timed(stream, Resource::Peer(peer, service.0)))
@@ -165,14 +172,23 @@ impl Transport for LocalTransport {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        let location = self.network.locate(peer);
+        let location = match self.network.locate(peer) {
+            Location::OtherServer(_) if !Relay::carries(&request) => Location::Remote,
+            location => location,
+        };
         if matches!(location, Location::Remote) {
             return self.remote_for(peer)?.call(peer, service, request, deadline).await;
         }
         let started = self.own.node.clock.monotonic();
         let _wait = timeline::wait(Resource::Peer(peer, service.0));
-        let result =
-            self.call_sibling((peer, location), service, request, (started, deadline)).await;
+        let result = match location {
+            Location::OtherServer(relay) => {
+                let (label, metadata) = (self.label_for(peer)?, &*self.own.node.metadata);
+                Box::pin(relay.call(label, metadata, service, request, deadline.since(started)))
+                    .await
+            }
+            _ => self.call_sibling((peer, location), service, request, (started, deadline)).await,
+        };
         metrics::record_call(service, &result, self.own.node.clock.monotonic().since(started));
         result
     }
@@ -222,6 +238,7 @@ impl Transport for LocalTransport {
                 (!is_stopped).then_some(Duration::ZERO)
             }
             Location::Attached(_) | Location::Absent => None,
+            Location::OtherServer(relay) => relay.round_trip(),
             Location::Remote => self.remote()?.round_trip(peer),
         }
     }
@@ -230,12 +247,16 @@ impl Transport for LocalTransport {
         match self.network.locate(peer) {
             Location::Attached(sibling) => peer != self.own.node.id && !sibling.is_serving(),
             Location::Absent => true,
+            Location::OtherServer(relay) => relay.endpoint.is_silent(relay.route.server),
             Location::Remote => self.remote().is_none_or(|remote| remote.is_silent(peer)),
         }
     }
 
     fn secret_mismatches(&self) -> Vec<SocketAddr> {
-        self.remote().map(|remote| remote.secret_mismatches()).unwrap_or_default()
+        let shared = self.network.endpoint().map(|endpoint| endpoint.secret_mismatches());
+        let own = self.remote().map(|remote| remote.secret_mismatches());
+        let addresses: BTreeSet<_> = shared.into_iter().chain(own).flatten().collect();
+        addresses.into_iter().collect()
     }
 
     fn is_local(&self, peer: NodeId) -> bool {
@@ -243,7 +264,11 @@ impl Transport for LocalTransport {
     }
 
     fn link_stats(&self, peer: NodeId) -> LinkStats {
-        self.remote_unless_local(peer).map(|remote| remote.link_stats(peer)).unwrap_or_default()
+        match (self.network.locate(peer), self.remote()) {
+            (Location::OtherServer(relay), _) => relay.endpoint.link_stats(relay.route.server),
+            (Location::Remote, Some(remote)) => remote.link_stats(peer),
+            _ => LinkStats::default(),
+        }
     }
 
     fn uses_bulk_port(&self) -> bool {
@@ -251,9 +276,10 @@ impl Transport for LocalTransport {
     }
 
     async fn is_bulk_port_blocked(&self, peer: NodeId) -> bool {
-        match self.remote_unless_local(peer) {
-            Some(remote) => remote.is_bulk_port_blocked(peer).await,
-            None => false,
+        match (self.network.locate(peer), self.remote()) {
+            (Location::OtherServer(relay), _) => relay.is_bulk_port_blocked().await,
+            (Location::Remote, Some(remote)) => remote.is_bulk_port_blocked(peer).await,
+            _ => false,
         }
     }
 

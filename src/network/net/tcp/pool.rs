@@ -119,10 +119,11 @@ struct PoolState {
 }
 
 impl BulkTcpPool {
-    pub(in crate::net) fn new() -> Self {
+    /// Creates the pool of a connection that this many `nodes` share.
+    pub(in crate::net) fn new(nodes: usize) -> Self {
         Self {
-            outbound_permits: Arc::new(Semaphore::new(OUTBOUND_MAX)),
-            inbound_permits: Arc::new(Semaphore::new(INBOUND_MAX)),
+            outbound_permits: Arc::new(Semaphore::new(OUTBOUND_MAX * nodes)),
+            inbound_permits: Arc::new(Semaphore::new(INBOUND_MAX * nodes)),
             state: Mutex::default(),
         }
     }
