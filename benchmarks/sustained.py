@@ -148,16 +148,17 @@ def present(runs: dict[str, Run], failed: list[str], options: argparse.Namespace
     paragraphs = [pages.wrap(summary), results.table(runs, results.ALL_ROWS)]
     print("\n\n".join(paragraphs))
     (options.output / "sustained.svg").write_text(results.draw(runs))
-    if options.publish and "Quorate" in runs and options.disks:
-        origin = pages.provenance(options.publish, {name: it.version for name, it in runs.items()})
+    if not options.publish or "Quorate" not in runs:
+        return
+    names = ("seconds", "objects", "clients", "page_cache", "grace", "wait", *(["disks"] if options.disks else []))
+    flags = " ".join(f"--{it.replace('_', '-')} {getattr(options, it)}" for it in names)
+    origin = pages.provenance(options.publish, {name: it.version for name, it in runs.items()})
+    origin += f"\n- **Command:** `benchmarks/sustained.py {flags}`."
+    if options.disks:
         table = results.table(runs, results.HEADLINE_ROWS)
         pages.replace_section(pages.MANUAL, "sustained server", [origin, paragraphs[0], table])
-    elif options.publish and "Quorate" in runs:
+    else:
         shutil.copy(options.output / "sustained.svg", pages.MANUAL.parent / CHART)
-        names = ("seconds", "objects", "clients", "page_cache", "grace", "wait")
-        flags = " ".join(f"--{it.replace('_', '-')} {getattr(options, it)}" for it in names)
-        origin = pages.provenance(options.publish, {name: it.version for name, it in runs.items()})
-        origin += f"\n- **Command:** `benchmarks/sustained.py {flags}`."
         image = f"![Throughput, p99 latency, disk use and memory over time]({CHART})"
         pages.replace_section(pages.MANUAL, "sustained", [origin, *paragraphs, image])
         versions = ", ".join(f"{name} {it.version}" for name, it in runs.items())

@@ -6,6 +6,7 @@ import functools
 import os
 import re
 import shutil
+import time
 import tomllib
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -52,14 +53,17 @@ def allocated_bytes(root: Path) -> int:
 
 def file_system_growth() -> Callable[[], int]:
     """Measures a store with a file per object, because visiting those files would take CPU time from the store."""
+    # The processes of the previous store may still be closing their deleted files.
+    time.sleep(5)
     os.sync()
     before = shutil.disk_usage(contenders.ROOT).used
     return lambda: max(0, shutil.disk_usage(contenders.ROOT).used - before)
 
 
 def backlogs_in(metrics: str) -> set[str]:
-    gauges = re.findall(r'^quorate_backlog_(?:size|age_seconds)\{.*backlog="(\w+)"\} (\S+)$', metrics, re.MULTILINE)
-    return {name for name, value in gauges if float(value) > 0}
+    gauges = re.findall(r'^quorate_backlog_(size|age_seconds)\{.*backlog="(\w+)"\} (\S+)$', metrics, re.MULTILINE)
+    # Objects that are too few for a pack stay in that backlog, but never make it late.
+    return {name for kind, name, value in gauges if float(value) > 0 and (kind, name) != ("size", "packing")}
 
 
 def backlogs_of(node: int) -> set[str]:
@@ -71,6 +75,8 @@ def backlogs_of(node: int) -> set[str]:
 def quorate_server(program: Path, grace: int, disks: int) -> Iterator[Cluster]:
     settings = tomllib.loads(QUORATE_CONFIGURATION.format(grace=grace, deadline=grace // 2))
     variables = {f"QUORATE_{name}__{key}".upper(): it for name, keys in settings.items() for key, it in keys.items()}
+    # A server packs small objects, which by default would happen long after the measurement.
+    variables["QUORATE_PACKING__AGE"] = f"{grace}s"
     with one_server.servers(str(program), 1, disks, QUORATE_CLUSTER__PARTITIONS="16", **variables) as running:
         yield Cluster(running, functools.partial(allocated_bytes, running.directory), lambda: backlogs_of(0))
 
