@@ -4,9 +4,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::codec::murmur128;
 use quorate_base::env::{Entropy, OsEntropy};
-use quorate_base::types::{NodeId, SortedMap};
+use quorate_base::types::SortedMap;
 use quorate_node::config::GeneratedSettings;
 
 /// The format of the labels that this release reads and writes.
@@ -83,11 +82,6 @@ impl DiskEntry {
 }
 
 impl ServerRecord {
-    /// Returns the ID under which other servers know this server's endpoint.
-    pub(super) fn endpoint_id(&self) -> NodeId {
-        NodeId::from_bytes(murmur128(self.id.as_bytes()).to_le_bytes())
-    }
-
     /// Creates the record of a simulated server whose disks are about to get their first labels.
     #[must_use]
     pub fn new(name: String, paths: &[PathBuf]) -> Self {

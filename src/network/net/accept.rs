@@ -27,7 +27,7 @@ fn start_tcp_listener(manager: &Arc<ConnectionManager>) -> Option<TaskHandle> {
     let address = manager.endpoint.local_addr().ok().filter(|_| manager.limits.pipes > 0)?;
     let listener = tcp::listen(address).inspect_err(|error| {
         log::warn!(%address, %error, "failed to bind the bulk TCP port; incoming bulk data will use QUIC, which needs \
-             more CPU; free the port and restart the node, or set peer.tcp = false");
+             more CPU; free the port and restart the node or its server, or set peer.tcp = false");
     });
     Some(
         manager

@@ -87,7 +87,12 @@ impl PeerLinks {
         };
         let foreign = siblings.foreign_peers(config, stored_state, advertise, resolved);
         gossip.seeds = gossip_seeds(&foreign.hosts, foreign.addresses.into_iter());
-        let transport = siblings.open_port(secrets, &port, transport_environment(stored_state))?;
+        let transport = siblings.open_port(
+            advertise.ip(),
+            secrets,
+            &port,
+            transport_environment(stored_state),
+        )?;
         record_address(stored_state, previous, advertise).await;
         let gossip = siblings.host_gossip(&gossip, &transport)?;
         let remote = (Arc::clone(&transport) as _, Arc::clone(&gossip) as _);

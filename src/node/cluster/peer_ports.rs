@@ -2,10 +2,12 @@
 //! all nodes, and the own port of each node.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
 
+use quorate_base::codec::murmur128;
 use quorate_base::env::{Clock, NodeSlot, Tasks};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{GossipConfig, GossipHub, HostedGossip, ServerGossip};
@@ -17,8 +19,8 @@ use crate::process::secrets::Secrets;
 
 /// The settings of a server's endpoint that no node has.
 pub struct EndpointPlan {
-    /// The ID of the endpoint, which stays the same when the server restarts.
-    pub id: NodeId,
+    /// The ID in the labels of the server's disks.
+    pub server_id: String,
     /// The first peer port, on which the endpoint listens.
     pub listen_port: u16,
     /// That port as other servers dial it.
@@ -45,10 +47,12 @@ impl PeerPorts {
         self.plan.as_ref().is_some_and(|plan| plan.advertised_port == advertised_port)
     }
 
-    /// Opens the own transport of a node of `server`, and the endpoint if it is not open yet.
+    /// Opens the own transport of a node of `server`, and the endpoint if it is not open yet. The
+    /// endpoint's ID survives a restart, but a clone at another `host` must not take over its traffic.
     pub(super) fn open(
         &mut self,
         server: (&LocalNetwork, usize),
+        host: IpAddr,
         secrets: &Secrets,
         config: &QuicConfig,
         environment: TransportEnvironment,
@@ -61,7 +65,9 @@ impl PeerPorts {
         let endpoint = match &mut self.endpoint {
             Some(open) => open,
             closed => {
-                let mut own = QuicConfig { identity: secrets.identity(plan.id)?, ..config.clone() };
+                let name = format!("{} {host} {}", plan.server_id, plan.advertised_port);
+                let id = NodeId::from_bytes(murmur128(name.as_bytes()).to_le_bytes());
+                let mut own = QuicConfig { identity: secrets.identity(id)?, ..config.clone() };
                 own.listen.set_port(plan.listen_port);
                 let (claim, clock) = (claim_on(plan.listen_port), Arc::clone(&plan.clock));
                 let (entropy, tasks) =

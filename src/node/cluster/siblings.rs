@@ -118,15 +118,16 @@ impl Siblings {
             && UdpSocket::bind((address.ip(), 0)).is_ok()
     }
 
-    /// Opens the own transport of a node.
+    /// Opens the own transport of a node that advertises `host`.
     pub(super) fn open_port(
         &self,
+        host: IpAddr,
         secrets: &Secrets,
         config: &QuicConfig,
         environment: TransportEnvironment,
     ) -> anyhow::Result<Arc<QuicTransport>> {
         let server = (self.hub.network(), self.names.lock().len());
-        self.peer_ports.lock().open(server, secrets, config, environment)
+        self.peer_ports.lock().open(server, host, secrets, config, environment)
     }
 
     /// Adds a node whose port is open to the gossip with other servers.

@@ -164,7 +164,7 @@ impl ServerProcess {
         let first_peer_port = advertise.map_or(listen.port(), |it| it.port);
         let siblings = resources.siblings.clone();
         siblings.expect_endpoint(EndpointPlan {
-            id: plan.record.endpoint_id(),
+            server_id: plan.record.id.clone(),
             listen_port: listen.port(),
             advertised_port: first_peer_port,
             has_dead_predecessor: is_lingering,

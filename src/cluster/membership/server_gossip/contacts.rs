@@ -60,7 +60,7 @@ impl Contacts {
     pub(super) fn of(peers: &[PeerState], own: NodeId) -> Self {
         let mut contacts = Self::default();
         for peer in down_first(peers) {
-            // A clone of this server has the same ID.
+            // The endpoint cannot dial a party that claims its own ID.
             let remote = remote_node(peer).filter(|it| it.server != own);
             let party =
                 remote.map_or(Party::Node(peer.peer_address), |it| Party::Server(it.server));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn clone_of_this_server_is_contacted_at_its_address() {
+    fn node_that_names_this_server_is_contacted_at_its_address() {
         let contacts = Contacts::of(&[peer(2, 1, Some(1))], id(1));
 
         let chosen = contacts.choose(Some(address(2, 1)), &mut Round::default());

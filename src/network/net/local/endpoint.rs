@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //! 1. The endpoint outlives every node, so the failure of a disk ends only the requests of its node.
-//! 2. A hung node holds only its share of the streams, windows and memory of a connection.
+//! 2. A hung node gets no more streams of a connection once it has its share (`intake.rs`).
 //! 3. A node's own connection to a peer that has a route is closed once it is unused.
 
 use std::collections::BTreeSet;
@@ -166,7 +166,7 @@ impl ServerEndpoint {
     /// Makes `nodes` the nodes that are reached through their servers.
     pub fn set_routes(&self, nodes: &[RemoteNode]) {
         let before = self.network.routes();
-        // A clone of this server has the same ID.
+        // Gossip may still list a former node of this server.
         let others = || nodes.iter().filter(|it| it.server != self.id());
         // A node that is down may have a former address of its server.
         for remote in others().filter(|it| !it.is_up).chain(others().filter(|it| it.is_up)) {

@@ -11,6 +11,7 @@
 mod directory;
 mod endpoint;
 mod envelope;
+mod intake;
 mod pipe;
 mod relay;
 mod sibling;

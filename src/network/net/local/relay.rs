@@ -16,9 +16,10 @@ use quorate_macros::boxed;
 
 use super::directory::{LocalNetwork, Location};
 use super::envelope::{Envelope, LABEL_BYTES, Label, RECEIPT_BYTES, Receipt, Status};
-use super::sibling::{Load, Share, Sibling, not_running};
+use super::intake::Intake;
+use super::sibling::{Share, Sibling, not_running};
 use crate::net::connection::LANE_BYTES_MAX;
-use crate::net::endpoint::{ConnectionClass, STREAMS_PER_NODE_MAX};
+use crate::net::endpoint::ConnectionClass;
 use crate::net::frame::FRAME_BYTES_MAX;
 use crate::net::metrics;
 use crate::net::quic::QuicTransport;
@@ -155,12 +156,12 @@ pub(super) struct Dispatcher {
     network: LocalNetwork,
     clock: Arc<dyn Clock>,
     /// The QUIC streams in use, by the calling server and the called node.
-    streams: Mutex<BTreeMap<(NodeId, NodeId), Load>>,
+    intakes: Mutex<BTreeMap<(NodeId, NodeId), Arc<Intake>>>,
 }
 
 impl Dispatcher {
     pub(super) fn new(network: LocalNetwork, clock: Arc<dyn Clock>) -> Self {
-        Self { network, clock, streams: Mutex::default() }
+        Self { network, clock, intakes: Mutex::default() }
     }
 
     /// Returns the called node if it is attached, and the envelope of the request.
@@ -177,13 +178,18 @@ impl Dispatcher {
         Some((sibling, Envelope { from, service, timeout, metadata, callers }))
     }
 
-    /// Counts one stream, unless `node` already has its share of the connections to `server`.
-    fn take_stream(&self, server: NodeId, node: NodeId) -> Result<Share, HandlerError> {
-        let limit = STREAMS_PER_NODE_MAX as usize;
-        self.streams.lock().entry((server, node)).or_default().add(1, limit).ok_or_else(|| {
+    /// Counts one stream from `server` to `node`, if that node may have another.
+    fn take_stream(
+        &self,
+        server: NodeId,
+        node: NodeId,
+    ) -> Result<(Arc<Intake>, Share), HandlerError> {
+        let intake = Arc::clone(self.intakes.lock().entry((server, node)).or_default());
+        let share = intake.admit(self.clock.monotonic()).ok_or_else(|| {
             metrics::record_rejection("busy");
             HandlerError::Refused("busy".to_owned())
-        })
+        })?;
+        Ok((intake, share))
     }
 }
 
@@ -252,8 +258,9 @@ impl Handler for Dispatcher {
             _ => ConnectionClass::Bulk,
         };
         let (sibling, envelope) = self.deliver(label, context, service).ok_or_else(absent)?;
-        let _stream = self.take_stream(context.peer, label.to)?;
-        let outcome = sibling.adopt_stream(class, envelope, rest.slice(1..), stream);
+        let (intake, _share) = self.take_stream(context.peer, label.to)?;
+        let outcome =
+            sibling.adopt_stream(class, envelope, rest.slice(1..), intake.observe(stream));
         // A cancelled handler has dropped its stream, which aborts the transfer.
         outcome.map_err(|error| HandlerError::Refused(refusal(error)))?.await.unwrap_or(Ok(()))
     }
