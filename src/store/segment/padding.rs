@@ -36,7 +36,7 @@ pub(super) enum Placement {
 
 /// Returns the placement of each request. A *run* consists of successive chunks of one extent that
 /// are spaced in memory like their records, so that one padding record aligns all of them.
-pub(super) fn placements(requests: &[Request]) -> Vec<Placement> {
+pub(super) fn placements(requests: &[Request]) -> impl Iterator<Item = Placement> + use<> {
     let continues = |first: &Request, next: &Request| {
         chunk_of(first).zip(chunk_of(next)).is_some_and(|((key, first), (next_key, next))| {
             let expected = first.as_ptr_range().end.addr().wrapping_add(HEADER_BYTES);
@@ -44,11 +44,18 @@ pub(super) fn placements(requests: &[Request]) -> Vec<Placement> {
         })
     };
     let place = |run: &[Request]| {
-        let bytes: usize = run.iter().filter_map(chunk_of).map(|(_, payload)| payload.len()).sum();
-        let placement = if bytes >= RUN_BYTES_MIN { Placement::Aligned } else { Placement::Packed };
+        let placement = if is_long(run) { Placement::Aligned } else { Placement::Packed };
         std::iter::repeat_n(placement, run.len())
     };
-    requests.chunk_by(continues).flat_map(place).collect()
+    // Groups of small writes are frequent, and need no allocation.
+    let examined = if is_long(requests) { requests } else { &[] };
+    let found: Vec<_> = examined.chunk_by(continues).flat_map(place).collect();
+    found.into_iter().chain(std::iter::repeat(Placement::Packed)).take(requests.len())
+}
+
+fn is_long(requests: &[Request]) -> bool {
+    let lengths = requests.iter().filter_map(chunk_of).map(|(_, payload)| payload.len());
+    lengths.sum::<usize>() >= RUN_BYTES_MIN
 }
 
 fn chunk_of(request: &Request) -> Option<(FragmentKey, &[u8])> {
@@ -109,7 +116,7 @@ mod tests {
         };
         let requests = [(1, 4_080), (1, 24), (2, 64), (3, 104), (3, 104), (4, 0), (4, 40), (4, 80)];
 
-        let found = placements(&requests.map(chunk));
+        let found: Vec<_> = placements(&requests.map(chunk)).collect();
 
         assert_eq!(found, [Aligned, Aligned, Packed, Packed, Packed, Aligned, Aligned, Aligned]);
     }
