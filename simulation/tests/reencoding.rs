@@ -14,7 +14,7 @@ use quorate_cluster::tables::Level;
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
-use quorate_simulation::cluster::{Cluster, ClusterOptions};
+use quorate_simulation::cluster::{Cluster, ClusterOptions, Speed, Volume};
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
@@ -187,4 +187,32 @@ fn shrinking_below_the_width_of_a_code_neither_loses_nor_resurrects_objects() {
     for seed in 1..=3 {
         simulate(Box::pin(shrink_under_load(seed))).unwrap();
     }
+}
+
+#[test]
+fn replicated_objects_are_coded_only_after_a_hung_disk_responds_again() {
+    simulate(Box::pin(async {
+        let (mut harness, level) = (TestCluster::start(1).await, Level::Eventual);
+        let cluster = Arc::clone(&harness.cluster);
+        let set_speed = |speed| cluster.set_speed(World::node_id(5), Volume::Segments, speed);
+        set_speed(Speed::Hung);
+        harness.sleep(30_000).await;
+        [3, 4].map(World::node_id).into_iter().for_each(|node| cluster.crash(node));
+        cluster.world().time().sleep(Duration::from_secs(10)).await;
+        for number in 0..4 {
+            harness.write(level, number, Some(content(number, 0))).await;
+        }
+
+        for (speed, code) in [(Speed::Hung, None), (Speed::Normal, Some("2+2".to_owned()))] {
+            set_speed(speed);
+            harness.sleep(0).await;
+            harness.sleep(120_000).await;
+            for number in 0..4 {
+                assert_eq!(harness.codes(level, number).await, std::slice::from_ref(&code));
+            }
+        }
+        cluster.world().shut_down();
+        cluster.clear();
+    }))
+    .unwrap();
 }

@@ -343,8 +343,11 @@ impl Reencoder {
 
     async fn observe(&self, layout: &Layout) -> Conditions {
         let members = layout.members().iter().map(|member| member.node);
-        let up: BTreeSet<NodeId> =
-            members.filter(|node| self.catalog.coordinator.is_live(*node)).collect();
+        // A copy that a hung or failed disk spoils takes space until it is collected.
+        let coordinator = &self.catalog.coordinator;
+        let can_store =
+            |it: &NodeId| coordinator.is_live(*it) && coordinator.peers().takes_writes(*it);
+        let up: BTreeSet<NodeId> = members.filter(can_store).collect();
         let has_work = self.catalog.backlog.census(None).pending().objects > 0;
         let halt = if self.tasks.is_empty() {
             None
