@@ -95,6 +95,10 @@ fn server_row(server: &StorageServer, nodes: &[NodeStatus]) -> Option<[String; 9
             disks().filter_map(amount).map(|it| it.0).reduce(u64::saturating_add).map(ByteCount),
         )
     };
+    // The node of a disk that has returned is younger than its server.
+    let own_nodes =
+        nodes.iter().filter(|it| disks().any(|disk| disk.node == it.name && disk.is_up));
+    let uptime = own_nodes.filter_map(|it| it.uptime_seconds).max().or(node.uptime_seconds);
     let is_all = |state: &str| disks().all(|disk| disk.state == state);
     let state = match server.is_up() {
         false => "DOWN",
@@ -111,7 +115,7 @@ fn server_row(server: &StorageServer, nodes: &[NodeStatus]) -> Option<[String; 9
         format!("{}/{}", disks().filter(|disk| disk.is_up).count(), disks().count()),
         sum(|disk| disk.used),
         node.software_version.clone(),
-        or_dash(node.uptime_seconds.map(format_duration)),
+        or_dash(uptime.map(format_duration)),
         or_dash(node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
     ])
 }
