@@ -297,6 +297,10 @@ impl ConnectionManager {
                      nodes use the same cluster secret"
                 )
             }
+            // The server has a new ID or an earlier release, which gossip is about to show.
+            Some(HandshakeFailure::WrongNode) if self.owner != Owner::Node => {
+                return format!("UDP address {address} does not have the expected endpoint");
+            }
             Some(HandshakeFailure::WrongNode) => {
                 format!("UDP address {address} belongs to a different node")
             }
