@@ -99,13 +99,18 @@ impl Topology {
         }
         let length_min = self.list_length_min(layout, &responses);
         let is_layout_spreading = responses.values().any(|response| response.progress.is_none());
-        let responding = responses.iter().filter(|(_, response)| !response.is_stalled);
-        let responding: BTreeSet<NodeId> = responding.map(|(node, _)| *node).collect();
+        let responding: BTreeSet<NodeId> = responses.keys().copied().collect();
+        let storing = responses.iter().filter(|(_, response)| !response.is_stalled);
+        let storing: BTreeSet<NodeId> = storing.map(|(node, _)| *node).collect();
         let reports =
             responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
         let mut reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
+        // One slow commit must not make a bare majority look lost, which would end the delay.
+        let is_delayed = |partition| {
+            [&responding, &storing].iter().any(|it| must_delay_join(layout, partition, it))
+        };
         for report in reports.values_mut() {
-            report.learned.retain(|partition| !must_delay_join(layout, *partition, &responding));
+            report.learned.retain(|partition| !is_delayed(*partition));
         }
         let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
         let input = StepInput { told: &reports, copies: &replication_factors, word: nonce };
