@@ -36,7 +36,7 @@ use quorate_store::FamilyVersion;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
-use super::exchange_slots::Slot;
+use super::exchange_slots::{Slot, TableVersions};
 use super::replicated_tables::{
     TABLES, has_layout_row, paxos_read, registry_row_write, tables_between,
 };
@@ -190,6 +190,8 @@ struct ExchangeState {
     has_rested: bool,
     /// The slot until which the worker has rested, if the cluster has other servers.
     slot: Option<Slot>,
+    /// The versions of the tables when the siblings were last compared with them.
+    shared: Option<TableVersions>,
 }
 
 /// Returns the metadata voters against which freshness is measured. During a change of the voter
@@ -355,7 +357,7 @@ impl Registry {
         self.coordinator.set_registry_voters(&voters);
         exchange_state.slot.take_if(|_| !is_idle);
         let chosen = self.choose_peers(exchange_state, &peers, &voters);
-        self.compare_and_wake_siblings(&layout, chosen).await;
+        self.compare_and_wake_siblings(&layout, chosen, &mut exchange_state.shared).await;
         exchange_state.pending =
             self.resolve_uncommitted(std::mem::take(&mut exchange_state.pending)).await;
         if peers.is_empty() && members.len() > 1 {

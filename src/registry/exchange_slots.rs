@@ -2,7 +2,7 @@
 //!
 //! Time is divided into slots of one exchange interval, which the live nodes of a server own in
 //! rotation. An idle node exchanges only in its own slot, so the server as a whole exchanges as often
-//! as one busy node. A node that fetches a change wakes its siblings, which then fetch it too.
+//! as one busy node. A node that gets a change wakes its siblings, which then fetch it too.
 //!
 //! # Invariants
 //! 1. The freshness of a node rests only on its own comparisons.
@@ -12,7 +12,7 @@
 //! - *A node hangs or fails.* Only its slots are lost, so the next sibling finds a change one slot
 //!   later. No node waits for another.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -20,6 +20,7 @@ use futures_util::future::join_all;
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::{Layout, METADATA_VOTERS_MAX};
 use quorate_base::types::NodeId;
+use quorate_store::FamilyVersion;
 
 use super::exchange::EXCHANGE_INTERVAL;
 use super::replicated_tables::TABLES;
@@ -27,6 +28,9 @@ use super::service::Registry;
 
 /// The length of a slot in milliseconds.
 const SLOT_MS: u64 = EXCHANGE_INTERVAL.as_secs() * 1_000;
+
+/// The change counter of each fully replicated table.
+pub(super) type TableVersions = [Option<FamilyVersion>; TABLES.len()];
 
 /// The position of a node in the rotation of its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,24 +82,29 @@ impl Registry {
         Slot::new(rank, siblings.len() + 1, self.freshness.max_staleness).filter(|_| has_remote)
     }
 
-    /// Compares the tables with those of `peers`. If another server had a change, it also compares
-    /// them with those of all siblings, because a difference wakes a resting node.
-    pub(super) async fn compare_and_wake_siblings(&self, layout: &Layout, peers: Vec<NodeId>) {
+    /// Compares the tables with those of `peers`. If they have changed since they had the versions in
+    /// `shared`, it also compares them with those of all siblings, because a difference wakes a
+    /// resting node.
+    pub(super) async fn compare_and_wake_siblings(
+        &self,
+        layout: &Layout,
+        peers: Vec<NodeId>,
+        shared: &mut Option<TableVersions>,
+    ) {
         let versions = || TABLES.map(|it| self.coordinator.replica().rows().edition(it.family()));
-        let (before, has_woken) = (versions(), &AtomicBool::new(false));
+        let (before, woken) = (*shared.get_or_insert_with(versions), &OnceLock::new());
         // Each comparison checks for itself, so that a slow peer does not delay the siblings.
         let compare = |peer: NodeId| async move {
             self.compare_with(peer).await;
-            if self.coordinator.transport().is_local(peer)
-                || versions() == before
-                || has_woken.swap(true, Ordering::Relaxed)
-            {
+            let current = versions();
+            if current == before || self.slot(layout).is_none() || woken.set(current).is_err() {
                 return;
             }
             let siblings = self.siblings(layout);
             join_all(siblings.into_iter().map(|sibling| self.compare_with(sibling))).await;
         };
         join_all(peers.into_iter().map(compare)).await;
+        *shared = Some(woken.get().copied().unwrap_or(before));
     }
 }
 
