@@ -26,6 +26,8 @@ const FILES_MIN: u64 = 32;
 const SHARED_FILES_MIN: u64 = 16;
 /// Reopening a segment costs one system call, so a small cache is sufficient.
 const SEGMENT_FILES_MAX: u64 = 512;
+/// An open segment has one descriptor for buffered I/O and may have another for direct I/O.
+const SEGMENT_DESCRIPTORS: u64 = 2;
 /// Reopening an SST file reads and parses its metadata, which costs more than several lookups. All
 /// SST files should therefore stay open. This many files hold about 4 TiB of rows.
 const TABLE_FILES_MAX: u64 = 65_536;
@@ -75,7 +77,11 @@ pub fn raise_descriptor_limit() -> u64 {
 
 /// Returns the number of files that the segment logs of one node may keep open.
 pub(super) fn segment_files_max() -> usize {
-    saturating_usize(file_cache_size(current_limit(), nodes(), SEGMENT_FILES_MAX))
+    saturating_usize(segment_files(current_limit(), nodes()))
+}
+
+fn segment_files(limit: u64, nodes: u64) -> u64 {
+    file_cache_size(limit, nodes, SEGMENT_FILES_MAX * SEGMENT_DESCRIPTORS) / SEGMENT_DESCRIPTORS
 }
 
 /// Returns the number of files that the metadata store of one node may keep open.
@@ -131,6 +137,7 @@ mod tests {
     use super::{
         SEGMENT_FILES_MAX, TABLE_FILES_MAX, connections, file_cache_size,
         max_connections_for_limit, max_peer_connections, peer_connections, raise_descriptor_limit,
+        segment_files,
     };
     use rustix::process::{Resource, getrlimit};
     use tokio::sync::Semaphore;
@@ -140,6 +147,16 @@ mod tests {
         let hard = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
 
         assert_eq!(raise_descriptor_limit(), hard);
+    }
+
+    #[test]
+    fn open_segments_fit_into_their_share_with_two_descriptors_each() {
+        let cases =
+            [(1_024, 1, 64), (1_024, 4, 16), (1_024, 12, 8), (8_192, 1, 512), (1 << 20, 4, 512)];
+
+        for (limit, nodes, files) in cases {
+            assert_eq!(segment_files(limit, nodes), files, "{nodes} nodes, limit {limit}");
+        }
     }
 
     #[test]
