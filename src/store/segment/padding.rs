@@ -7,7 +7,8 @@
 //! # Invariants
 //! 1. A padding record directly precedes a chunk of its extent in the same segment. It therefore
 //!    makes no further extent suspect, and adds none to the segment's summary.
-//! 2. Padding never separates the chunks of a run, and takes under 1% of the run's size.
+//! 2. A run has at most one padding record in each segment. A record takes under 1% of the run's size,
+//!    and counts as dead bytes.
 //! 3. Compaction writes no padding, so its copies never cause more compaction.
 
 use bytes::Bytes;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::index::{ChunkLocation, IndexRow, take_u32};
+use super::padding::PADDING_CHUNK;
 use super::record::{
     FileHeader, HEADER_BYTES, HEADER_LENGTH, RECORD_MAGIC, RecordAddress, RecordHeader, RecordKind,
     decode_file_header,
@@ -228,7 +229,9 @@ impl Scanner {
         let payload = match depth {
             ScanDepth::Payloads => self.window.view(position + HEADER_LENGTH, length).ok(),
             ScanDepth::Headers => {
-                let is_large = header.length >= SKIPPED_CHUNK_BYTES_MIN;
+                // Padding is short, but only precedes large chunks.
+                let is_large =
+                    header.length >= SKIPPED_CHUNK_BYTES_MIN || header.chunk == PADDING_CHUNK;
                 self.window.read_ahead = if is_large { HEADER_WINDOW_BYTES } else { WINDOW_BYTES };
                 None
             }
