@@ -10,6 +10,7 @@ use quorate_base::types::{SortedSet, counted};
 use super::codes::HealthCode;
 use super::diagnosis::{Diagnosis, Remedy};
 use super::node_checks::LOST_DIRECTORY;
+use super::stalls::as_whole_disk;
 
 /// The faults that all nodes of a machine share.
 const MACHINE_FAULTS: [HealthCode; 5] = [
@@ -134,6 +135,9 @@ pub(crate) fn translate(findings: &mut Vec<Diagnosis>, servers: &[StorageServer]
             true => format!("server {}", server.name),
             false => format!("disk {path} of server {}", server.name),
         };
+        if matches!(code, HealthCode::DiskHung | HealthCode::DiskSyncSlow) {
+            finding.summary = as_whole_disk(&finding.summary, &node);
+        }
         for phrase in [
             format!("the disk of {path} on {node}"),
             format!("disk {path} of {node}"),
@@ -207,6 +211,20 @@ pub(super) mod tests {
         );
         assert_eq!(findings[0].next, "set server s1");
         assert!(findings[2].next.ends_with("quorate disk replace /d2"), "{findings:?}");
+    }
+
+    #[test]
+    fn a_hung_disk_is_named_once_and_without_its_directories() {
+        let summary = "the disk of /d2/meta on node n2 (one of 2 such directories) has not \
+            responded for at least 10 s; the node cannot store writes";
+        let mut findings = vec![HealthCode::DiskHung.diagnosis("n2", summary, "")];
+
+        translate(&mut findings, &[server(&["ok", "ok"])]);
+
+        assert_eq!(
+            findings[0].summary,
+            "disk /d2 of server s1 has not responded for at least 10 s; it cannot store writes"
+        );
     }
 
     #[test]

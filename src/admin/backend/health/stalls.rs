@@ -11,6 +11,11 @@ use super::diagnosis::Diagnosis;
 pub(super) const NEXT_STEP: &str =
     "check the kernel log, and the disk's load, connection and SMART data";
 
+/// The end of the remark that counts the affected directories of a node.
+const SEVERAL: &str = " such directories)";
+/// The effect of a hung disk on a node that has no other usable disk.
+const NO_WRITES: &str = "the node cannot store writes";
+
 /// Returns the findings about the nodes that are up.
 pub(super) fn findings(peers: &[PeerState]) -> Vec<Diagnosis> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
@@ -22,10 +27,10 @@ fn findings_of(peer: &PeerState) -> [Option<Diagnosis>; 2] {
     let next = || format!("on node {name}: {NEXT_STEP}");
     let describe = |AffectedDisks { directory, count }| match count {
         0 | 1 => format!("the disk of {directory} on node {name}"),
-        _ => format!("the disk of {directory} on node {name} (one of {count} such directories)"),
+        _ => format!("the disk of {directory} on node {name} (one of {count}{SEVERAL}"),
     };
     let effect = match report.blocks_writes {
-        true => "the node cannot store writes",
+        true => NO_WRITES,
         false => "the node writes to its other disks",
     };
     let hung = report.hung.map(describe).map(|disk| {
@@ -38,4 +43,14 @@ fn findings_of(peer: &PeerState) -> [Option<Diagnosis>; 2] {
         HealthCode::DiskSyncSlow.diagnosis(&name, summary, next())
     });
     [hung, slow]
+}
+
+/// Rewrites the summary of one of these findings for a `node` that is a disk of a server. All
+/// directories of such a node are on the same disk, so the summary names none of them.
+pub(super) fn as_whole_disk(summary: &str, node: &str) -> String {
+    let Some((_, rest)) = summary.rsplit_once(&format!(" on {node}")) else {
+        return summary.to_owned();
+    };
+    let rest = rest.split_once(SEVERAL).map_or(rest, |(_, rest)| rest);
+    format!("{node}{}", rest.replace(NO_WRITES, "it cannot store writes"))
 }
