@@ -182,7 +182,7 @@ impl Topology {
         }
         // Wait for in-flight copies, which may still deliver rows for an earlier plan.
         drop(self.copying.write().await);
-        if self.hand_off_all(layout).await? > 0 {
+        if self.repair.has_late_merges() || self.hand_off_all(layout).await? > 0 {
             return Ok(false);
         }
         // Create rows for bytes that were being fetched when their row was deleted, so that the

@@ -75,9 +75,18 @@ pub(super) struct FenceState {
     /// The latest fence that each member has confirmed, and the epoch of those confirmations. In
     /// another epoch, the same partition number may stand for other keys.
     confirmed: BTreeMap<Partition, (Epoch, SortedMap<NodeId, HybridTime>)>,
-    /// The reason why a partition's last purge left tombstones behind, and the time at which that
-    /// report expires. Reports expire because another node may take over the partition.
-    blocked: BTreeMap<Partition, (String, Monotonic)>,
+    /// The partitions whose last purge left tombstones behind.
+    blocked: BTreeMap<Partition, BlockedPurge>,
+}
+
+/// The report of a purge that left tombstones behind.
+struct BlockedPurge {
+    reason: String,
+    /// Reports expire because another node may take over the partition.
+    expiry: Monotonic,
+    /// The members that were down. The report lapses when all of them have returned, because the
+    /// partition's next round may be a whole repair interval away.
+    down: Vec<NodeId>,
 }
 
 impl FenceState {
@@ -101,9 +110,12 @@ impl FenceState {
     }
 
     /// Returns the reason why one of the partitions cannot be purged, if there is one.
-    pub(super) fn blocked(&self, now: Monotonic) -> Option<String> {
-        let current = self.blocked.values().find(|(_, expiry)| now < *expiry);
-        current.map(|(reason, _)| reason.clone())
+    fn blocked(&self, now: Monotonic, is_up: &dyn Fn(NodeId) -> bool) -> Option<String> {
+        let has_lapsed = |report: &BlockedPurge| {
+            now >= report.expiry
+                || (!report.down.is_empty() && report.down.iter().all(|node| is_up(*node)))
+        };
+        self.blocked.values().find(|it| !has_lapsed(it)).map(|it| it.reason.clone())
     }
 }
 
@@ -184,15 +196,28 @@ impl Repair {
             Err(error) => (None, Some(error.to_string())),
         };
         let (partition, clock) = (scope.partition, &*self.context().clock);
+        let members = scope.layout.members().iter().map(|member| member.node);
+        let report = obstacle.map(|obstacle| BlockedPurge {
+            reason: format!("partition {}: {obstacle}", partition.as_u32()),
+            expiry: deadline_in(clock, self.settings.fresh()),
+            down: members.filter(|node| !self.is_up(*node)).collect(),
+        });
         let mut state = self.fence_state.lock();
         state.blocked.remove(&partition);
-        if let Some(obstacle) = obstacle {
-            let expiry = deadline_in(clock, self.settings.fresh());
-            let reason = format!("partition {}: {obstacle}", partition.as_u32());
-            state.blocked.insert(partition, (reason, expiry));
-        }
-        metrics::PURGE_BLOCKED.set(i64::from(state.blocked(clock.monotonic()).is_some()));
+        state.blocked.extend(report.map(|report| (partition, report)));
+        drop(state);
+        self.update_purge_gauge();
         watermarks
+    }
+
+    /// Returns the reason why tombstone purging is blocked, if it is.
+    pub(super) fn purge_obstacle(&self) -> Option<String> {
+        let now = self.context().clock.monotonic();
+        self.fence_state.lock().blocked(now, &|node| self.is_up(node))
+    }
+
+    pub(super) fn update_purge_gauge(&self) {
+        metrics::PURGE_BLOCKED.set(i64::from(self.purge_obstacle().is_some()));
     }
 
     async fn try_raise_fences(
@@ -309,6 +334,7 @@ impl Repair {
 
 #[cfg(test)]
 mod tests {
+    use super::{BlockedPurge, Duration, Monotonic};
     use super::{Epoch, FenceState, HybridTime, NodeId, Partition, SloppyBuckets, watermarks_for};
     use crate::tables::replica::table::TableId;
 
@@ -329,6 +355,22 @@ mod tests {
         let in_next_epoch =
             state.confirm((Partition(1), Epoch(2)), &[a, b], (HybridTime(70), &[a]));
         assert_eq!(in_next_epoch, HybridTime(0));
+    }
+
+    #[test]
+    fn a_blocked_purge_is_reported_until_it_expires_or_the_down_members_return() {
+        let [a, b] = [1, 2].map(|number| NodeId::from_bytes([number; 16]));
+        let at = |seconds| Monotonic(Duration::from_secs(seconds));
+        let is_reported = |down: &[NodeId], up: &[NodeId], now| {
+            let report = BlockedPurge { reason: String::new(), expiry: at(9), down: down.to_vec() };
+            let state = FenceState { blocked: [(Partition(1), report)].into(), ..<_>::default() };
+            state.blocked(at(now), &|node| up.contains(&node)).is_some()
+        };
+
+        assert!(is_reported(&[], &[a, b], 8));
+        assert!(is_reported(&[a, b], &[a], 8));
+        assert!(!is_reported(&[a, b], &[a, b], 8));
+        assert!(!is_reported(&[a, b], &[], 9));
     }
 
     #[test]

@@ -89,6 +89,7 @@ impl Repair {
         }
         self.discard_future_timestamps();
         self.update_gauges();
+        self.update_purge_gauge();
         observed.are_purges_late = self.report_tombstones(&layout) > self.settings.interval;
         observed.driven = self.driven_partitions(&layout).collect();
         let polls = layout.all_partitions().count() / PARTITIONS_PER_POLL;

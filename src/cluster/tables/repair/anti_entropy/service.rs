@@ -100,6 +100,8 @@ pub(super) struct RepairCounters {
 pub struct Repair {
     /// This service, for work that may outlast its caller.
     pub(super) this: Weak<Self>,
+    /// The token of which each group of merges that has outlasted its caller holds a clone.
+    pub(super) late_merges: Arc<()>,
     pub(super) coordinator: Coordinator,
     pub(super) hints: Arc<Hints>,
     pub(super) settings: RepairSettings,
@@ -192,6 +194,7 @@ impl Repair {
         let verifications = VerificationStore::open(rows)?;
         Ok(Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
+            late_merges: Arc::default(),
             started_at: coordinator.context().now(),
             coordinator,
             hints,
@@ -430,7 +433,7 @@ impl Repair {
             tombstones_purged: read(&self.counters.purged),
             leaves_corrected: read(&self.counters.corrected),
             bytes_sent: read(&self.counters.sent),
-            purge_blocked: self.fence_state.lock().blocked(self.context().clock.monotonic()),
+            purge_blocked: self.purge_obstacle(),
         }
     }
 

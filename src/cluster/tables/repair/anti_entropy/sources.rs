@@ -12,6 +12,7 @@
 //!   could separate a commit from the update of the caches that depend on it.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -33,6 +34,13 @@ const HEDGE_DELAY: Duration = Duration::from_millis(500);
 type Merge<'a> = dyn Fn(NodeId) -> BoxFuture<'static, Result<bool, ReplicationError>> + Sync + 'a;
 
 impl Repair {
+    /// Returns whether a merge that is no longer needed may still deliver rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_late_merges(&self) -> bool {
+        Arc::strong_count(&self.late_merges) > 1
+    }
+
     /// Merges `sources` until the merged ones are enough or none is left, and returns the merged ones.
     ///
     /// # Errors
@@ -77,7 +85,11 @@ impl Repair {
         }
         if !running.is_empty() {
             running.into_iter().for_each(|source| self.coordinator.record_slow_transfer(source));
-            let late = async move { while merges.next().await.is_some() {} };
+            let token = Arc::clone(&self.late_merges);
+            let late = async move {
+                while merges.next().await.is_some() {}
+                drop(token);
+            };
             self.context().tasks.spawn("late merges", late.boxed()).detach();
         }
         failure.map_or(Ok(merged), Err)
