@@ -15,6 +15,7 @@ use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions, Speed, Volume};
+use quorate_simulation::costs;
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
@@ -41,11 +42,11 @@ fn content(number: u32, generation: u32) -> Bytes {
 }
 
 impl TestCluster {
-    async fn start(seed: u64) -> Self {
+    async fn start(seed: u64, code: &str) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         // The rate limit leaves several seconds between copying an extent and updating its record.
         let upkeep = BlobRepairSettings { fetch_rate: Some(ByteCount::kib(256)), ..<_>::default() };
-        let code = "2+2".parse().ok();
+        let code = code.parse().ok();
         let options =
             ClusterOptions { nodes: NODES, partitions: 16, code, upkeep, ..<_>::default() };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
@@ -139,7 +140,7 @@ impl TestCluster {
 }
 
 async fn shrink_under_load(seed: u64) {
-    let mut harness = TestCluster::start(seed).await;
+    let mut harness = TestCluster::start(seed, "2+2").await;
     let objects = || (0..KEYS).flat_map(|number| LEVELS.map(|level| (level, number)));
     for (level, number) in objects() {
         harness.write(level, number, Some(content(number, 0))).await;
@@ -192,7 +193,8 @@ fn shrinking_below_the_width_of_a_code_neither_loses_nor_resurrects_objects() {
 #[test]
 fn replicated_objects_are_coded_only_after_a_hung_disk_responds_again() {
     simulate(Box::pin(async {
-        let (mut harness, level) = (TestCluster::start(1).await, Level::Eventual);
+        // The code must span all nodes, or some objects would not need the hung disk.
+        let (mut harness, level) = (TestCluster::start(1, "3+2").await, Level::Eventual);
         let cluster = Arc::clone(&harness.cluster);
         let set_speed = |speed| cluster.set_speed(World::node_id(5), Volume::Segments, speed);
         set_speed(Speed::Hung);
@@ -203,10 +205,13 @@ fn replicated_objects_are_coded_only_after_a_hung_disk_responds_again() {
             harness.write(level, number, Some(content(number, 0))).await;
         }
 
-        for (speed, code) in [(Speed::Hung, None), (Speed::Normal, Some("2+2".to_owned()))] {
+        for (speed, code) in [(Speed::Hung, None), (Speed::Normal, Some("3+2".to_owned()))] {
             set_speed(speed);
             harness.sleep(0).await;
+            let _before = costs::take();
             harness.sleep(120_000).await;
+            let cost = costs::take().of("reencoding");
+            assert_eq!(cost.calls > 0, code.is_some(), "{cost:?}");
             for number in 0..4 {
                 assert_eq!(harness.codes(level, number).await, std::slice::from_ref(&code));
             }
