@@ -1,8 +1,10 @@
-"""The costs of a real server that the simulation cannot count: page faults, copies and thread wakeups."""
+"""The costs of a real server that the simulation cannot count: page faults, system calls, copies and wakeups."""
 
 import concurrent.futures
 import pathlib
 import re
+import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -11,6 +13,7 @@ import pytest
 
 from content import MIB, data
 from servers import Server
+from test_server_process import needs_root
 
 BODY = data("costs", 10 * MIB)
 CLIENTS = 16
@@ -21,6 +24,20 @@ pytestmark = pytest.mark.lengthy
 
 def page_faults(pid: int) -> int:
     return int(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[7])
+
+
+def system_calls(pid: int, work: Callable[[], object]) -> int:
+    """Returns the number of system calls that all threads of a process make during `work`."""
+    command = ["strace", "--follow-forks", "--summary-only", "--summary-columns=calls,name", f"--attach={pid}"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
+        try:
+            assert tracer.stderr is not None and "attached" in tracer.stderr.readline()
+            work()
+        finally:
+            tracer.send_signal(signal.SIGINT)
+        summary = tracer.communicate()[1]
+    print(summary[summary.index("calls") :])
+    return int(re.findall(r"^\s*(\d+) total$", summary, re.MULTILINE)[0])
 
 
 def sleeps_by_thread(pid: int) -> dict[str, int]:
@@ -64,6 +81,33 @@ def test_large_transfers_reuse_their_memory(tmp_path: pathlib.Path, disks: int) 
                 rounds.append(faults_per_mib(request))
             print(request.__name__, "page faults per MiB:", [round(it, 2) for it in rounds])
             assert rounds[-1] < 2, rounds
+
+
+@needs_root
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+@pytest.mark.parametrize(("disks", "put_calls_max"), [(4, 40), (12, 70)])
+def test_large_transfers_need_few_system_calls(tmp_path: pathlib.Path, disks: int, put_calls_max: int) -> None:
+    # An upload wakes the writers of every disk, so its count grows with the disks.
+    with Server(tmp_path, disks=disks, env=ENV) as server, concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+        s3, keys = server.s3(), [str(number) for number in range(CLIENTS)]
+        s3.create_bucket(Bucket="costs")
+
+        def put(key: str) -> None:
+            s3.put_object(Bucket="costs", Key=key, Body=BODY)
+
+        def get(key: str) -> None:
+            assert s3.get_object(Bucket="costs", Key=key)["Body"].read() == BODY
+
+        def calls_per_mib(request: Callable[[str], None]) -> float:
+            return system_calls(server.pid, lambda: list(pool.map(request, keys))) / (CLIENTS * len(BODY) / MIB)
+
+        for request, calls_max in ((put, put_calls_max), (get, 20)):
+            # The first rounds overlap with the widening of the bucket.
+            rounds = [calls_per_mib(request)]
+            while rounds[-1] >= calls_max and len(rounds) < 20:
+                rounds.append(calls_per_mib(request))
+            print(request.__name__, "system calls per MiB:", [round(it, 1) for it in rounds])
+            assert 0 < rounds[-1] < calls_max, rounds
 
 
 @pytest.mark.parametrize("disks", [4, 12])

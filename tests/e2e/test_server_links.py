@@ -40,6 +40,12 @@ def await_shared_connections(servers: list[Server]) -> None:
     until(lambda: max(counts()) <= CONNECTIONS_MAX, PATIENCE_SECONDS, lambda: f"connections: {counts()}")
 
 
+def bytes_received(server: Server) -> float:
+    lines = server.admin("/metrics").splitlines()
+    series = [line for line in lines if line.startswith("quorate_peer_bytes_total{") and 'direction="in"' in line]
+    return sum(float(line.rpartition(" ")[2]) for line in series)
+
+
 def in_own_network(work: Callable[[], T]) -> T:
     """Runs `work` on a thread that has only a loopback interface, as do its child processes."""
 
@@ -69,6 +75,23 @@ def test_servers_keep_one_connection_that_outlives_the_first_disk(tmp_path: path
 
         writers.check(second.s3(attempts=3))
         await_shared_connections(servers)
+
+
+@pytest.mark.lengthy
+def test_a_server_reads_its_own_fragments_and_receives_only_the_rest(tmp_path: pathlib.Path) -> None:
+    # With the code 4+2, each server holds two of the four fragments that a download needs.
+    with three_servers(tmp_path, disks=2, QUORATE_LIMITS__READ_CACHE="0B") as servers:
+        begin_downloads(servers[0], 1)()
+
+        def share_received(server: Server) -> float:
+            before = bytes_received(server)
+            assert read(server.s3(), "large-0") == LARGE
+            return (bytes_received(server) - before) / len(LARGE)
+
+        for server in servers:
+            # Background traffic and hedged reads only add to the count.
+            shares = [share_received(server) for _ in range(10)]
+            assert 0.5 <= min(shares) < 0.55, shares
 
 
 @needs_root
