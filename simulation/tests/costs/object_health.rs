@@ -10,13 +10,14 @@ use quorate_base::types::ByteCount;
 use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{NewObject, WriteCondition};
 use quorate_cluster::tables::{Level, ReplicaSet, RowKey, RowWrite, TableId, WritePurpose};
+use quorate_node::config::Config;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, routing_of};
 use quorate_simulation::body::ReadyBody;
-use quorate_simulation::cluster::ClusterOptions;
+use quorate_simulation::cluster::{ClusterOptions, Speed, Volume};
 use quorate_simulation::costs::Costs;
 use quorate_store::Family;
 
-use super::{TestCluster, cost_of, key, options, run};
+use super::{TestCluster, cost_of, key, options, run, run_configured};
 
 /// The size of a body that is stored as an extent.
 const EXTENT_BYTES: usize = 2_000;
@@ -106,6 +107,29 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
         let returned = tally(harness).await;
         assert!(!queued.is_empty());
         assert_eq!((returned.degraded, returned.is_partial), (queued.len() as u64, false));
+    });
+}
+
+#[test]
+fn member_that_is_out_keeps_no_restored_object_degraded() {
+    let mut config = Config::default();
+    config.repair.out_after = Duration::from_secs(10);
+    run_configured(ClusterOptions { nodes: 4, ..options() }, &config, async |harness| {
+        let (bucket, nodes) =
+            (harness.bucket("stored", Level::Strong).await, harness.cluster.founders());
+        harness.crash(3);
+        harness.sleep(120).await;
+        let layout = harness.node(0).coordinator.layout().unwrap();
+        assert!(layout.rebalance().is_out(nodes[3]) && layout.rebalance().goal.is_none());
+
+        harness.cluster.set_speed(nodes[2], Volume::Segments, Speed::Hung);
+        harness.put(&bucket, 0..16, EXTENT_BYTES).await;
+        assert!(tally(harness).await.degraded > 0);
+        harness.cluster.set_speed(nodes[2], Volume::Segments, Speed::Normal);
+        harness.sleep(60).await;
+
+        let restored = tally(harness).await;
+        assert_eq!((restored.examined, restored.degraded), (16, 0));
     });
 }
 

@@ -57,6 +57,15 @@ fn has_unreadable_data(page: &InspectedPage) -> bool {
     data.any(|it| it.health.availability >= Availability::Unreadable)
 }
 
+/// Returns whether a member that should hold data is down. Once the plan that marks a member out has
+/// ended, that member should hold only the fragments of its reserved slots.
+fn is_replica_down(assignment: &Assignment) -> bool {
+    let (layout, rebalance) = (assignment.layout(), assignment.layout().rebalance());
+    assignment.down().iter().any(|node| {
+        rebalance.goal.is_some() || !rebalance.is_out(*node) || layout.has_reserved_slot(*node)
+    })
+}
+
 impl Scanner {
     /// Counts all scan ranges. Returns `None` if a node went down or returned in the meantime.
     pub(super) async fn count_all(&mut self, count: &mut Count) -> Option<()> {
@@ -208,8 +217,8 @@ impl Scanner {
             cursor = page.next;
             self.throttle(count, page_started).await;
         }
-        // With every node up, only an offline disk or a failed probe leaves an object degraded.
-        if is_intact && (found.degraded == 0 || !count.assignment.down().is_empty()) {
+        // Any other cause, such as a pending fetch or a failed probe, can end without notice.
+        if is_intact && (found.degraded == 0 || is_replica_down(&count.assignment)) {
             self.suspects.remove(scan_range);
             self.searched
                 .extend((causes == self.conditions.causes).then(|| (scan_range.clone(), found)));
