@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{Plan, Report, RunOptions};
-use crate::cluster::server::{Mount, ServerOptions, Servers, Workload};
+use crate::cluster::server::{Mount, Server, ServerOptions, Servers, Workload};
 use crate::entropy::Seed;
 use crate::faults::pick;
 use crate::trace::Event;
@@ -15,6 +15,9 @@ use crate::world::{World, WorldOptions, simulate};
 
 /// The share of the run's span for each fault.
 const ROUND: Duration = Duration::from_secs(20);
+
+/// The time within which the node of an unplugged disk must stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
 enum Fault {
@@ -71,6 +74,20 @@ pub(super) fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     }))?
 }
 
+/// Unplugs a disk, and mounts an empty one once its node has stopped. Erasing the disk of a running
+/// node would also cut that node's network, which a real disk cannot do.
+async fn swap_for_empty_disk(world: &World, server: &Server, disk: usize) -> anyhow::Result<()> {
+    server.set_mount(disk, Mount::Unplugged);
+    let deadline = world.time().elapsed() + STOP_TIMEOUT;
+    while world.is_up(server.node_of(disk)) {
+        anyhow::ensure!(world.time().elapsed() < deadline, "the node of disk {disk} did not stop");
+        world.time().sleep(Duration::from_millis(50)).await;
+    }
+    server.erase(disk)?;
+    server.set_mount(disk, Mount::Healthy);
+    Ok(())
+}
+
 /// Injects and heals one fault while the clients run, and waits for the recovery.
 async fn play(
     servers: &Servers,
@@ -88,7 +105,7 @@ async fn play(
         world.trace().record(Event::at(server.node_of(disk), "fault", 0, name));
         match fault {
             Fault::Disk(mount) => server.set_mount(disk, mount),
-            Fault::Erasure => server.erase(disk)?,
+            Fault::Erasure => swap_for_empty_disk(world, server, disk).await?,
             Fault::Restart => server.stop().await,
             Fault::Crash => server.crash(),
         }
