@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_base::env::UnixMillis;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_macros::boxed;
@@ -23,9 +24,9 @@ impl Registry {
         self.cache.has_subscriptions()
     }
 
-    /// Applies `edit` to a bucket's settings, and starts a new bucket epoch if they changed. When
-    /// this returns, no write that used the earlier settings can be acknowledged. `edit` is called
-    /// again if another node changed the bucket first.
+    /// Applies `edit` to a bucket's settings, and starts a new bucket epoch if that affects writes.
+    /// When this returns, no write of an earlier epoch can be acknowledged. `edit` is called again if
+    /// another node changed the bucket first.
     ///
     /// # Errors
     /// Returns the error of `edit`, or [`RegistryError::Refused`] if the bucket would have
@@ -57,7 +58,8 @@ impl Registry {
             }
             // An unchanged row is written again, because an earlier attempt may have reached too
             // few members.
-            let epoch = row.epoch.saturating_add(u64::from(settings != *row.settings));
+            let epoch =
+                row.epoch.saturating_add(u64::from(affects_writes(&row.settings, &settings)));
             settings.subscriptions.assign_ids(epoch, context.clock.wall());
             check_subscriptions(&settings.subscriptions, row.level)?;
             Ok(BucketRow { epoch, settings: Arc::new(settings), ..row })
@@ -75,6 +77,18 @@ impl Registry {
         let reason = "the change repeatedly conflicted with other changes to the bucket".to_owned();
         Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
+}
+
+/// Returns whether writes must obey a change of the settings. The end of a backfill concerns only
+/// readers, and it must not fail the writes that are in flight at that moment.
+fn affects_writes(before: &BucketSettings, after: &BucketSettings) -> bool {
+    let mut before = before.clone();
+    for finished in after.subscriptions.iter().filter(|it| it.covers_since.0 == 0) {
+        if let Some(subscription) = before.subscriptions.get_mut(finished.id) {
+            subscription.covers_since = UnixMillis(0);
+        }
+    }
+    before != *after
 }
 
 /// Checks that a bucket with this level may have these subscriptions. Other levels merge concurrent

@@ -109,6 +109,31 @@ impl Source {
 }
 
 #[test]
+fn end_of_a_backfill_rejects_no_write_in_flight() {
+    with_cluster(95, Level::Strong, |harness| async move {
+        let Source { harness, bucket, .. } = Source::start(harness, plain_store).await;
+        let (node, id) = (harness.node(1), bucket.settings.subscriptions.iter().next().unwrap().id);
+        let is_backfilled = |it: &BucketRecord| {
+            it.settings.subscriptions.get(id).is_some_and(|found| found.covers_since.0 == 0)
+        };
+        let resyncing = node.registry().request_resync(&bucket, &[id]).await.unwrap();
+        assert!(resyncing.epoch > bucket.epoch && !is_backfilled(&resyncing));
+
+        let finish = node.registry().change_settings_fenced(&resyncing, |settings| {
+            settings.subscriptions.get_mut(id).unwrap().covers_since.0 = 0;
+            Ok(())
+        });
+        Box::pin(finish).await.unwrap();
+
+        for number in 1..=3 {
+            let finished = harness.node(number).registry().bucket("tests").unwrap();
+            assert!(is_backfilled(&finished));
+            assert_eq!(finished.epoch, resyncing.epoch);
+        }
+    });
+}
+
+#[test]
 fn denial_by_a_proxy_causes_no_plain_copy() {
     let script: Script = |request| match request.contains("/copy?") {
         true => (403, "<html>Access denied</html>"),

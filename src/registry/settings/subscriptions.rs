@@ -1,8 +1,8 @@
 //! Subscriptions, which name the destinations that must learn about a bucket's changes.
 //!
 //! # Invariants
-//! 1. Every change to a bucket's subscriptions starts a new bucket epoch, so no write can be
-//!    acknowledged that used the earlier subscriptions.
+//! 1. Every change to a bucket's subscriptions, except the end of a backfill, starts a new bucket
+//!    epoch, so no write can be acknowledged that used the earlier subscriptions.
 //! 2. A subscription ID is never reused, because it contains the epoch that introduced it.
 //! 3. A bucket has at most one subscription for each purpose and target.
 
