@@ -589,6 +589,10 @@ impl Guard for RegistryCache {
                 Ok(Verdict::Take)
             }
             _ if has_bug("ignore-epochs") => Ok(Verdict::Take),
+            // This replica may be the one that is behind, so the others can still form a quorum.
+            (None, _) => {
+                Err(ReplicationError::Busy("the replica does not know the bucket".to_owned()))
+            }
             _ => Err(ReplicationError::StaleBucket),
         }
     }

@@ -13,6 +13,7 @@ use quorate_cluster::tables::{
     CLOCK_DRIFT_MAX, Level, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
 };
 use quorate_network::net::FrameMetadata;
+use quorate_registry::{CreateBucket, OwnerId};
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_store::Family;
 
@@ -85,6 +86,30 @@ fn quorum_write_is_rejected_on_a_row_written_by_paxos() {
         let rejected = plain.write_to(&harness, 3, WritePurpose::Client { begun }).await;
 
         assert!(matches!(rejected, Err(ReplicationError::StaleBucket)), "{rejected:?}");
+    });
+}
+
+/// A coordinator gives up after [`ReplicationError::StaleBucket`], although the other replicas
+/// would accept the write.
+#[test]
+fn replica_that_lacks_a_bucket_does_not_report_it_as_changed() {
+    with_cluster(49, Level::Strong, |harness| async move {
+        harness.isolate(3);
+        harness.sleep(20).await;
+        let catalog = harness.node(1).catalog.clone();
+        let (name, owner) = ("later".parse().unwrap(), OwnerId("o".to_owned()));
+        let request = CreateBucket::new(name, owner, Level::Strong);
+        let bucket = catalog.registry().create_bucket(request).await.unwrap();
+        let (object, mut body) = (NewObject::default(), TextBody::new("data"));
+        let put = catalog.put_object(&bucket, key("k"), object, WriteCondition::Always, &mut body);
+        Box::pin(put).await.unwrap();
+        let stored = StoredObject::read_from(&harness, 2);
+
+        let begun = harness.node(3).coordinator.context().now();
+        let rejected = stored.write_to(&harness, 3, WritePurpose::Round { begun }).await;
+
+        let Err(ReplicationError::Busy(reason)) = &rejected else { panic!("{rejected:?}") };
+        assert_eq!(reason, "the replica does not know the bucket");
     });
 }
 
