@@ -21,6 +21,8 @@ MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
 KV_ARGS ?=
+REPORT_ARGS ?=
+SERVER_ARGS ?=
 SUSTAINED_ARGS ?=
 METADATA_ARGS ?=
 PLACEMENT_ARGS ?=
@@ -167,8 +169,8 @@ MEASURED_BUILD = $${BUILT_FROM:-$(or $(PROGRAM),commit $$(git rev-parse --short 
 benchmark-report: $(if $(PROGRAM),,release) fault-deps ## Measure all figures of docs/benchmarks.md and update that page (PROGRAM=FILE BUILT_FROM=TEXT measures that binary)
 	tests/e2e/install.sh base
 	"$${XDG_CACHE_HOME:-$$HOME/.cache}/quorate/e2e-venv/bin/python" benchmarks/report.py \
-		--program "$(MEASURED)" --build "$(MEASURED_BUILD)"
-	benchmarks/one_server.py --program "$(MEASURED)" --three-servers --publish "$(MEASURED_BUILD)"
+		--program "$(MEASURED)" --build "$(MEASURED_BUILD)" $(REPORT_ARGS)
+	benchmarks/one_server.py --program "$(MEASURED)" --three-servers --publish "$(MEASURED_BUILD)" $(SERVER_ARGS)
 	benchmarks/sustained.py --program "$(MEASURED)" --publish "$(MEASURED_BUILD)" $(SUSTAINED_ARGS)
 	benchmarks/sustained.py --program "$(MEASURED)" --publish "$(MEASURED_BUILD)" $(SUSTAINED_ARGS) --disks 4
 
@@ -176,7 +178,7 @@ benchmark-sustained: $(if $(PROGRAM),,release) fault-deps ## Run only the sustai
 	benchmarks/sustained.py --program "$(MEASURED)" $(SUSTAINED_ARGS)
 
 benchmark-server: $(if $(PROGRAM),,release) fault-deps ## Compare one server with 4 and 12 disks with MinIO
-	benchmarks/one_server.py --program "$(MEASURED)"
+	benchmarks/one_server.py --program "$(MEASURED)" $(SERVER_ARGS)
 
 benchmark-ageing: release fault-deps ## Compare a new store with one that holds ten million objects after an hour of overwrites
 	benchmarks/ageing-benchmark.py
