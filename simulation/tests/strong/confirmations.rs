@@ -108,8 +108,9 @@ impl Source {
     }
 }
 
+/// A new epoch would fail the writes in flight.
 #[test]
-fn end_of_a_backfill_rejects_no_write_in_flight() {
+fn end_of_a_backfill_keeps_the_bucket_epoch() {
     with_cluster(95, Level::Strong, |harness| async move {
         let Source { harness, bucket, .. } = Source::start(harness, plain_store).await;
         let (node, id) = (harness.node(1), bucket.settings.subscriptions.iter().next().unwrap().id);
