@@ -205,12 +205,18 @@ pub(super) fn quorum_error(
     let QuorumFailure { outcome, answers } = failure;
     let answered =
         answers.iter().filter(|response| response.answer == WriteAnswer::Durable).count();
+    // The caller repeats the write with the changed bucket, so no other rejection may hide this one.
+    let is_stale = |it: &WriteResponse<Remark>| {
+        matches!(it.remark, Some(Remark::Rejection(Rejection::StaleBucket)))
+    };
+    if outcome == Outcome::None && answers.iter().any(is_stale) {
+        return ReplicationError::StaleBucket;
+    }
     let mut failures = ReplicaFailures::default();
     for WriteResponse { node, remark, .. } in answers {
         let Some(Remark::Rejection(rejection)) = remark else { continue };
         let name = || peers.name_of(node);
         let cause = match (rejection, outcome) {
-            (Rejection::StaleBucket, Outcome::None) => return ReplicationError::StaleBucket,
             (Rejection::Full(reason), Outcome::None) => return ReplicationError::Full(reason),
             (Rejection::Busy(reason), Outcome::None) => {
                 return ReplicationError::Busy(reason).with_node_name(name);
