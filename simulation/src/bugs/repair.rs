@@ -95,6 +95,17 @@ pub(super) const BUGS: &[Bug] = &[
         "I6: a replica counts without a decided value",
     ),
     test(
+        (
+            "rewrite-needs-joiner",
+            "The rewrite that a join waits for needs a majority of all replicas.",
+        ),
+        (
+            "strong",
+            "outages::voter_changes::interrupted_writes_do_not_block_a_join_beside_a_failure",
+        ),
+        "I17: a join waits for a replica that is down",
+    ),
+    test(
         ("journal-trusted", "An exchange ignores differences that no journal lists."),
         ("costs", "anti_entropy::wrong_journal_hides_no_difference"),
         "a verified replica lacks rows",

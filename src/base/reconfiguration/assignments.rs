@@ -105,6 +105,19 @@ impl ReplicaAssignments {
         VoterConfig::new(self.number(), nodes(&self.owners))
     }
 
+    /// Returns the joining replica that a rewrite may leave out of its voters, if there is one. A
+    /// rewrite keeps the value, and reports no result to a client.
+    ///
+    /// Half of an even number of replicas intersects every majority of this epoch and of the previous
+    /// one, so their promises reveal every chosen value. A rewrite that unblocks the join thus needs no
+    /// more replicas than the previous epoch did.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn spare_voter(&self) -> Option<NodeId> {
+        let is_even = self.owners.len().is_multiple_of(2) && self.before.len() <= self.owners.len();
+        self.newcomers().last().filter(|_| is_even).map(|assignment| assignment.node)
+    }
+
     /// Returns the number of this epoch's voter configuration.
     #[must_use]
     pub const fn number(&self) -> VoterConfigNumber {

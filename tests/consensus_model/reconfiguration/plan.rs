@@ -237,6 +237,8 @@ faults! {
     MergeOverPromise,
     /// A joining replica stores a value below a promise that it merged.
     NewcomerBreaksPromise,
+    /// The rewrite that unblocks a merge has fewer than half of the replicas as voters.
+    RewriteByOneVoter,
     /// A merge source keeps serving the previous epoch.
     MergeBeforeFollow,
     /// A joining replica counts after merging a single source.

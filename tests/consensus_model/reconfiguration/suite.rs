@@ -189,9 +189,13 @@ fn widening_and_narrowing() -> Vec<Plan> {
     let (ahead, late) = (swap(1, 3).at((5, 5)), blind(2).at((3, 3)));
     // The swap's promise must reach the joining replicas, or the put overtakes the swap.
     let across = [during(0, ahead.reaching(0b110)), during(2, late.reaching(0b1_1001))];
+    // The swap's promise blocks the put's value, so a join needs a rewrite.
+    let blocked = [during(0, ahead), during(0, late), during(1, full_read().at((6, 6)))];
     let narrowing = [during(0, ahead.reaching(0b1110)), during(1, late)];
     vec![
         with_riskiest_holders(plan("three, four", &[three, four], &competing_writes())),
+        with_riskiest_holders(plan("three, four, swap, put, read", &[three, four], &blocked)),
+        Plan { dead: 0b001, ..plan("three, four, one is dead", &[three, four], &blocked[..2]) },
         with_riskiest_holders(plan("three, four, five", &[three, four, five], &one_put())),
         with_riskiest_holders(plan("three, four, five, swap, put", &[three, four, five], &across)),
         with_riskiest_holders(Plan {
@@ -272,6 +276,7 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::PromisesLeftBehind, "one seat moves"),
     (Fault::MergeOverPromise, "one seat moves, swap, put, read"),
     (Fault::NewcomerBreaksPromise, "one seat moves, swap, put, read"),
+    (Fault::RewriteByOneVoter, "three, four, swap, put, read"),
     (Fault::MergeBeforeFollow, "one seat moves, put"),
     (Fault::MergeFromOne, "one seat moves, put"),
     (Fault::OldEpochServed, "one seat moves, put"),

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{
     Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Offer, Outcome,
-    PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, majority,
+    PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, VoterConfig,
+    majority,
 };
 use quorate_base::reconfiguration::{
     PurgeAgreement, ReplicaAssignments, ReplicaProgress, ReplicaState, ReplicaStatus, Vote,
@@ -493,7 +494,12 @@ impl Plan {
         state.renewals += 1;
         let own = ballot(9, 20 + u64::from(state.renewals));
         let id = OperationId::from_bytes([0xff; 16]);
-        let electorate = Arc::new(assignments.voter_config());
+        let mut voters = assignments.voter_config().members().clone();
+        voters.retain(|node| Some(*node) != assignments.spare_voter());
+        if self.has_fault(Fault::RewriteByOneVoter) {
+            voters = voters.into_iter().take(1).collect();
+        }
+        let electorate = Arc::new(VoterConfig::new(assignments.number(), voters));
         let mut coordinator: Coordinator =
             Proposer::new(self.rules(), id, Intent::Renew, electorate);
         let mut step = coordinator.prepare(own);

@@ -1,18 +1,22 @@
 //! Tests for members that have missed a voter change or have lost their vote.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::encode_message;
-use quorate_base::ring::{Epoch, LayoutVersion};
+use quorate_base::ring::{Epoch, LayoutAssignment, LayoutVersion, Reassignment};
 use quorate_catalog::WriteCondition;
 use quorate_cluster::tables::{
     Level, ReadDetail, RowContents, RowKey, RowWrite, TableId, WritePurpose,
 };
 use quorate_network::net::Message;
-use quorate_registry::routing_of;
+use quorate_registry::{CreateBucket, OwnerId, routing_of};
 use serde::Serialize;
 
-use super::{DETECTION, PARTITION, create_bucket, install, replace_third_replica, with_members};
+use super::{
+    DETECTION, PARTITION, REPLICAS, create_bucket, install, replace_third_replica, with_members,
+};
 use crate::strong::harness::{TestCluster, id, key};
 
 /// The wire form of a row key: its table, routing key and sort key.
@@ -75,20 +79,20 @@ async fn wait_until(harness: &TestCluster, what: &str, condition: impl Fn() -> b
     panic!("timed out until {what}");
 }
 
-/// Makes node 3 alone accept the value of the object `model` for a new key, as a delayed `Accept`
+/// Makes one node accept the value of the object `model` for the key `delayed`, as a delayed `Accept`
 /// would. Returns the row of that key.
-async fn accept_on_third_node(harness: &TestCluster, model: &str) -> RowKey {
+async fn accept_on(harness: &TestCluster, number: u8, model: &str) -> RowKey {
     let [model, row] = [model, "delayed"].map(key).map(|name| RowKey {
         table: TableId::Objects,
         routing: routing_of(&harness.bucket, &name),
         sort: name.to_bytes(),
     });
-    let RowContents { record, inline } = local_row(harness, 3, &model).await;
-    let (node, record) = (harness.node(3), record.unwrap());
+    let RowContents { record, inline } = local_row(harness, number, &model).await;
+    let (node, record) = (harness.node(number), record.unwrap());
     let write = RowWrite {
         row: &row,
         partition: PARTITION,
-        n: 3,
+        n: harness.bucket.n,
         purpose: WritePurpose::Repair,
         record: &record,
         inline: &inline,
@@ -96,6 +100,38 @@ async fn accept_on_third_node(harness: &TestCluster, model: &str) -> RowKey {
     };
     Box::pin(node.coordinator.replica().write(write)).await.unwrap();
     row
+}
+
+/// Node 2 alone holds a value, and node 3 has promised a later ballot. The joining node 4 may merge
+/// them only after a rewrite, for which node 1 is missing.
+#[test]
+fn interrupted_writes_do_not_block_a_join_beside_a_failure() {
+    with_members(4, Level::Strong, |narrow| async move {
+        let plain = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
+        let (node, request) = (narrow.node(2), CreateBucket { n: Some(4), ..plain });
+        let bucket = Box::pin(node.registry().create_bucket(request)).await.unwrap();
+        let harness = TestCluster { cluster: Arc::clone(&narrow.cluster), bucket };
+        harness.put(2, "model", "text", WriteCondition::Always).await.unwrap();
+        harness.cut_off(&[3]).await;
+        harness.assert_unavailable(harness.put(3, "delayed", "lost", WriteCondition::Absent)).await;
+        harness.take_down(&[1]).await;
+        accept_on(&harness, 2, "model").await;
+
+        install(&harness.cluster, &[2, 3, 4], |draft, epoch| {
+            let before = REPLICAS.map(|it| LayoutAssignment { node: id(it), since: Epoch::FIRST });
+            let tenures = vec![LayoutAssignment { node: id(4), since: epoch }];
+            let joined = Reassignment { epoch, tenures, before: before.into(), ..<_>::default() };
+            draft.course.shifts.insert(PARTITION, joined);
+        });
+        harness.reconnect();
+
+        let joiner = harness.node(4);
+        let tenures = &joiner.coordinator.replica().local_status().tenures;
+        assert!(tenures.joining(PARTITION).is_some());
+        wait_until(&harness, "the join ends", || tenures.joining(PARTITION).is_none()).await;
+        assert_eq!(harness.text(4, "delayed").await.as_deref(), Some("text"));
+        harness.put(4, "later", "text", WriteCondition::Absent).await.unwrap();
+    });
 }
 
 /// A value on the leaving replica alone may have had a majority with the lost vote.
@@ -118,7 +154,7 @@ fn wiped_replica_reads_the_leaving_replica_before_it_votes() {
         }
         install(&harness.cluster, &[1, 2, 3, 4, 5], replace_third_replica);
         harness.sleep(5).await;
-        let row = accept_on_third_node(&harness, "model").await;
+        let row = accept_on(&harness, 3, "model").await;
         harness.sleep(DETECTION).await;
         assert!(!status.electorates.has_vote(), "vote recovery was not delayed");
         assert_eq!(local_row(&harness, 1, &row).await.record, None, "repair has spread the value");

@@ -31,7 +31,7 @@ use super::Coordinator;
 use super::operation::{
     OperationKind, PaxosOperation, PaxosReceipt, Resolution, RowChange, RowDecision,
 };
-use super::resolve::busy_error;
+use super::resolve::{LockedRun, Voters, busy_error};
 use super::turns::Turn;
 
 /// The maximum number of operations in one batch, and in the queue of one row.
@@ -224,8 +224,9 @@ impl Coordinator {
         &self,
         row: &RowKey,
         operations: Vec<PaxosOperation>,
-        schedule: (Monotonic, Option<Turn>),
+        (deadline, turn): (Monotonic, Option<Turn>),
     ) -> Result<(Vec<Resolution>, ServiceLevel), ReplicationError> {
+        let run = LockedRun { deadline, turn, voters: Voters::All };
         let mut shared = operations.first().cloned().ok_or(ReplicationError::Contested)?;
         let is_read = |it: &PaxosOperation| matches!(it.wanted, OperationKind::Read);
         if operations.len() > 1 {
@@ -233,8 +234,7 @@ impl Coordinator {
             SHARED.inc_by(operations.len() as u64 - 1);
         }
         if operations.len() == 1 || operations.iter().all(is_read) {
-            let PaxosReceipt { resolution, served } =
-                self.run_locked(row, shared, schedule).await?;
+            let PaxosReceipt { resolution, served } = self.run_locked(row, shared, run).await?;
             return Ok((vec![resolution; operations.len()], served));
         }
         let mut kinds = Vec::with_capacity(operations.len());
@@ -256,7 +256,7 @@ impl Coordinator {
             Some(RowDecision::Write(record, inline)) => OperationKind::Write(record, inline),
             _ => OperationKind::Change(Arc::clone(&change) as Arc<dyn RowChange>),
         };
-        let PaxosReceipt { resolution, served } = self.run_locked(row, shared, schedule).await?;
+        let PaxosReceipt { resolution, served } = self.run_locked(row, shared, run).await?;
         Ok((change.resolutions(&resolution), served))
     }
 }

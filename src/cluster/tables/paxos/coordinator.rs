@@ -26,6 +26,7 @@ use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::ScanRange;
 
 use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
+use super::resolve::Voters;
 use super::state::PaxosState;
 
 pub(in crate::tables) static CONFLICTS_RESOLVED: PerNode<prometheus::IntCounter> =
@@ -132,7 +133,8 @@ impl Coordinator {
         if !matches!(read, Err(ReplicationError::Contested)) {
             return read;
         }
-        let read = self.read_with_paxos(row, n, OperationKind::Read, Bytes::new()).await;
+        let read =
+            self.read_with_paxos(row, n, OperationKind::Read, Bytes::new(), Voters::All).await;
         count_read(&read);
         // A promise omits the inline bytes of a lost object.
         if want == ReadDetail::RecordAndBytes
@@ -152,11 +154,23 @@ impl Coordinator {
         n: usize,
         tombstone: Bytes,
     ) -> Result<(), ReplicationError> {
-        self.read_with_paxos(row, n, OperationKind::Renewed, tombstone).await.map(drop)
+        let kind = OperationKind::Renewed;
+        self.read_with_paxos(row, n, kind, tombstone, Voters::All).await.map(drop)
     }
 
-    /// Reads a row through a Paxos round. The returned value is stored on a majority of the
-    /// replicas.
+    /// Works like [`Coordinator::rewrite_latest`] for a row on which the replicas disagree. During a
+    /// join, it may succeed before a majority stores the value.
+    pub(in crate::tables) async fn rewrite_contested(
+        &self,
+        row: &RowKey,
+        n: usize,
+        tombstone: Bytes,
+    ) -> Result<(), ReplicationError> {
+        let kind = OperationKind::Renewed;
+        self.read_with_paxos(row, n, kind, tombstone, Voters::WithoutSpare).await.map(drop)
+    }
+
+    /// Reads a row through a Paxos round. The returned value is stored on a majority of `voters`.
     #[boxed]
     async fn read_with_paxos(
         &self,
@@ -164,6 +178,7 @@ impl Coordinator {
         n: usize,
         kind: OperationKind,
         tombstone: Bytes,
+        voters: Voters,
     ) -> Result<ReadReceipt, ReplicationError> {
         let era = match self.replica.replication_mode(row.table, &row.routing) {
             // Use the current bucket epoch, so that a last-write-wins write from an earlier epoch
@@ -173,7 +188,8 @@ impl Coordinator {
         };
         let operation =
             PaxosOperation { n, era, begun: self.context.now(), wanted: kind, tombstone };
-        let PaxosReceipt { resolution, served } = self.resolve(row, operation).await?;
+        let PaxosReceipt { resolution, served } =
+            self.resolve_among(row, operation, voters).await?;
         CONFLICTS_RESOLVED.inc();
         probe::sometimes("a Paxos round resolves a read conflict");
         match resolution {

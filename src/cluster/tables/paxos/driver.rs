@@ -387,7 +387,9 @@ impl ProposerDriver {
     /// Handles responses until the proposer has a next step or the current request times out.
     /// Returns [`Step::Wait`] if a response has shortened the timeout.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
-        if self.is_preparing && self.is_rewrite() {
+        // A join waits for a rewrite with fewer voters, so that rewrite must not wait for a hung one.
+        let has_all_voters = self.proposer.voter_config().members().len() == self.plan.owners.len();
+        if self.is_preparing && self.is_rewrite() && has_all_voters {
             return Box::pin(self.await_all_responses(deadline)).await;
         }
         let until = self.until;

@@ -13,7 +13,9 @@ use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::consensus::{Proposer, VoterConfig, labelled};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, timeout_at};
+use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::Coordinator;
@@ -26,6 +28,22 @@ use super::turns::Turn;
 /// Returns the error for an operation that waited too long behind other operations on its row.
 pub(super) fn busy_error() -> ReplicationError {
     ReplicationError::Busy("timed out waiting for other requests on the same key".to_owned())
+}
+
+/// The replicas of which an operation needs a majority.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Voters {
+    All,
+    /// All except the [spare voter](ReplicaAssignments::spare_voter). The result may be on only half
+    /// of the replicas, so no client may receive it.
+    WithoutSpare,
+}
+
+/// The conditions under which an operation runs while its coordinator holds the row lock.
+pub(super) struct LockedRun {
+    pub(super) deadline: Monotonic,
+    pub(super) turn: Option<Turn>,
+    pub(super) voters: Voters,
 }
 
 impl Coordinator {
@@ -41,6 +59,15 @@ impl Coordinator {
         &self,
         row: &RowKey,
         operation: PaxosOperation,
+    ) -> Result<PaxosReceipt, ReplicationError> {
+        self.resolve_among(row, operation, Voters::All).await
+    }
+
+    pub(super) async fn resolve_among(
+        &self,
+        row: &RowKey,
+        operation: PaxosOperation,
+        voters: Voters,
     ) -> Result<PaxosReceipt, ReplicationError> {
         self.context.check_clock()?;
         let deadline = self.deadline();
@@ -59,7 +86,7 @@ impl Coordinator {
                     true => self.acquire_turn(row, operation.n).await,
                     false => None,
                 };
-                self.run_locked(row, operation, (deadline, turn)).await
+                self.run_locked(row, operation, LockedRun { deadline, turn, voters }).await
             }
             None if may_share => Box::pin(self.resolve_in_batch(row, operation)).await,
             None => return Err(busy_error()),
@@ -80,8 +107,9 @@ impl Coordinator {
         &self,
         row: &RowKey,
         operation: PaxosOperation,
-        (deadline, mut turn): (Monotonic, Option<Turn>),
+        mut run: LockedRun,
     ) -> Result<PaxosReceipt, ReplicationError> {
+        let deadline = run.deadline;
         let mut number = self.replica.voter_state().voting();
         let mut retry = self.new_retry_state();
         let mut offer_use = OfferUse::Unused;
@@ -89,9 +117,8 @@ impl Coordinator {
         let has_time = || deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline;
         loop {
             let before = offer_use;
-            let resolved = self
-                .resolve_locked(row, operation.clone(), deadline, &mut turn, &mut offer_use)
-                .await;
+            let resolved =
+                self.resolve_locked(row, operation.clone(), &mut run, &mut offer_use).await;
             let voting = self.replica.voter_state().voting();
             let may_retry = match &resolved {
                 Err(ReplicationError::Overtaken) => row.table.is_index() && has_time(),
@@ -147,18 +174,35 @@ impl Coordinator {
         ReplicationError::Unavailable { answered, needed, outcome: Certainty::None, reason }
     }
 
+    /// Returns the voters of an operation on the replicas of `plan`.
+    fn voter_config(&self, plan: &ReplicaPlan, row: &RowKey, voters: Voters) -> VoterConfig {
+        let mut nodes: BTreeSet<NodeId> = plan.owners.iter().copied().collect();
+        if voters == Voters::WithoutSpare
+            && row.table.is_index()
+            && !has_bug("rewrite-needs-joiner")
+            && let Some(layout) = self.layout.for_requests()
+        {
+            let assignments = ReplicaAssignments::of(&layout, plan.partition, plan.n.into());
+            // The layout may have changed since the plan was made.
+            let is_planned = assignments.epoch == plan.keepers.epoch()
+                && *assignments.voter_config().members() == nodes;
+            if let Some(spare) = assignments.spare_voter().filter(|_| is_planned) {
+                nodes.remove(&spare);
+            }
+        }
+        VoterConfig::new(self.replica.voter_state().voting(), nodes)
+    }
+
     async fn resolve_locked(
         &self,
         row: &RowKey,
         request: PaxosOperation,
-        deadline: Monotonic,
-        turn: &mut Option<Turn>,
+        run: &mut LockedRun,
         offer_use: &mut OfferUse,
     ) -> Result<PaxosReceipt, ReplicationError> {
         let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
-        let number = self.replica.voter_state().voting();
-        let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
+        let electorate = self.voter_config(&plan, row, run.voters);
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
         let intent = request.wanted.intent(&schema);
         let operation_id = labelled(operation_id, intent.kind(), request.era);
@@ -173,7 +217,7 @@ impl Coordinator {
             responses: FutureSet::new(),
             request_number: 0,
             last_ballot_time: self.paxos_state.latest(row),
-            until: deadline,
+            until: run.deadline,
             is_preparing: false,
             sent: None,
             own_record: None,
@@ -194,7 +238,7 @@ impl Coordinator {
             offer: None,
             offer_use: *offer_use,
         };
-        let outcome = driver.run(deadline, turn).await?;
+        let outcome = driver.run(run.deadline, &mut run.turn).await?;
         if std::mem::replace(offer_use, driver.offer_use) != driver.offer_use {
             driver.count_offer(&outcome);
         }

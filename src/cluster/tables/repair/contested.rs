@@ -51,7 +51,7 @@ impl Coordinator {
         // If the bucket no longer uses Paxos, the next exchange repairs the row like any other.
         let mode = self.replica.replication_mode(row.table, &row.routing);
         if matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_)) {
-            self.rewrite_latest(row, usize::from(details.n), details.tombstone).await?;
+            self.rewrite_contested(row, usize::from(details.n), details.tombstone).await?;
         }
         // The next exchange delivers the rewritten value to the remaining replicas.
         self.diverged.mark(details.partition);
