@@ -81,6 +81,8 @@ struct State {
     connections: BTreeMap<(NodeId, NodeId), Arc<Connection>>,
     /// The number of replica requests per 1,000 that are dropped, by destination node.
     drop_permille: BTreeMap<NodeId, u16>,
+    /// The service whose requests are all dropped.
+    blocked_service: Option<ServiceId>,
 }
 
 /// The network of one simulated world.
@@ -242,10 +244,18 @@ impl SimNetwork {
         self.state.lock().drop_permille.insert(node, permille);
     }
 
+    /// Drops all requests to `service`, and no longer those to the previously blocked service.
+    #[doc(hidden)]
+    pub fn block_service(&self, service: Option<ServiceId>) {
+        self.state.lock().blocked_service = service;
+    }
+
     /// Returns whether a request is dropped.
     fn should_drop(&self, node: NodeId, service: ServiceId, sample: u64) -> bool {
-        let permille = self.state.lock().drop_permille.get(&node).copied().unwrap_or_default();
-        service == REPLICA_SERVICE && self.seed.of("deaf").with(sample).happens(permille)
+        let state = self.state.lock();
+        let permille = state.drop_permille.get(&node).copied().unwrap_or_default();
+        state.blocked_service == Some(service)
+            || service == REPLICA_SERVICE && self.seed.of("deaf").with(sample).happens(permille)
     }
 
     /// Resets the connections between two nodes immediately. Both nodes see them as lost.

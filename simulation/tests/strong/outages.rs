@@ -19,7 +19,9 @@ use quorate_base::ring::{
 };
 use quorate_catalog::{DeletionRequest, KvBase, KvWriteReceipt, WriteCondition};
 use quorate_cluster::tables::{Level, Outcome, RepairSettings};
-use quorate_registry::{BucketRecord, CreateBucket, OwnerId, RegistryError, Versioning};
+use quorate_registry::{
+    BucketRecord, CreateBucket, OwnerId, REGISTRY_SERVICE, RegistryError, Versioning,
+};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
@@ -479,9 +481,15 @@ fn joining_replica_has_the_bucket_epoch_before_it_counts() {
             || joining.coordinator.replica().local_status().tenures.joining(PARTITION).is_some();
         assert!(is_joining());
 
+        // The periodic exchange of the registry must not deliver the epoch by chance.
+        let network = Arc::clone(harness.cluster.world().network());
+        network.block_service(Some(REGISTRY_SERVICE));
         harness.reconnect();
         for millisecond in 0.. {
-            assert!(millisecond < 60_000, "the joining replica never counts");
+            assert!(millisecond < 90_000, "the joining replica never counts");
+            if millisecond == 20_000 {
+                network.block_service(None);
+            }
             if !is_joining() {
                 break;
             }
