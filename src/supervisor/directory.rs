@@ -1,37 +1,30 @@
 //! The server's access to the directory of a disk. Any call here may block indefinitely, except
 //! for [`in_parallel`].
-//!
-//! Writes use the descriptor through which the label was read, so they cannot reach the file
-//! system below a disk that was unmounted in between.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, open, openat, renameat, unlinkat};
+use rustix::fs::{AtFlags, Mode, OFlags, openat, unlinkat};
 
+use quorate_base::codec::TextIntegrity;
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_node::config::GeneratedSettings;
 use quorate_node::minio_drive_fault;
 
-use super::label::{FORMAT, Label, ServerRecord, Stage};
+use super::label::{Label, ServerRecord, Stage};
 use super::mounts::reject_unmounted;
+use super::state_files::{Certificate, Directory, LABEL_FILE};
 
-const LABEL_FILE: &str = "server.json";
-const TEMPORARY_FILE: &str = ".server.new";
 const PROBE_FILE: &str = ".server.probe";
 /// A file that exists once a node has opened its metadata store.
 const METADATA_FILE: &str = "meta/CURRENT";
-const CERTIFICATE_FILES: [&str; 2] = ["tls/cert.pem", "tls/key.pem"];
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// A self-signed certificate and its key, which all nodes of a server must share.
-pub(super) type Certificate = [String; 2];
 
 /// The contents of a directory, apart from its label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +44,18 @@ pub enum Contents {
     Other(String),
 }
 
+/// The evidence that one disk has about its own label.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LabelEvidence {
+    /// The label matches its checksum.
+    #[default]
+    Verified,
+    /// An earlier release wrote the label without a checksum.
+    Unchecked,
+    /// The label has no checksum, and the settings beside it have another secret.
+    Contradicted,
+}
+
 /// The result of one look at a directory.
 #[derive(Clone, Default)]
 pub struct Inspection {
@@ -58,6 +63,8 @@ pub struct Inspection {
     pub contents: Contents,
     /// The label, if the directory has one.
     pub label: Option<Label>,
+    /// The evidence that the label is intact.
+    pub evidence: LabelEvidence,
     /// The self-signed certificate and its key, if the directory has both.
     pub certificate: Option<[String; 2]>,
     /// The device number and the inode number of the directory.
@@ -74,52 +81,6 @@ impl Contents {
             Self::Node => "the directory is not empty: it holds the data of a node".to_owned(),
             Self::Other(name) => format!("the directory is not empty: it contains '{name}'"),
         }
-    }
-}
-
-struct Directory(File);
-
-impl Directory {
-    fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self(open(path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into()))
-    }
-
-    fn read(&self, name: &str) -> io::Result<Option<String>> {
-        let file = match openat(&self.0, name, OFlags::CLOEXEC, Mode::empty()) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            opened => File::from(opened?),
-        };
-        io::read_to_string(file.take(FILE_BYTES_MAX)).map(Some)
-    }
-
-    fn write(&self, name: &str, text: &str) -> io::Result<()> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
-        let mode = Mode::from_raw_mode(if name == CERTIFICATE_FILES[0] { 0o644 } else { 0o600 });
-        let mut file = File::from(openat(&self.0, TEMPORARY_FILE, flags, mode)?);
-        // The file may be left over from a write with other permissions.
-        rustix::fs::fchmod(&file, mode)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        renameat(&self.0, TEMPORARY_FILE, &self.0, name)?;
-        self.0.sync_all()
-    }
-
-    fn label(&self) -> io::Result<Option<Label>> {
-        let Some(text) = self.read(LABEL_FILE)? else { return Ok(None) };
-        // The parser's message could quote a secret.
-        let label = serde_json::from_str::<Label>(&text).ok().filter(|it| it.format == FORMAT);
-        let invalid =
-            || io::Error::other(format!("{LABEL_FILE} is corrupt or from a newer release"));
-        label.map(Some).ok_or_else(invalid)
-    }
-
-    fn write_label(&self, label: &Label) -> io::Result<()> {
-        self.write(LABEL_FILE, &(serde_json::to_string_pretty(label)? + "\n"))
-    }
-
-    fn certificate(&self) -> Option<Certificate> {
-        let [certificate, key] = CERTIFICATE_FILES.map(|name| self.read(name).ok().flatten());
-        Some([certificate?, key?])
     }
 }
 
@@ -142,8 +103,22 @@ fn contents_of(path: &Path) -> io::Result<Contents> {
 pub(super) fn inspect(path: &Path) -> Inspection {
     let inspected = Directory::open(path).and_then(|directory| {
         let metadata = directory.0.metadata()?;
+        let stored = directory.label()?;
+        let unchecked = stored.as_ref().filter(|it| it.integrity == TextIntegrity::Unchecked);
+        let evidence = unchecked.map_or(LabelEvidence::Verified, |stored| {
+            let own = &stored.label.server.settings;
+            // The settings are written first, so they may already have the next secret.
+            let agrees = |it: GeneratedSettings| {
+                it.retains_secret_of(own) && it.has_secret() == own.has_secret()
+            };
+            match directory.settings().is_none_or(agrees) {
+                true => LabelEvidence::Unchecked,
+                false => LabelEvidence::Contradicted,
+            }
+        });
         Ok(Inspection {
-            label: directory.label()?,
+            label: stored.map(|it| it.label),
+            evidence,
             contents: contents_of(path)?,
             certificate: directory.certificate(),
             inode: Some((metadata.dev(), metadata.ino())),
@@ -164,21 +139,7 @@ pub(super) fn update(
     server: &ServerRecord,
     certificate: Option<&Certificate>,
 ) -> io::Result<()> {
-    let directory = Directory::open(path)?;
-    let is_due = |it: &Label| server.owns(it) && it.server.generation <= server.generation;
-    let Some(label) = directory.label()?.filter(is_due) else { return Ok(()) };
-    let (name, text) = server.settings.to_file()?;
-    if directory.read(name).ok().flatten().as_ref() != Some(&text) {
-        directory.write(name, &text)?;
-    }
-    if let Some(texts) = certificate.filter(|it| directory.certificate().as_ref() != Some(*it)) {
-        // If the directory does not exist afterwards, the write reports it.
-        let _created = mkdirat(&directory.0, "tls", Mode::from_raw_mode(0o755));
-        for (name, text) in CERTIFICATE_FILES.into_iter().zip(texts) {
-            directory.write(name, text)?;
-        }
-    }
-    if label.server == *server { Ok(()) } else { directory.write_label(&server.label(label.disk)) }
+    Directory::open(path)?.update(server, certificate)
 }
 
 /// Fails if `path` belongs to MinIO, or if its disk is not mounted.
@@ -204,7 +165,10 @@ pub(super) fn claim(path: &Path, label: &Label) -> anyhow::Result<()> {
     let directory = Directory::open(path)?;
     // An update of the label can coincide with the erasure of the disk.
     let is_same = |it: Label| it.server.id == label.server.id && it.disk == label.disk;
-    ensure!(directory.label()?.is_none_or(is_same), "the directory has another disk's label");
+    ensure!(
+        directory.label()?.is_none_or(|it| is_same(it.label)),
+        "the directory has another disk's label"
+    );
     directory.write_label(label).context("cannot write to the directory")
 }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use quorate_admin::admin_api::ServerDiskState;
 use quorate_base::types::SortedMap;
 
-use super::directory::{Contents, Inspection};
-use super::label::{DiskEntry, ServerRecord};
+use super::directory::{Contents, Inspection, LabelEvidence};
+use super::label::{DiskEntry, Label, ServerRecord};
 
 /// The server's record, and the latest inspection of each directory.
 pub(super) struct Inventory {
@@ -34,8 +34,13 @@ impl Inventory {
     }
 
     pub(super) fn observe(&mut self, path: PathBuf, found: Inspection) {
-        if let Some(label) = &found.label {
-            self.record.merge(&label.server);
+        if let Some(Label { server, .. }) = &found.label {
+            // A label without a checksum needs an identical one on another disk.
+            let others = self.found.iter().filter(|(other, _)| **other != path);
+            let mut records = others.filter_map(|(_, it)| Some(&it.label.as_ref()?.server));
+            if found.evidence == LabelEvidence::Verified || records.any(|it| it == server) {
+                self.record.merge(server);
+            }
         }
         self.found.insert(path, found);
         self.follow_moves();

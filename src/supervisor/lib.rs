@@ -21,6 +21,7 @@ mod event_loop;
 mod hosted_node;
 mod inventory;
 mod label;
+mod label_vote;
 mod link;
 mod machine;
 mod mounts;
@@ -31,13 +32,16 @@ mod process;
 mod report;
 mod shutdown;
 mod startup;
+mod state_files;
 mod volumes;
 
+#[cfg(test)]
+mod damage_tests;
 #[cfg(test)]
 mod tests;
 
 pub use config_source::{ConfigSource, Deployment, ResolvedConfig, Role, relevant_variables};
-pub use directory::{Contents, Inspection};
+pub use directory::{Contents, Inspection, LabelEvidence};
 pub use event_loop::{Command, EventLoop, ServerSetup};
 pub use label::{DiskEntry, Label, ServerRecord, Stage};
 pub use machine::{Ending, Machine, NodeLaunch};

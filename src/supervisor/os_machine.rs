@@ -19,11 +19,12 @@ use quorate_node::{EmptyDirectory, Listeners, Reloader, ServeOptions, serve_disk
 
 use super::assignment::DiskAssignment;
 use super::config_source::{ConfigSource, ResolvedConfig, relevant_variables};
-use super::directory::{self, Certificate, Inspection};
+use super::directory::{self, Inspection};
 use super::label::{Label, ServerRecord};
 use super::machine::{Ending, Machine, NodeLaunch};
 use super::peering::{Peering, peer_port};
 use super::process::{SupervisorLink, take_over};
+use super::state_files::Certificate;
 
 /// The options of `quorate server` that a node needs.
 #[derive(Clone)]

@@ -15,10 +15,12 @@ use quorate_node::config::{Config, GeneratedSettings};
 use quorate_store::OfflineMeta;
 
 use super::config_source::{ConfigSource, ResolvedConfig};
-use super::directory::{self, Certificate, Contents, Inspection, in_parallel, inspect};
+use super::directory::{self, Contents, Inspection, in_parallel, inspect};
 use super::label::{DiskEntry, ServerRecord, Stage, random_id};
+use super::label_vote::stored_record;
 use super::mounts::reject_single_mount;
 use super::peering::{Peering, host_name, peer_port};
+use super::state_files::Certificate;
 use super::volumes::Volumes;
 
 /// The wait for a disk without which the server can start.
@@ -58,7 +60,7 @@ impl ServerPlan {
         let volumes = Volumes::parse(&config.node.volumes, config.s3.listen)?;
         ensure!(volumes.total <= MEMBERS_MAX, "a cluster has at most {MEMBERS_MAX} such disks");
         let found = survey(&volumes.local)?;
-        let stored = stored_record(&found)?;
+        let stored = stored_record(found.values())?;
         let adopted = found.iter().find(|(_, it)| it.contents == Contents::Node).map(|it| it.0);
         let settings = match (&stored, adopted) {
             (Some(record), _) => record.settings.clone(),
@@ -202,7 +204,8 @@ impl ServerPlan {
         let stored: Vec<&Certificate> =
             self.found.values().filter(is_own).filter_map(|it| it.certificate.as_ref()).collect();
         // One corrupt copy must not replace the others.
-        let common = stored.iter().max_by_key(|one| stored.iter().filter(|it| it == one).count());
+        let votes = |one: &Certificate| stored.iter().filter(|it| **it == one).count();
+        let common = stored.iter().max_by_key(|it| (Tls::from_generated(it).is_ok(), votes(it)));
         let domains = [&config.s3.root_domains[..], &config.website.root_domains[..]].concat();
         Ok(Some(match common {
             Some(&certificate) => certificate.clone(),
@@ -218,24 +221,6 @@ fn survey(paths: &[PathBuf]) -> std::io::Result<SortedMap<PathBuf, Inspection>> 
         true => Ok(found),
         false => in_parallel(paths, LONG_WAIT, inspect),
     }
-}
-
-/// Returns the record of the server that has the most disks, or `None` before the first start.
-fn stored_record(found: &SortedMap<PathBuf, Inspection>) -> anyhow::Result<Option<ServerRecord>> {
-    let records = found.values().filter_map(|it| it.label.as_ref()).map(|label| &label.server);
-    let records: Vec<&ServerRecord> = records.filter(|it| it.generation > 0).collect();
-    let disks = |server: &ServerRecord| records.iter().filter(|it| it.id == server.id).count();
-    let Some(most) = records.iter().copied().max_by_key(|it| disks(it)) else { return Ok(None) };
-    if let Some(rival) = records.iter().find(|it| it.id != most.id && disks(it) == disks(most)) {
-        bail!(
-            "the directories hold the disks of two servers, {} and {}; list those of only one",
-            most.name,
-            rival.name
-        );
-    }
-    let mut merged = most.clone();
-    records.iter().for_each(|record| merged.merge(record));
-    Ok(Some(merged))
 }
 
 /// Numbers the disks of a new server. An adopted node is the first, so that it keeps its port.

@@ -14,21 +14,25 @@ use super::node_log::{label_line, set_disk};
 use super::volumes::{Volumes, expand, names_server};
 use super::{ConfigSource, ExistingNode, ServerPlan, mounts};
 
-fn plan(root: &Path) -> ServerPlan {
+pub(super) fn try_plan(root: &Path) -> anyhow::Result<ServerPlan> {
     let mut loaded = Config::default();
     loaded.node.data_dir = root.join("unused");
     loaded.node.volumes = vec![format!("{}/d{{1...3}}", root.display())];
-    ServerPlan::read(&ConfigSource::default(), loaded).unwrap()
+    ServerPlan::read(&ConfigSource::default(), loaded)
 }
 
-fn start(root: &Path) -> Inventory {
+fn plan(root: &Path) -> ServerPlan {
+    try_plan(root).unwrap()
+}
+
+pub(super) fn start(root: &Path) -> Inventory {
     let mut plan = plan(root);
     plan.check(ExistingNode::Reject).unwrap();
     plan.initialize().unwrap();
     Inventory::new(plan.record, plan.volumes.local, plan.found)
 }
 
-fn absences(inventory: &Inventory) -> Vec<Option<ServerDiskState>> {
+pub(super) fn absences(inventory: &Inventory) -> Vec<Option<ServerDiskState>> {
     inventory.record.active().map(|(it, entry)| Some(inventory.absence(it, entry)?.0)).collect()
 }
 

@@ -29,6 +29,18 @@ mod guided;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// Returns `file` with each byte inverted, with the low bit of each byte flipped, and cut at each length.
+pub fn damaged_copies(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let flipped = (0..file.len()).flat_map(move |position| {
+        [0x01, 0xff].map(|mask: u8| {
+            let mut copy = file.to_vec();
+            copy[position] ^= mask;
+            copy
+        })
+    });
+    flipped.chain((0..file.len()).map(|length| file[..length].to_vec()))
+}
+
 /// Maximum input size, in bytes.
 const INPUT_MAX: usize = 64 << 10;
 /// Maximum number of mutations per input.

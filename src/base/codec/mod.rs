@@ -16,6 +16,7 @@ mod message;
 mod msgpack_scan;
 mod murmur;
 mod reader;
+mod text_checksum;
 
 pub use crc32c::Crc32c;
 pub use delta::{DeltaError, apply_delta, encode_delta};
@@ -25,6 +26,7 @@ pub use md5::{LaneUsage, Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};
 pub use msgpack_scan::{MapField, map_fields};
 pub use murmur::murmur128;
+pub use text_checksum::{ChecksumMismatch, TextIntegrity, TextSyntax};
 
 #[cfg(test)]
 #[path = "../../../tests/fuzz/codec.rs"]

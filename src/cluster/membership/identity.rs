@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::codec::TextSyntax;
 use quorate_base::env::{Entropy, blocking};
 use quorate_base::types::{ClusterId, DiskId, NodeId};
 use quorate_macros::boxed;
@@ -134,8 +135,11 @@ impl Identity {
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
         let read = file.read_at(0, &mut bytes)?;
         bytes.truncate(read);
-        let identity: Self =
-            serde_json::from_slice(&bytes).map_err(|error| corrupt_identity(error.to_string()))?;
+        let damaged = |cause: &dyn std::fmt::Display| {
+            corrupt_identity(format!("{cause}; rebuild the node, or replace the disk of a server"))
+        };
+        TextSyntax::Json.verify(&bytes).map_err(|error| damaged(&error))?;
+        let identity: Self = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
         if !(FORMAT..=NEWEST_FORMAT).contains(&identity.format) {
             return Err(corrupt_identity(format!(
                 "unsupported format version {} (this release reads up to {NEWEST_FORMAT}); a newer \
@@ -151,12 +155,12 @@ impl Identity {
     /// # Errors
     /// Returns an error if disk I/O fails.
     pub fn save(&self, disk: &Arc<dyn Disk>) -> Result<(), StoreError> {
-        let mut text =
-            serde_json::to_vec_pretty(self).map_err(|error| corrupt_identity(error.to_string()))?;
-        text.push(b'\n');
+        let text = serde_json::to_string_pretty(self);
+        let text = text.map_err(|error| corrupt_identity(error.to_string()))? + "\n";
+        let text = TextSyntax::Json.add_checksum(&text);
         let file = disk.open(TEMPORARY_FILE, Create::IfMissing)?;
         file.truncate(0)?;
-        file.write_at(0, &[&text])?;
+        file.write_at(0, &[text.as_bytes()])?;
         file.sync()?;
         disk.rename(TEMPORARY_FILE, IDENTITY_FILE)?;
         disk.sync_folder()
@@ -208,6 +212,22 @@ mod tests {
     use super::Identity;
     use quorate_base::env::OsEntropy;
     use quorate_store::{Disk, OsDisk};
+
+    #[test]
+    fn damaged_file_never_yields_another_identity() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(directory.path()).unwrap());
+        let identity = Identity::start(&disk, &OsEntropy::new()).unwrap();
+        let path = directory.path().join(super::IDENTITY_FILE);
+
+        for damaged in quorate_fuzz::damaged_copies(&std::fs::read(&path).unwrap()) {
+            std::fs::write(&path, &damaged).unwrap();
+            match Identity::peek(&disk) {
+                Ok(read) => assert_eq!(read.as_ref(), Some(&identity)),
+                Err(error) => assert!(error.to_string().contains("identity.json"), "{error}"),
+            }
+        }
+    }
 
     #[test]
     fn rolled_back_directory_is_rejected_at_every_start() {

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::codec::TextSyntax;
 use quorate_base::env::{Entropy, leave_runtime};
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_network::net::ClusterSecret;
@@ -57,7 +58,7 @@ pub enum GeneratedSettingsError {
     #[error(
         "the data directory '{}' belongs to a node with a configured secret: set cluster.secret \
          to the same value as before, pass --config FILE, or choose a different directory with \
-         --data DIR",
+         --data DIR; if the node generated its secret, restore its node.toml",
         .0.display()
     )]
     Foreign(PathBuf),
@@ -191,27 +192,52 @@ impl GeneratedSettings {
     #[doc(hidden)]
     pub fn to_file(&self) -> io::Result<(&'static str, String)> {
         let text = toml::to_string(self);
-        Ok((FILE, text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?))
+        let text = text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        Ok((FILE, TextSyntax::Toml.add_checksum(&text)))
     }
 
     /// Reads the settings in `directory`. They are empty if the directory stores none.
     #[doc(hidden)]
     pub fn read(directory: &Path) -> Result<Self, GeneratedSettingsError> {
+        Self::read_with(directory, Self::parse)
+    }
+
+    /// Works like [`read`](Self::read), but fails without the file, whose disk may just have vanished.
+    pub(crate) fn read_existing(directory: &Path) -> Result<Self, GeneratedSettingsError> {
+        let path = directory.join(FILE);
+        match fs::read(&path) {
+            Ok(file) => Self::parse(&file)
+                .map_err(|reason| GeneratedSettingsError::Damaged { path, reason }),
+            Err(source) => Err(GeneratedSettingsError::File { action: "read", path, source }),
+        }
+    }
+
+    /// Parses the contents of the file, or returns the reason why they are damaged.
+    #[doc(hidden)]
+    pub fn parse(file: &[u8]) -> Result<Self, String> {
+        TextSyntax::Toml.verify(file).map_err(|error| error.to_string())?;
+        Self::parse_unchecked(file)
+    }
+
+    fn parse_unchecked(file: &[u8]) -> Result<Self, String> {
+        toml::from_str(&String::from_utf8_lossy(file)).map_err(|it| it.message().to_owned())
+    }
+
+    fn read_with(
+        directory: &Path,
+        parse: fn(&[u8]) -> Result<Self, String>,
+    ) -> Result<Self, GeneratedSettingsError> {
         for name in [FILE, LEGACY_FILE] {
             let path = directory.join(name);
-            let text = match fs::read_to_string(&path) {
-                Ok(text) => text,
+            let file = match fs::read(&path) {
+                Ok(file) => file,
                 // If the data directory is a regular file, the preflight check reports that later.
                 Err(error) if is_absent(&error) => continue,
                 Err(source) => {
                     return Err(GeneratedSettingsError::File { action: "read", path, source });
                 }
             };
-            let message_of = |error: toml::de::Error| error.message().to_owned();
-            return toml::from_str(&text).map_err(|error| GeneratedSettingsError::Damaged {
-                path,
-                reason: message_of(error),
-            });
+            return parse(&file).map_err(|reason| GeneratedSettingsError::Damaged { path, reason });
         }
         Ok(Self::default())
     }
@@ -222,10 +248,19 @@ impl GeneratedSettings {
         self.cluster_secret.is_some()
     }
 
-    /// Returns the current and the previous secret, as far as `directory` stores them.
+    /// Returns whether these settings still hold the current secret of `earlier`, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retains_secret_of(&self, earlier: &Self) -> bool {
+        [&None, &self.cluster_secret, &self.previous_cluster_secret]
+            .contains(&&earlier.cluster_secret)
+    }
+
+    /// Returns the current and the previous secret, as far as `directory` stores them. They may be
+    /// intact although the file does not match its checksum.
     #[doc(hidden)]
     pub fn stored_secrets(directory: &Path) -> Result<Vec<String>, GeneratedSettingsError> {
-        let settings = Self::read(directory)?;
+        let settings = Self::read_with(directory, Self::parse_unchecked)?;
         Ok(settings.cluster_secret.into_iter().chain(settings.previous_cluster_secret).collect())
     }
 
@@ -401,6 +436,22 @@ mod tests {
 
         assert!(matches!(other, GeneratedSettingsError::OtherSecret(_)));
         assert!(matches!(unknown, GeneratedSettingsError::Foreign(_)));
+    }
+
+    #[test]
+    fn damaged_file_never_yields_another_secret() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = complete(directory.path(), |_| {}).unwrap();
+        let (_, text) = first.generated.unwrap().to_file().unwrap();
+        std::fs::write(directory.path().join("identity.json"), "{}").unwrap();
+
+        for damaged in quorate_fuzz::damaged_copies(text.as_bytes()) {
+            std::fs::write(directory.path().join(FILE), &damaged).unwrap();
+            match complete(directory.path(), |_| {}) {
+                Ok(again) => assert!(again.config == first.config && again.generated.is_none()),
+                Err(error) => assert!(error.to_string().contains(FILE), "{error}"),
+            }
+        }
     }
 
     #[test]

@@ -287,7 +287,7 @@ impl NodeProcess {
     pub(crate) async fn copy_generated_settings(&self) -> Result<(), AdminError> {
         let Some(supervisor) = &self.supervision.0 else { return Ok(()) };
         let directory = self.secrets.data_dir.clone();
-        let read = move || GeneratedSettings::read(&directory);
+        let read = move || GeneratedSettings::read_existing(&directory);
         let settings = blocking(&self.node.environment().tasks, read)
             .await
             .ok_or_else(|| AdminError::new(ErrorKind::Unavailable, "the node is stopping"))?

@@ -21,11 +21,11 @@ use quorate_node::{HttpPort, Listeners, StopSignals};
 
 use super::channel::{Channel, Outcome, PortRequest, ToServer, ToSupervisor};
 use super::predecessor::{PROCESS_NAME, blocked_threads};
-use crate::directory::Certificate;
 use crate::event_loop::{Command, EventLoop, ServerSetup};
 use crate::machine::Ending;
 use crate::os_machine::{NodeOptions, OsMachine};
 use crate::startup::ServerPlan;
+use crate::state_files::Certificate;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const COMMANDS_MAX: usize = 16;

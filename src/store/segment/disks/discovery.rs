@@ -17,6 +17,7 @@ use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family};
 use crate::segment::SegmentNumber;
 use crate::segment::summary::summarized_segment;
+use quorate_base::codec::TextSyntax;
 use quorate_base::env::{blocking, log};
 use quorate_base::types::{DiskId, SortSmall, SortedMap};
 
@@ -231,6 +232,7 @@ pub(super) fn examine(
 /// Reads the label file of a directory. Blocks the calling thread.
 pub(super) fn read_label(directory: &dyn Disk) -> Result<Label, StoreError> {
     let bytes = directory.open(LABEL_FILE, Create::MustExist)?.read_new(0, LABEL_BYTES_MAX)?;
+    TextSyntax::Json.verify(&bytes).map_err(|error| corruption_error(&error))?;
     let label: Label = serde_json::from_slice(&bytes).map_err(|error| corruption_error(&error))?;
     match label.format {
         FORMAT => Ok(label),
@@ -254,10 +256,11 @@ pub(super) fn initialize_disk(
 ) -> Result<DiscoveredDisk, StoreError> {
     let id = DiskId::from_bytes(dependencies.entropy.next_id());
     let label = Label { format: FORMAT, disk: id, data_folder: dependencies.home_id };
-    let json = serde_json::to_vec_pretty(&label).map_err(|error| corruption_error(&error))?;
+    let json = serde_json::to_string_pretty(&label).map_err(|error| corruption_error(&error))?;
+    let json = TextSyntax::Json.add_checksum(&json);
     let file = directory.open(LABEL_TEMP_FILE, Create::IfMissing)?;
     file.truncate(0)?;
-    file.write_at(0, &[&json, b"\n"])?;
+    file.write_at(0, &[json.as_bytes(), b"\n"])?;
     file.sync()?;
     directory.rename(LABEL_TEMP_FILE, LABEL_FILE)?;
     directory.sync_folder()?;
