@@ -80,6 +80,7 @@ impl Skew {
 pub struct WallClock {
     time: WorldTime,
     skew: Mutex<Skew>,
+    suspended: Mutex<Duration>,
 }
 
 impl WallClock {
@@ -87,7 +88,7 @@ impl WallClock {
     #[must_use]
     pub fn new(time: WorldTime) -> Self {
         let skew = Skew { offset_millis: 0, drift: 0, since: Duration::ZERO };
-        Self { time, skew: Mutex::new(skew) }
+        Self { time, skew: Mutex::new(skew), suspended: Mutex::default() }
     }
 
     /// Returns the current time, including this machine's skew.
@@ -105,6 +106,13 @@ impl WallClock {
         let mut skew = self.skew.lock();
         skew.offset_millis = skew.at(now).saturating_add(millis);
         skew.since = now;
+    }
+
+    /// Lets `duration` pass on this clock alone, as a suspension does, and reports it to the node.
+    #[doc(hidden)]
+    pub fn suspend(&self, duration: Duration) {
+        self.jump(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+        *self.suspended.lock() += duration;
     }
 
     /// Sets the drift rate in parts per million. A negative value makes the clock run slow.
@@ -144,6 +152,10 @@ impl Clock for SimClock {
 
     fn wall(&self) -> UnixMillis {
         self.wall.now()
+    }
+
+    fn suspended(&self) -> Duration {
+        *self.wall.suspended.lock()
     }
 
     fn sleep_until(&self, moment: Monotonic) -> BoxFuture<'static, ()> {

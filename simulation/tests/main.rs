@@ -30,6 +30,7 @@ mod reencoding;
 mod release;
 mod repair;
 mod server;
+mod server_clock;
 mod site_backups;
 mod site_data;
 mod site_entries;

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use quorate_base::consensus::majority;
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::{Layout, METADATA_VOTERS_MAX};
 use quorate_base::types::NodeId;
@@ -71,6 +72,17 @@ impl Registry {
         let members = layout.members().iter().map(|member| member.node);
         let local = members.filter(|node| *node != me && transport.is_local(*node));
         local.filter(|node| self.coordinator.is_live(*node)).collect()
+    }
+
+    /// Returns whether this node has caught up on a sole server, most of whose nodes run beside it. They
+    /// all missed the time of a suspension or a clock jump, so no change was made in it.
+    pub(super) fn cannot_be_stale(&self) -> bool {
+        let Ok(layout) = self.coordinator.layout() else { return false };
+        let members = layout.members();
+        self.freshness.has_synced()
+            && !self.freshness.is_restarting()
+            && members.windows(2).all(|pair| pair[0].machine() == pair[1].machine())
+            && self.siblings(&layout).len() + 1 >= majority(members.len())
     }
 
     /// Returns the slot of this node, if it has siblings and the cluster has other servers.

@@ -110,6 +110,7 @@ impl Registry {
         };
         let context = self.coordinator.context();
         let stale = self.freshness.check(members, context.clock.wall()).err();
+        let stale = stale.filter(|_| !self.cannot_be_stale());
         // An age by an implausible clock would mislead the operator.
         let stale = stale.map(|age| context.check_clock().err().map_or(age, |it| it.to_string()));
         stale.or_else(|| {

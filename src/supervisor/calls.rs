@@ -12,6 +12,7 @@ use quorate_node::supervision::{Fitness, MetricsPage, SupervisorCall};
 
 use super::directory::{Contents, Inspection};
 use super::event_loop::{Event, EventLoop};
+use super::hosted_node::HostedNode;
 use super::label::{DiskEntry, Label, Stage};
 
 /// A call that awaits its reply.
@@ -54,6 +55,14 @@ impl EventLoop {
             SupervisorCall::StoreSettings(settings) => {
                 self.inventory.record.update(|record| record.settings = settings);
                 self.calls.storing.push(caller);
+            }
+            SupervisorCall::AcceptSystemClock => {
+                // Each node stores the time in its next round, so a hung disk delays nothing.
+                for gateway in self.nodes().filter_map(HostedNode::gateway) {
+                    gateway.node().coordinator.context().time().accept_system_clock();
+                    gateway.activity().note();
+                }
+                caller.reply(Ok(String::new()));
             }
         }
     }

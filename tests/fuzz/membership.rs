@@ -53,6 +53,7 @@ fn requests_and_responses() {
             MembershipReply::Delta { delta },
             MembershipReply::Refused { reason: "why".to_owned() },
             MembershipReply::Clock {
+                is_reset: true,
                 commits: None,
                 wall: UnixMillis(7),
                 time: Some(UnixMillis(8)),

@@ -389,3 +389,72 @@ fn two_nodes_write_after_a_power_failure_or_report_that_they_cannot() {
         });
     }
 }
+
+#[test]
+fn majority_that_boots_in_the_past_has_no_vote() {
+    for is_third_restarted in [true, false] {
+        with_cluster(3, 16, |harness| async move {
+            let plain = harness.bucket(Level::Strong).await;
+            let bucket = harness.guarded_bucket().await;
+            (1..=2).for_each(|number| harness.crash(number));
+            if is_third_restarted {
+                harness.reboot_with_jump(3, 0).await;
+            }
+            for number in 1..=2 {
+                harness.jump(number, -3 * DECADE);
+                harness.start(number).await;
+            }
+            harness.sleep(40).await;
+
+            for via in 1..=3 {
+                let written = put(&harness.node(via), &plain, "k", 10).await.unwrap();
+                harness.assert_is_now(written.head.modified.0);
+                // One clock that has restarted is not enough to begin a retention period.
+                if is_third_restarted {
+                    let rejected =
+                        put(&harness.node(via), &bucket, "locked", 10).await.unwrap_err();
+                    assert!(rejected.to_string().contains("CLOCK_SKEW"), "{rejected}");
+                } else {
+                    harness.assert_retains_for_a_day(via, &bucket).await;
+                }
+                let findings = harness.node(via).status(Level::Strong).await.health.findings;
+                let blames = |number: u8| {
+                    let subject =
+                        format!("the clock of node {} differs", harness.node(number).settings.name);
+                    findings.iter().any(|it| it.summary.starts_with(&subject))
+                };
+                assert!(!blames(3) && (blames(1) || blames(2)), "{findings:?}");
+            }
+            harness.node(3).membership.accept_system_clock().await.unwrap();
+            harness.sleep(40).await;
+            harness.assert_retains_for_a_day(1, &bucket).await;
+            assert_eq!([1, 2, 3].map(|number| harness.time_fault(number)), [None; 3]);
+        });
+    }
+}
+
+#[test]
+fn sole_node_tells_sleep_from_a_jump() {
+    with_cluster(1, 17, |harness| async move {
+        let bucket = harness.guarded_bucket().await;
+        let suspend = |seconds| {
+            harness
+                .world()
+                .with_wall(World::node_id(1), |it| it.suspend(Duration::from_secs(seconds)));
+        };
+        harness.take_lease(1, &bucket, 300).await;
+
+        suspend(600);
+        assert!(!harness.has_lease(1, &bucket).await.unwrap());
+        harness.sleep(20).await;
+        assert_eq!(harness.time_fault(1), None);
+
+        // An earlier sleep does not excuse a later jump.
+        harness.jump(1, 600_000);
+        assert_eq!(harness.time_fault(1), Some(TimeFault::Jumped(600)));
+        harness.jump(1, -600_000);
+        // The kernel may have measured a sleep with a wrong hardware clock.
+        suspend(DECADE.unsigned_abs() / 1_000);
+        assert!(matches!(harness.time_fault(1), Some(TimeFault::Jumped(_))));
+    });
+}

@@ -160,6 +160,9 @@ pub trait ProcessControl: Send + Sync + 'static {
     /// Copies the generated secrets in the data directory to the server's other disks.
     async fn share_generated_settings(&self) -> ApiResult<()>;
 
+    /// Makes all nodes of this node's server accept their common system clock.
+    async fn share_time_confirmation(&self) -> ApiResult<()>;
+
     /// Returns whether this node's supervisor runs the node called `name`.
     fn supervisor_runs(&self, name: &str) -> bool;
 

@@ -41,9 +41,7 @@ fn handlers() -> Routes<AdminBackend> {
         .serve(endpoints::REBUILD_STATE, async |call| {
             call.control.rebuild_state(&call.path[0]).await
         })
-        .serve(endpoints::CONFIRM_TIME, async |call| {
-            call.control.node.confirm_time(call.input?).await
-        })
+        .serve(endpoints::CONFIRM_TIME, async |call| call.control.confirm_time(call.input?).await)
         .serve(endpoints::GET_COMPRESSION, async |call| {
             call.control.compression_report(&call.path[0]).await
         })

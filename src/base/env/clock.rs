@@ -43,6 +43,12 @@ pub trait Clock: Send + Sync + 'static {
     /// cluster time.
     fn wall(&self) -> UnixMillis;
 
+    /// Returns the total time for which the machine has been suspended, which the monotonic time omits.
+    #[doc(hidden)]
+    fn suspended(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Sleeps until `deadline`. Completes immediately if that time has passed.
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()>;
 

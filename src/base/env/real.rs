@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use rand::RngCore as _;
+use rustix::time::{ClockId, clock_gettime};
 
 use super::clock::{Clock, Monotonic, UnixMillis};
 use super::entropy::Entropy;
@@ -42,6 +43,13 @@ impl Clock for OsClock {
     fn wall(&self) -> UnixMillis {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
         UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn suspended(&self) -> Duration {
+        let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
+        // In this order, a pause between the two readings cannot look like a suspension.
+        let since_boot = read(ClockId::Boottime);
+        since_boot.saturating_sub(read(ClockId::Monotonic))
     }
 
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {

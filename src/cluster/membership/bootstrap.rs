@@ -25,6 +25,7 @@ use quorate_network::net::{HandlerError, Message, ServiceId, Transport, call_lar
 use quorate_store::{Disk, StoreError};
 
 use super::bootstrap_error::{BootstrapError, MEMBERS_MAX, MEMBERS_MAX_IPV6};
+use super::cluster_clock::TimeVote;
 use super::confirmation::Confirmation;
 use super::conflicts::find_node_conflict;
 use super::disk_sizes::first_members;
@@ -450,9 +451,9 @@ impl Membership {
             }
             MembershipRequest::Clock { about, commits } => {
                 let commits = commits.and_then(|query| self.commit_report(about, query));
-                let (wall, time) = self.time_vote();
+                let TimeVote { system: wall, agreed: time, is_reset } = self.time_vote();
                 let remembered = self.state.book.get(about).map(|record| record.lives);
-                MembershipReply::Clock { wall, time, remembered, commits }
+                MembershipReply::Clock { wall, time, is_reset, remembered, commits }
             }
             MembershipRequest::WhoWas { name, address } => {
                 MembershipReply::Was { recollection: self.look_up_member(&name, address) }

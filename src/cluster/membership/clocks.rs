@@ -77,9 +77,10 @@ impl PeerClocks {
         let is_near = |one: i64, other: i64| (one - other).abs() <= RENEWAL_TOLERANCE_MS;
         let mut peers = self.peers.write();
         let Some(Peer { latest, .. }) = peers.get_mut(&peer) else { return false };
-        let Reading { system, agreed, uncertainty } = latest.reading;
+        let Reading { system, agreed, uncertainty, .. } = latest.reading;
         let is_valid = is_near(system, current.system)
             && agreed.zip(current.agreed).is_some_and(|(theirs, ours)| is_near(theirs, ours))
+            && latest.reading.is_reset == current.is_reset
             && uncertainty <= RENEWAL_TOLERANCE_MS;
         if is_valid {
             (latest.taken_at, latest.is_vote) = (now, true);
@@ -164,7 +165,7 @@ mod tests {
     const NOW: Monotonic = Monotonic(Duration::from_secs(100));
 
     fn vote(agreed: Option<i64>) -> Sample {
-        let reading = Reading { system: 9_000, agreed, uncertainty: 1 };
+        let reading = Reading { system: 9_000, agreed, uncertainty: 1, is_reset: false };
         Sample { reading, ahead_ms: 8_000, taken_at: NOW, is_vote: true }
     }
 

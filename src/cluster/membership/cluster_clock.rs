@@ -10,7 +10,8 @@
 //! - *The node is cut off.* Its time continues, and the confirmation lapses.
 //! - *The node starts with a wrong date.* The stored time exposes the date, and the node timestamps
 //!   nothing until a peer responds.
-//! - *The machine was suspended.* Its time is behind until the next round, which only delays
+//! - *The machine was suspended.* The kernel reports for how long, and the time advances by up to a day.
+//! - *A virtual machine was paused.* Its time is behind until the next round, which only delays
 //!   deletions. Retention periods and TTLs wait for that round once there is a sign of the gap.
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use quorate_base::env::{Clock, Monotonic, UnixMillis, log};
 use quorate_base::types::{NodeId, SortedMap, invariant};
 
 use super::clocks::PeerClocks;
+use super::machine_votes::{ClusterSize, MachineVotes};
 use super::time_agreement::{Basis, Estimate, Reading, TOLERANCE_MS, Verdict};
 
 /// The time for which a confirmation by the peers is valid.
@@ -63,7 +65,7 @@ pub enum TimeFault {
     /// A member's system clock is implausible by this many seconds.
     #[error("started with a clock that is {0:+} s from its last known time, and no peer agrees")]
     Unknown(i64),
-    /// A sole node's system clock is implausible by this many seconds.
+    /// The system clock of a sole node or server is implausible by this many seconds.
     #[error("saw its clock jump by {0:+} s, and has no peer to check it against")]
     Jumped(i64),
 }
@@ -80,6 +82,63 @@ struct State {
     compared_system: i64,
     /// The start of the last round.
     compared_at: Monotonic,
+    /// The machine's suspensions that the estimate includes, in milliseconds.
+    suspended: i64,
+    /// The instant until which a node of a sole server waits for the first readings of the others.
+    siblings_due: Option<Monotonic>,
+}
+
+impl State {
+    fn count_votes(&mut self, system: i64, votes: &MachineVotes) -> Verdict {
+        let (MachineVotes { siblings, others, size }, estimate) = (votes, &mut self.estimate);
+        let machines = match size {
+            Some(size) if estimate.is_sole => {
+                let mut followed = *estimate;
+                followed.follow_siblings(system, siblings, size.members);
+                // An operator's confirmation stands until it has reached most of the nodes.
+                self.is_vouched &= followed.origin != estimate.origin;
+                if !self.is_vouched {
+                    *estimate = followed;
+                }
+                self.siblings_due.take_if(|_| !siblings.is_empty());
+                return Verdict::Confirmed;
+            }
+            Some(size) => size.machines,
+            None if others.is_empty() => {
+                estimate.set(system, Basis::Assumed);
+                self.confirmed_until = None;
+                return Verdict::Unconfirmed;
+            }
+            None => others.len() + 1,
+        };
+        estimate.start_from_siblings(siblings);
+        match estimate.compare(system, others, machines) {
+            Verdict::Unconfirmed if estimate.basis == Basis::Agreed && votes.has_own_quorums() => {
+                Verdict::Confirmed
+            }
+            verdict => verdict,
+        }
+    }
+}
+
+/// A node's response to a request for its time. Neither time may be stored.
+#[derive(Clone, Copy, Debug)]
+pub struct TimeVote {
+    /// The time of the system clock.
+    pub system: UnixMillis,
+    /// The agreed time. A sole server reports the time that it carries, even after a jump.
+    pub agreed: Option<UnixMillis>,
+    /// Whether the system clock started long before the last known time, and has not caught up.
+    pub is_reset: bool,
+}
+
+impl TimeVote {
+    /// Converts a vote that was cast at the instant `at`.
+    pub(super) fn reading(self, at: Monotonic, uncertainty: i64) -> Reading {
+        let (system, agreed) =
+            (origin_of(self.system, at), self.agreed.map(|it| origin_of(it, at)));
+        Reading { system, agreed, uncertainty, is_reset: self.is_reset }
+    }
 }
 
 /// The state and the local clocks at one instant.
@@ -117,13 +176,17 @@ impl Snapshot {
         self.time_at(self.origin() - lead)
     }
 
+    fn awaits_siblings(&self) -> bool {
+        self.state.siblings_due > Some(self.now)
+    }
+
     fn fault(&self) -> Option<TimeFault> {
         let State { estimate, confirmed_until, is_disputed, .. } = self.state;
         let seconds = (self.system_error() + 500).div_euclid(1_000);
         match (estimate.basis, estimate.is_sole) {
             (Basis::Unknown, true) => Some(TimeFault::Jumped(seconds)),
             (Basis::Unknown, false) => Some(TimeFault::Unknown(seconds)),
-            (_, true) => None,
+            (_, true) => self.awaits_siblings().then_some(TimeFault::Unconfirmed),
             _ if self.state.is_vouched => None,
             _ if is_disputed => Some(TimeFault::Disputed),
             _ => (confirmed_until < Some(self.now)).then_some(TimeFault::Unconfirmed),
@@ -153,23 +216,26 @@ pub struct ClusterClock {
 }
 
 impl ClusterClock {
-    /// Creates the clock of a node whose layout has this many `members`. `stored` is the
+    /// Creates the clock of a node in a cluster of this `size`. `stored` is the
     /// [`Self::checkpoint`] of the previous run.
     pub(crate) fn new(
         system: Arc<dyn Clock>,
         stored: Option<(UnixMillis, i64)>,
-        members: usize,
+        size: ClusterSize,
     ) -> Arc<Self> {
         let started = system.monotonic();
         let compared_system = origin_of(system.wall(), started);
         let stored = stored.map(|(time, error)| (origin_of(time, started), error));
+        let has_only_siblings = size.machines == 1 && size.members > 1;
         let state = RwLock::new(State {
-            estimate: Estimate::at_start(compared_system, stored, members),
+            estimate: Estimate::at_start(compared_system, stored, size.machines),
             confirmed_until: None,
             is_disputed: false,
             is_vouched: false,
             compared_system,
             compared_at: started,
+            suspended: millis(system.suspended()),
+            siblings_due: has_only_siblings.then_some(started + STARTUP_PERIOD),
         });
         let (peers, future_timestamps) = Default::default();
         Arc::new(Self { system, started, state, peers, future_timestamps })
@@ -182,6 +248,15 @@ impl ClusterClock {
     fn snapshot_of(&self, mut state: State) -> Snapshot {
         let now = self.system.monotonic();
         let system = origin_of(self.system.wall(), now);
+        // A suspension always shows as a jump of the system clock, so the usual case reads no third clock.
+        if (system - state.estimate.origin).abs() > PRECISION_MS {
+            let slept = millis(self.system.suspended()) - state.suspended;
+            if slept > PRECISION_MS {
+                state.compared_system += state.estimate.resume(slept);
+                state.suspended += slept;
+                state.confirmed_until = None;
+            }
+        }
         state.estimate.follow_system(system);
         Snapshot { state, now, system }
     }
@@ -219,8 +294,10 @@ impl ClusterClock {
     #[must_use]
     pub fn is_starting(&self) -> bool {
         let snapshot = self.snapshot();
-        !snapshot.state.estimate.is_sole
-            && snapshot.state.confirmed_until.is_none()
+        if snapshot.state.estimate.is_sole {
+            return snapshot.awaits_siblings();
+        }
+        snapshot.state.confirmed_until.is_none()
             && snapshot.now.since(self.started) < STARTUP_PERIOD
     }
 
@@ -232,7 +309,7 @@ impl ClusterClock {
     }
 
     /// Returns whether the system clock has jumped ahead since the last round, as it does when a
-    /// suspended machine resumes.
+    /// paused virtual machine resumes.
     pub(crate) fn has_unchecked_jump(&self) -> bool {
         let snapshot = self.snapshot();
         !snapshot.state.estimate.is_sole
@@ -270,13 +347,17 @@ impl ClusterClock {
         state.compared_system - state.estimate.origin
     }
 
-    /// Returns the system time, and the agreed time if there is one. Neither may be stored.
+    /// Returns this node's clocks, as its peers see them.
     #[must_use]
-    pub fn vote(&self) -> (UnixMillis, Option<UnixMillis>) {
+    pub fn vote(&self) -> TimeVote {
         let snapshot = self.snapshot();
-        let Estimate { origin, basis, .. } = snapshot.state.estimate;
-        let agreed = (basis == Basis::Agreed).then(|| snapshot.time_at(origin));
-        (snapshot.time_at(snapshot.system), agreed)
+        let estimate = snapshot.state.estimate;
+        let has_time = estimate.basis == Basis::Agreed || estimate.is_sole;
+        TimeVote {
+            system: snapshot.time_at(snapshot.system),
+            agreed: has_time.then(|| snapshot.time_at(estimate.origin)),
+            is_reset: estimate.is_reset(snapshot.system),
+        }
     }
 
     /// Returns the carried time and the error of the system clock, for the next start.
@@ -291,35 +372,34 @@ impl ClusterClock {
         let system = self.snapshot().system;
         let mut state = self.state.write();
         state.estimate.set(system, Basis::Agreed);
+        state.estimate.rehabilitate(system);
+        state.estimate.is_blank = false;
+        state.suspended = state.suspended.max(millis(self.system.suspended()));
         state.compared_system = system;
         state.is_vouched = true;
     }
 
-    /// Applies the readings of a round that began at `started`. `members` is `None` without a
-    /// layout, in which case the nodes that responded count as the members.
+    /// Applies the `votes` that result from the `readings` of a round that began at `started`.
     pub(super) fn apply_round(
         &self,
         started: Monotonic,
         readings: &[(NodeId, Reading)],
-        members: Option<usize>,
+        votes: &MachineVotes,
     ) {
-        let peers: Vec<Reading> = readings.iter().map(|(_, it)| *it).collect();
-        let mut shared = self.state.write();
-        shared.estimate.is_sole = members == Some(1);
+        let (peers, mut shared) = (&votes.others, self.state.write());
+        let is_sole = votes.size.is_some_and(|size| size.machines == 1);
+        let has_siblings = is_sole && votes.size.is_some_and(|size| size.members > 1);
+        shared.estimate.is_blank &= has_siblings || !is_sole;
+        if has_siblings && !shared.estimate.is_sole {
+            shared.siblings_due = Some(self.monotonic() + STARTUP_PERIOD);
+        }
+        shared.estimate.is_sole = is_sole;
         let Snapshot { mut state, now, system } = self.snapshot_of(*shared);
-        let verdict = match members {
-            Some(1) => Verdict::Confirmed,
-            None if peers.is_empty() => {
-                state.estimate.set(system, Basis::Assumed);
-                state.confirmed_until = None;
-                Verdict::Unconfirmed
-            }
-            _ => state.estimate.compare(system, &peers, members.unwrap_or(peers.len() + 1)),
-        };
+        state.suspended = state.suspended.max(millis(self.system.suspended()));
+        let verdict = state.count_votes(system, votes);
+        state.estimate.rehabilitate(system);
         invariant!(
-            verdict != Verdict::Confirmed
-                || members == Some(1)
-                || state.estimate.basis == Basis::Agreed,
+            verdict != Verdict::Confirmed || is_sole || state.estimate.basis == Basis::Agreed,
             "the peers confirmed a time that was never agreed"
         );
         match verdict {

@@ -26,7 +26,7 @@ impl PeerClocks {
     /// and local wall time `wall`.
     pub fn note(&self, peer: NodeId, ahead_ms: i64, (wall, now): (UnixMillis, Monotonic)) {
         let system = origin_of(wall, now).saturating_add(ahead_ms);
-        let reading = Reading { system, agreed: None, uncertainty: 0 };
+        let reading = Reading { system, agreed: None, uncertainty: 0, is_reset: false };
         self.record(peer, Sample { reading, ahead_ms, taken_at: now, is_vote: false });
     }
 

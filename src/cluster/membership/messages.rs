@@ -98,6 +98,9 @@ pub(super) enum MembershipReply {
         /// The cluster time, if the members have agreed on one. Earlier releases ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time: Option<UnixMillis>,
+        /// Whether the system clock has been reset, so that it has no vote. Earlier releases ignore it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_reset: bool,
         remembered: Option<IncarnationRecord>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         commits: Option<Box<CommitReport>>,

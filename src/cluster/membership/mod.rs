@@ -35,6 +35,7 @@ mod layout_delta;
 mod layout_holder;
 mod layout_sync;
 mod local_gossip;
+mod machine_votes;
 mod messages;
 mod peer_checks;
 mod rebuild_approval;
@@ -57,7 +58,7 @@ pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
 pub use clocks::{CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
 pub use clones::{clone_message, find_original};
-pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault};
+pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault, TimeVote};
 pub use conflicts::{NodeConflict, find_node_conflict};
 pub use disk_sizes::{DiskSize, new_member, usable_space};
 pub use features::Feature;
@@ -68,6 +69,7 @@ pub use layout_delta::LAYOUT_BYTES_MAX;
 pub(crate) use layout_holder::{ActivationGuard, LayoutPreparer};
 pub use layout_holder::{LAYOUT_KEY, LayoutHolder};
 pub use local_gossip::{GossipHub, LocalGossip};
+pub(crate) use machine_votes::ClusterSize;
 pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
 pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,

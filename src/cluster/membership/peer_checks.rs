@@ -18,6 +18,7 @@ use quorate_store::StoreError;
 
 use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
 use super::clocks::CLOCK_OFFSET_MAX;
+use super::cluster_clock::TimeVote;
 use super::facts;
 use super::gossip::{Liveness, PeerState};
 use super::incarnations::{LivenessMarker, StartupState};
@@ -136,17 +137,18 @@ impl Membership {
             return Some(());
         }
         let clock = &self.env.clock;
-        let sent = (self.time_vote().0, clock.monotonic());
+        let sent = (self.time_vote().system, clock.monotonic());
         let deadline = deadline_in(&**clock, CLOCK_READ_TIMEOUT);
         let query = self.commit_query(peer.node);
         let request = MembershipRequest::Clock { about: me, commits: query };
-        let MembershipReply::Clock { wall, time, remembered, commits } =
+        let MembershipReply::Clock { wall, time, is_reset, remembered, commits } =
             self.call_with_deadline(peer.node, &request, deadline).await.ok()?
         else {
             return None;
         };
         let first = self.peer_clocks().ahead(peer.node, clock.monotonic()).is_none();
-        let ahead = self.note_time_vote(peer.node, (wall, time), sent);
+        let vote = TimeVote { system: wall, agreed: time, is_reset };
+        let ahead = self.note_time_vote(peer.node, vote, sent);
         if first && u128::from(ahead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis() {
             let name = peer.facts.get(facts::NAME);
             log::warn!(peer = %peer.node, name, ahead_ms = ahead, "detected clock skew with a peer");

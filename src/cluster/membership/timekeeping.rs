@@ -8,19 +8,18 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
-use quorate_base::consensus::majority;
 use quorate_base::env::{Clock, Idleness, Monotonic, PerNode, UnixMillis, blocking, log, metrics};
-use quorate_base::ring::{Layout, Member};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 use super::bootstrap::Membership;
 use super::clocks::{PeerClocks, Sample, clock_offset};
-use super::cluster_clock::{ClusterClock, TimeFault, millis, origin_of};
+use super::cluster_clock::{ClusterClock, TimeFault, TimeVote, millis};
 use super::facts;
 use super::layout_holder::LayoutHolder;
-use super::time_agreement::{Reading, TOLERANCE_MS};
+use super::machine_votes::{ClusterSize, MachineVotes};
+use super::time_agreement::TOLERANCE_MS;
 
 /// The local key of the last known time and the system clock's error.
 const CHECKPOINT_KEY: &[u8] = b"cluster_time";
@@ -70,7 +69,7 @@ impl ClusterClock {
             let (time, error) = bytes.split_first_chunk()?;
             Some((UnixMillis(u64::from_le_bytes(*time)), i64::from_le_bytes(*error.first_chunk()?)))
         });
-        Ok(Self::new(system, stored, holder.inspect(|it| it.members().len()).unwrap_or(0)))
+        Ok(Self::new(system, stored, holder.inspect(ClusterSize::of).unwrap_or_default()))
     }
 }
 
@@ -118,9 +117,11 @@ impl Membership {
         self.timekeeper.get().is_some_and(|keeper| keeper.clock.is_starting())
     }
 
-    /// Returns this node's system time, and its agreed time if it has one.
-    pub(super) fn time_vote(&self) -> (UnixMillis, Option<UnixMillis>) {
-        self.timekeeper.get().map_or_else(|| (self.env.clock.wall(), None), |it| it.clock.vote())
+    /// Returns this node's response to a request for its time.
+    pub(super) fn time_vote(&self) -> TimeVote {
+        let system_only =
+            || TimeVote { system: self.env.clock.wall(), agreed: None, is_reset: false };
+        self.timekeeper.get().map_or_else(system_only, |keeper| keeper.clock.vote())
     }
 
     /// Returns the readings of the cluster clock, or those of the state if no clock is maintained.
@@ -133,7 +134,7 @@ impl Membership {
     pub(super) fn note_time_vote(
         &self,
         peer: NodeId,
-        (system, agreed): (UnixMillis, Option<UnixMillis>),
+        vote: TimeVote,
         (sent_time, sent): (UnixMillis, Monotonic),
     ) -> i64 {
         let now = self.env.clock.monotonic();
@@ -141,12 +142,11 @@ impl Membership {
         // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
         // during the request.
         let received = UnixMillis(sent_time.0.saturating_add_signed(millis(round_trip)));
-        let ahead_ms = clock_offset(sent_time, received, system);
+        let ahead_ms = clock_offset(sent_time, received, vote.system);
         let half = round_trip / 2;
-        let (origin, uncertainty) = (|time| origin_of(time, sent + half), millis(half));
-        let reading = Reading { system: origin(system), agreed: agreed.map(origin), uncertainty };
+        let reading = vote.reading(sent + half, millis(half));
         // The process may have been stopped between the response and this call.
-        let is_vote = 2 * uncertainty < TOLERANCE_MS && self.timekeeper.get().is_some();
+        let is_vote = 2 * reading.uncertainty < TOLERANCE_MS && self.timekeeper.get().is_some();
         self.peer_clocks().record(peer, Sample { reading, ahead_ms, taken_at: now, is_vote });
         ahead_ms
     }
@@ -155,9 +155,8 @@ impl Membership {
     /// their clocks. Returns false if the peer must be asked.
     pub(super) fn renew_local_vote(&self, peer: NodeId) -> bool {
         let Some(keeper) = self.timekeeper.get() else { return false };
-        let ((system, agreed), now) = (keeper.clock.vote(), keeper.clock.monotonic());
-        let origin = |time| origin_of(time, now);
-        let own = Reading { system: origin(system), agreed: agreed.map(origin), uncertainty: 0 };
+        let (vote, now) = (keeper.clock.vote(), keeper.clock.monotonic());
+        let own = vote.reading(now, 0);
         self.env.transport.is_local(peer)
             && keeper.idleness.is_idle()
             && keeper.clock.peers().renew(peer, own, now)
@@ -169,28 +168,14 @@ impl Membership {
         let (layout, me) = (self.holder.current(), self.identity().node);
         let mut readings = keeper.clock.peers().votes();
         readings.retain(|(peer, _)| layout.as_ref().is_none_or(|it| it.member(*peer).is_some()));
-        // A node without agreed time may still take that of its siblings.
-        let has_time = keeper.clock.vote().1.is_some();
-        if has_time && layout.as_ref().is_some_and(|it| self.is_server_cut_off(it, &readings)) {
-            readings.clear();
-        }
-        // A node that has not joined yet adds its own vote to those of the members.
-        let members = layout.map(|it| it.members().len() + usize::from(it.member(me).is_none()));
-        keeper.clock.apply_round(started, &readings, members);
+        let is_local = |node| self.env.transport.is_local(node);
+        let peers = if layout.is_none() { self.env.gossip.peers() } else { Vec::new() };
+        let servers =
+            peers.into_iter().filter_map(|mut it| Some((it.node, it.facts.remove(facts::SERVER)?)));
+        let votes =
+            MachineVotes::of(layout.as_deref(), me, &readings, &is_local, &servers.collect());
+        keeper.clock.apply_round(started, &readings, &votes);
         self.report_time(keeper);
-    }
-
-    /// Returns whether all `readings` come from this server, whose nodes are a minority. They share one
-    /// clock, so they are no witnesses for each other (I20). One of only two servers is exempt, because
-    /// it holds the quorums of some partitions, whose leases must end.
-    fn is_server_cut_off(&self, layout: &Layout, readings: &[(NodeId, Reading)]) -> bool {
-        let members = layout.members();
-        let mut machines = members.iter().map(Member::machine);
-        let first = machines.next();
-        let second = machines.find(|it| Some(*it) != first);
-        readings.iter().all(|(peer, _)| self.env.transport.is_local(*peer))
-            && readings.len() + 1 < majority(members.len())
-            && machines.any(|it| ![first, second].contains(&Some(it)))
     }
 
     /// Stores the time before a shutdown, because an idle node may have stored it many hours ago.

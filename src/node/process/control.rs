@@ -16,7 +16,7 @@ use quorate_macros::boxed;
 use super::drain::Drain;
 use super::reloader::{Reloader, is_reloadable};
 use super::secrets::Secrets;
-use super::supervision::Supervision;
+use super::supervision::{Supervision, SupervisorCall};
 use crate::cluster::peer_readiness::PeerReadiness;
 use crate::config::{Config, GeneratedSettings, GeneratedSettingsError};
 use crate::ports::certificates;
@@ -172,6 +172,11 @@ impl ProcessControl for NodeProcess {
 
     async fn share_generated_settings(&self) -> ApiResult<()> {
         self.copy_generated_settings().await
+    }
+
+    async fn share_time_confirmation(&self) -> ApiResult<()> {
+        let Some(supervisor) = &self.supervision.0 else { return Ok(()) };
+        supervisor.call(SupervisorCall::AcceptSystemClock).await.map(drop)
     }
 
     fn supervisor_runs(&self, name: &str) -> bool {

@@ -75,6 +75,8 @@ pub enum SupervisorCall {
     ChangeDisk(ServerDiskChange),
     /// Stores these settings on all disks.
     StoreSettings(GeneratedSettings),
+    /// Makes all nodes take the system clock as the time, because an operator vouches for it.
+    AcceptSystemClock,
 }
 
 /// The steps in the life of a node, as it reports them.

@@ -191,6 +191,13 @@ impl Server {
         }
     }
 
+    /// Steps the clock that all disks share by `millis`.
+    pub fn jump_clock(&self, millis: i64) {
+        for node in &self.nodes {
+            self.cluster.world().with_wall(*node, |wall| wall.jump(millis));
+        }
+    }
+
     /// Erases a disk and its label. As with [`Cluster::wipe`], its next node finds the identity that a
     /// real node would learn from its peers.
     ///
@@ -209,6 +216,16 @@ impl Server {
         let supervisor = self.supervisor.lock().clone().context("the server is down")?;
         let change = ServerDiskChange::Replace(path_of(&self.name, disk).display().to_string());
         let result = supervisor.call(SupervisorCall::ChangeDisk(change)).await;
+        result.map(drop).map_err(|error| anyhow::anyhow!("{error:?}"))
+    }
+
+    /// Runs the equivalent of `quorate cluster confirm-time --force`.
+    ///
+    /// # Errors
+    /// Returns an error if the server is down.
+    pub async fn confirm_time(&self) -> anyhow::Result<()> {
+        let supervisor = self.supervisor.lock().clone().context("the server is down")?;
+        let result = supervisor.call(SupervisorCall::AcceptSystemClock).await;
         result.map(drop).map_err(|error| anyhow::anyhow!("{error:?}"))
     }
 

@@ -16,11 +16,16 @@ impl dyn LocalNode {
     ) -> Vec<Diagnosis> {
         let clock = self.coordinator.context().time();
         // Without confirmed time, the finding cannot say which of two clocks is wrong.
-        let reference = match clock.confirmed() {
-            Ok(_) => (clock.system_error(), "cluster time".to_owned()),
-            Err(_) => (0, format!("the clock of node {}", self.name)),
+        let (is_confirmed, is_reset) = (clock.confirmed().is_ok(), clock.vote().is_reset);
+        let reference = match is_confirmed {
+            true => (clock.system_error(), "cluster time".to_owned()),
+            false if is_reset => (clock.system_error(), "the last known time".to_owned()),
+            false => (0, format!("the clock of node {}", self.name)),
         };
-        let skewed = nodes.iter().filter_map(|node| skew_finding(node, &reference));
+        // The last known time is a lower bound, so it exposes only the clocks that are behind.
+        let is_behind = |it: &NodeStatus| it.clock_offset_ms < Some(reference.0.saturating_neg());
+        let judged = nodes.iter().filter(|it| is_confirmed || !is_reset || is_behind(it));
+        let skewed = judged.filter_map(|node| skew_finding(node, &reference));
         skewed.chain(peers.iter().filter_map(|it| self.unconfirmed_finding(it))).collect()
     }
 

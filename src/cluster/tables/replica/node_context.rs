@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use quorate_macros::boxed;
 
-use crate::membership::{ClusterClock, ConfirmedTime, PeerClocks, TimeFault};
+use crate::membership::{ClusterClock, ClusterSize, ConfirmedTime, PeerClocks, TimeFault};
 use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Activity, Clock, Entropy, Idleness, Tasks, UnixMillis, deadline_in, log};
@@ -80,7 +80,7 @@ impl NodeContext {
             node,
             boot,
             lower_bound,
-            (ClusterClock::new(clock, None, 1), entropy, tasks),
+            (ClusterClock::new(clock, None, ClusterSize::SOLE_NODE), entropy, tasks),
         )
     }
 
