@@ -112,7 +112,7 @@ fn server_row(server: &StorageServer, nodes: &[NodeStatus]) -> Option<[String; 9
         server.name.clone(),
         node.zone.to_string(),
         node.address.rsplit_once(':').map_or("?", |(host, _)| host).to_owned(),
-        format!("{}/{}", disks().filter(|disk| disk.is_up).count(), disks().count()),
+        format!("{}/{}", disks().filter(|disk| disk.is_working()).count(), disks().count()),
         sum(|disk| disk.used),
         node.software_version.clone(),
         or_dash(uptime.map(format_duration)),

@@ -69,6 +69,8 @@ pub struct Inspection {
     pub certificate: Option<[String; 2]>,
     /// The device number and the inode number of the directory.
     pub inode: Option<(u64, u64)>,
+    /// Whether the disk has completed a write, which is tried only while its node reports a failure.
+    pub has_recovered: bool,
 }
 
 impl Contents {
@@ -122,6 +124,7 @@ pub(super) fn inspect(path: &Path) -> Inspection {
             contents: contents_of(path)?,
             certificate: directory.certificate(),
             inode: Some((metadata.dev(), metadata.ino())),
+            has_recovered: false,
         })
     });
     inspected.unwrap_or_else(|error| {

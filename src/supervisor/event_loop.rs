@@ -37,6 +37,8 @@ const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const VISIT_TIME_MAX: Duration = Duration::from_secs(5);
 const RESTART_BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_millis(500), Duration::from_secs(30));
+/// The time for which a disk must fail before its node is stopped. It spans several visits.
+const FAILING_TIME_MAX: Duration = Duration::from_secs(3);
 /// The uptime after which the restart delay begins again at its minimum.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 /// The time for which a disk that has returned waits for the requests of its previous node.
@@ -100,6 +102,8 @@ pub(super) struct Slot {
     /// The number of consecutive early failures.
     failures: u32,
     delay: Duration,
+    /// The time for which the disk has failed under a running node.
+    failing: Duration,
 }
 
 /// The dependencies and the initial state of an [`EventLoop`].
@@ -303,7 +307,9 @@ impl EventLoop {
 
     /// Starts a visit of `path` if one is due.
     fn visit(&mut self, path: PathBuf, elapsed: Duration) {
-        let record = &self.inventory.record;
+        let has_failed =
+            |it: &HostedNode| it.disk.path == path && it.condition.fitness == Fitness::Failed;
+        let (needs_probe, record) = (self.nodes().any(has_failed), &self.inventory.record);
         let visits = self.visits.entry(path.clone()).or_default();
         visits.age += elapsed;
         let is_outdated = visits.generation != record.generation;
@@ -316,8 +322,9 @@ impl EventLoop {
         let (serial, record, machine) =
             (self.last_visit, record.clone(), Arc::clone(&self.machine));
         self.in_background(move || {
-            let found = Box::new(machine.inspect(&path));
+            let mut found = Box::new(machine.inspect(&path));
             let is_own = found.label.as_ref().is_some_and(|label| record.owns(label));
+            found.has_recovered = is_own && needs_probe && machine.is_writable(&path);
             // A full disk must not keep its node from starting.
             if is_own
                 && is_outdated
@@ -357,9 +364,8 @@ impl EventLoop {
 
     /// Notices the progress and the failure of a disk's node, and retires it if its disk is gone.
     fn watch_node(&mut self, number: u16, entry: &DiskEntry, slot: &mut Slot, elapsed: Duration) {
-        // After a read error, the node may still be able to serve most of its data.
-        let absence = self.inventory.absence(number, entry);
-        let absence = absence.filter(|(state, _)| *state != ServerDiskState::Failed);
+        let mut absence = self.inventory.absence(number, entry);
+        let unreadable = absence.take_if(|(state, _)| *state == ServerDiskState::Failed);
         if absence.is_some() {
             slot.forget_failures();
         }
@@ -391,12 +397,29 @@ impl EventLoop {
             && uptime >= REJOIN_TIME
             && slot.failures < REJOIN_ATTEMPTS;
         let missed = || has_missed_rebuild.then(|| "the node has not rejoined yet".to_owned());
-        if let Some(cause) = node.failure().or_else(missed) {
+        let stopped = || (fitness == Fitness::Failed).then(|| node.condition.reason.clone());
+        let fault = unreadable.map(|(_, reason)| reason).or_else(stopped);
+        slot.failing = if fault.is_some() { slot.failing + elapsed } else { Duration::ZERO };
+        let fault = fault.filter(|_| slot.failing >= FAILING_TIME_MAX && self.may_give_up(entry));
+        if let Some(cause) = node.failure().or_else(missed).or(fault) {
             node.retire(&cause);
             slot.fail(cause);
         } else if entry.stage == Stage::New && fitness > Fitness::Waiting {
             self.inventory.record.update_disk(number, |entry| entry.stage = Stage::Joined);
         }
+    }
+
+    /// Returns whether to stop the node of a failed disk, so that the cluster heals without it and a
+    /// new node tries the disk again. If few disks work, the reads that it still serves matter more.
+    fn may_give_up(&self, entry: &DiskEntry) -> bool {
+        let is_working = |it: &&HostedNode| {
+            it.phase == Phase::Running
+                && it.condition.fitness >= Fitness::Unready
+                && self.inventory.found_at(&it.disk.path).is_some()
+        };
+        let (working, all) =
+            (self.nodes().filter(is_working).count(), self.inventory.record.active().count());
+        2 * working > all || self.inventory.has_recovered(&entry.path)
     }
 
     /// Moves a node that has left service toward the release of its disk.
@@ -473,7 +496,7 @@ impl EventLoop {
 impl Slot {
     fn fail(&mut self, cause: String) {
         (self.delay, self.error) = (RESTART_BACKOFF.delay(self.failures), Some(cause));
-        self.failures = self.failures.saturating_add(1);
+        (self.failures, self.failing) = (self.failures.saturating_add(1), Duration::ZERO);
         self.restarts = self.restarts.saturating_add(1);
     }
 

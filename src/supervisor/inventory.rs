@@ -62,6 +62,11 @@ impl Inventory {
         self.found.get(path)?.inode
     }
 
+    /// Returns whether the failed disk in `path` has accepted a write again.
+    pub(super) fn has_recovered(&self, path: &Path) -> bool {
+        self.found.get(path).is_some_and(|it| it.has_recovered)
+    }
+
     /// Records the new directories of disks whose mount points have changed.
     fn follow_moves(&mut self) {
         let (paths, generation) = (self.paths(), self.record.generation);

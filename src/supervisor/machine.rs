@@ -47,6 +47,11 @@ pub trait Machine: Send + Sync + 'static {
     /// Returns an error if the directory cannot be read or written.
     fn update(&self, path: &Path, record: &ServerRecord) -> io::Result<()>;
 
+    /// Returns whether the disk in `path` completes a synced write. This call may block indefinitely.
+    fn is_writable(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Labels the empty directory `path`. This call may block indefinitely.
     ///
     /// # Errors

@@ -118,6 +118,10 @@ impl Machine for OsMachine {
         directory::update(path, record, self.certificate.as_ref())
     }
 
+    fn is_writable(&self, path: &Path) -> bool {
+        directory::probe(path).is_ok()
+    }
+
     fn claim(&self, path: &Path, label: &Label) -> anyhow::Result<()> {
         directory::claim(path, label)
     }

@@ -165,7 +165,7 @@ pub(crate) fn headline(servers: &[StorageServer]) -> Option<String> {
         "{}/{} servers up · {}/{} disks up",
         members().filter(|it| it.is_up()).count(),
         members().count(),
-        disks().filter(|it| it.is_up).count(),
+        disks().filter(|it| it.is_working()).count(),
         disks().count()
     ))
 }
