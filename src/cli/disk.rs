@@ -49,10 +49,12 @@ pub(super) enum DiskCommand {
         #[arg(long, conflicts_with = "wait")]
         cancel: bool,
     },
-    /// Start using an empty disk mounted in place of a failed, missing or retired one
+    /// Start using empty disks mounted in place of failed, missing or retired ones
     Replace {
-        /// Directory of the new disk, which is the path of the old disk
-        folder: String,
+        /// Directory of the new disk, which is the path of the old disk; a server accepts several, and
+        /// ranges such as `/mnt/d{1...4}`
+        #[arg(value_name = "FOLDER", required = true)]
+        folders: Vec<String>,
         /// Wait until all data of the old disk has been restored
         #[arg(long)]
         wait: bool,
@@ -105,12 +107,16 @@ pub(super) async fn run(
                 None => (DiskChange::Retire(disk), confirmation.wait_args),
             }
         }
-        DiskCommand::Replace { folder, wait, timeout, force } => {
+        DiskCommand::Replace { folders, wait, timeout, force } => {
             let policy = if force { DangerPolicy::Accepted } else { DangerPolicy::Refused };
             let wait = WaitArgs { wait, timeout };
-            match Server::find(admin, output).await? {
-                Some(server) => return server.replace(&folder, policy, &wait).await,
-                None => (DiskChange::Replace(folder), wait),
+            match (Server::find(admin, output).await?, &folders[..]) {
+                (Some(server), _) => return server.replace(&folders, policy, &wait).await,
+                (None, [folder]) => (DiskChange::Replace(folder.clone()), wait),
+                (None, _) => anyhow::bail!(
+                    "cannot replace several disks at once, because this node is not a server\n\
+                     Next: run the command for each directory"
+                ),
             }
         }
     };

@@ -3,6 +3,7 @@
 //!
 //! Each command can be repeated after an interruption, and none erases a disk.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -39,6 +40,30 @@ pub(super) struct Server<'a> {
     admin: &'a AdminClient,
     output: OutputFormat,
     report: ServerReport,
+}
+
+/// A disk that `quorate disk replace` names.
+struct Replacement {
+    disk: ServerDisk,
+    /// The state of the disk's node before the command, or `None` if its rebuild has already begun.
+    before: Option<RebuildState>,
+}
+
+/// Prints what the replacement of the disks at `paths` may lose, and fails unless `policy` accepts it.
+fn reject_dangers(all: &[Replacement], policy: DangerPolicy, paths: &str) -> anyhow::Result<()> {
+    let states = all.iter().filter_map(|it| it.before.as_ref());
+    let dangers: BTreeSet<String> =
+        states.flat_map(|it| &it.dangers).map(ToString::to_string).collect();
+    for danger in &dangers {
+        drop(writeln!(std::io::stderr(), "DANGER: {danger}"));
+    }
+    if policy == DangerPolicy::Refused && !dangers.is_empty() {
+        let message = format!("nothing was changed, because replacing {paths} may lose data");
+        let next = "mount every old disk that is still readable, and start the servers that are \
+                    down; if the data is destroyed, repeat this command with --force";
+        return Err(AdminError::new(ErrorKind::Dangerous, message).next(next).into());
+    }
+    Ok(())
 }
 
 fn kind_of(error: &anyhow::Error) -> Option<ErrorKind> {
@@ -121,17 +146,65 @@ impl<'a> Server<'a> {
         self.disk(name)
     }
 
-    /// Runs `quorate disk replace`.
+    /// Runs `quorate disk replace`. All disks are checked before any is changed.
     #[boxed('a)]
     pub(super) async fn replace(
         mut self,
-        name: &str,
+        patterns: &[String],
         policy: DangerPolicy,
         wait: &WaitArgs,
     ) -> anyhow::Result<Report> {
+        let (mut replacements, mut paths) = (Vec::new(), Vec::new());
+        for name in self.disk_names(patterns)? {
+            let replacement = self.check_replacement(&name).await?;
+            if !paths.contains(&replacement.disk.path) {
+                paths.push(replacement.disk.path.clone());
+                replacements.push(replacement);
+            }
+        }
+        let (verb, paths) = (if paths.len() == 1 { "is" } else { "are" }, paths.join(", "));
+        reject_dangers(&replacements, policy, &paths)?;
+        for Replacement { disk, .. } in replacements.iter().filter(|it| it.before.is_some()) {
+            // The server rejects a directory that is not empty.
+            self.report = self.change(ServerDiskChange::Replace(disk.path.clone())).await?;
+        }
+        if !wait.wait {
+            let text = format!(
+                "{paths} {verb} being rebuilt from the other disks.\nNext: quorate status\n"
+            );
+            return self.finish(text, Exit::Ok);
+        }
+        let (clock, mut unfinished) = (OsClock::new(), None);
+        for Replacement { disk, before } in &replacements {
+            let left = wait.timeout.map(|limit| limit.saturating_sub(clock.monotonic().0));
+            let former_boot = before.as_ref().and_then(|state| state.boot);
+            if unfinished.is_none() {
+                unfinished = self.wait_for_redundancy(disk, former_boot, left).await?;
+            }
+        }
+        self.report = server_report(self.admin).await?;
+        match unfinished {
+            None => self.finish(format!("{paths} {verb} rebuilt, and redundancy is restored.\n"), Exit::Ok),
+            Some(reason) => self.finish(
+                format!("{paths} {verb} replaced, but redundancy is not restored: {reason}\nNext: quorate status\n"),
+                Exit::Warn,
+            ),
+        }
+    }
+
+    /// Expands the ranges in `patterns`, unless a disk has such a name.
+    fn disk_names(&self, patterns: &[String]) -> anyhow::Result<Vec<String>> {
+        let names = patterns.iter().map(|pattern| match self.disk(pattern) {
+            Ok(_) => Ok(vec![pattern.clone()]),
+            Err(_) => quorate_supervisor::expand(pattern),
+        });
+        Ok(names.collect::<anyhow::Result<Vec<_>>>()?.concat())
+    }
+
+    async fn check_replacement(&mut self, name: &str) -> anyhow::Result<Replacement> {
         let disk = self.inspected_disk(name).await?;
         let (before, path) = (self.rebuild_state(&disk).await?, &disk.path);
-        let former_boot = match disk.state {
+        let before = match disk.state {
             // The command was repeated, and only waits again.
             ServerDiskState::Ready | ServerDiskState::Unready if before.is_in_progress => None,
             ServerDiskState::Ready => bail!(
@@ -139,45 +212,9 @@ impl<'a> Server<'a> {
                  Next: to exchange it without reducing redundancy, run 'quorate disk add' for the \
                  new disk, and then 'quorate disk retire {path} --wait'"
             ),
-            _ => {
-                self.report = self.begin_rebuild(&disk, &before, policy).await?;
-                before.boot
-            }
+            _ => Some(before),
         };
-        if !wait.wait {
-            let text =
-                format!("{path} is being rebuilt from the other disks.\nNext: quorate status\n");
-            return self.finish(text, Exit::Ok);
-        }
-        let unfinished = self.wait_for_redundancy(&disk, former_boot, wait.timeout).await?;
-        self.report = server_report(self.admin).await?;
-        match unfinished {
-            None => self.finish(format!("{path} is rebuilt, and redundancy is restored.\n"), Exit::Ok),
-            Some(reason) => self.finish(
-                format!("{path} is replaced, but redundancy is not restored: {reason}\nNext: quorate status\n"),
-                Exit::Warn,
-            ),
-        }
-    }
-
-    async fn begin_rebuild(
-        &self,
-        disk: &ServerDisk,
-        state: &RebuildState,
-        policy: DangerPolicy,
-    ) -> anyhow::Result<ServerReport> {
-        for danger in &state.dangers {
-            drop(writeln!(std::io::stderr(), "DANGER: {danger}"));
-        }
-        if policy == DangerPolicy::Refused && !state.dangers.is_empty() {
-            let message =
-                format!("nothing was changed, because replacing {} may lose data", disk.path);
-            let next = "mount every old disk that is still readable, and start the servers that \
-                        are down; if the data is destroyed, repeat this command with --force";
-            return Err(AdminError::new(ErrorKind::Dangerous, message).next(next).into());
-        }
-        // The server rejects a directory that is not empty.
-        self.change(ServerDiskChange::Replace(disk.path.clone())).await
+        Ok(Replacement { disk, before })
     }
 
     /// Waits until redundancy is restored. Returns the reason if it stops waiting earlier.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
-use quorate_base::consensus::tolerated_failures;
+use quorate_base::consensus::{VoterConfigNumber, tolerated_failures};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log};
 use quorate_base::reconfiguration::ReplicaAssignments;
@@ -36,6 +36,16 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Number of partitions exchanged concurrently while the node regains its vote.
 const EXCHANGE_CONCURRENCY: usize = 8;
+
+/// The number of checks without progress after which a rebuild runs its missing exchanges itself.
+const STALLED_CHECKS: u32 = 5;
+
+/// The number of restored partitions, and the number of checks for which it has not changed.
+#[derive(Default)]
+struct Stall {
+    done: usize,
+    checks: u32,
+}
 
 /// The outcome of an attempt to regain the vote.
 enum VoteRecovery {
@@ -133,13 +143,13 @@ fn has_lost_all_replicas(
 impl Node {
     /// Returns the worker that marks restored partitions until the rebuild is complete.
     pub(crate) fn rebuild_worker(self: &Arc<Self>) -> Worker {
-        let step: Step<Weak<Self>> = |node| {
+        let step: Step<(Weak<Self>, Stall)> = |(node, stall)| {
             async move {
                 let node = node.upgrade()?;
                 if !node.coordinator.replica().local_status().rebuilt.is_under_way() {
                     return None;
                 }
-                let result = node.mark_restored_partitions().await;
+                let result = node.mark_restored_partitions(stall).await;
                 if let Err(error) = &result {
                     log::warn!(%error, "failed to check the progress of the rebuild");
                 }
@@ -147,7 +157,7 @@ impl Node {
             }
             .boxed()
         };
-        Worker::new("rebuilding", NextStep::now(), Arc::downgrade(self), step)
+        Worker::new("rebuilding", NextStep::now(), (Arc::downgrade(self), Stall::default()), step)
     }
 
     /// Returns the worker that regains this node's Paxos vote after a rebuild. The worker first
@@ -155,43 +165,55 @@ impl Node {
     /// replicas, read after that configuration was created. Finally, it enables voting (rule 9 of
     /// the strong level).
     pub(crate) fn vote_recovery_worker(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, u32)> = |(node, times_superseded)| {
-            async move { node.upgrade()?.vote_recovery_step(times_superseded).await }.boxed()
+        let step: Step<(Weak<Self>, Option<VoterConfigNumber>)> = |(node, last_voted)| {
+            async move { node.upgrade()?.vote_recovery_step(last_voted).await }.boxed()
         };
-        Worker::new("votes", NextStep::now(), (Arc::downgrade(self), 0), step)
+        Worker::new("votes", NextStep::now(), (Arc::downgrade(self), None), step)
     }
 
-    async fn vote_recovery_step(&self, times_superseded: &mut u32) -> Option<NextStep> {
+    /// `last_voted` is the latest configuration in which this node may have voted, once that is known.
+    async fn vote_recovery_step(
+        &self,
+        last_voted: &mut Option<VoterConfigNumber>,
+    ) -> Option<NextStep> {
         let local_status = self.coordinator.replica().local_status();
         if local_status.electorates.has_vote() {
             return None;
         }
+        // The earlier this is known, the more rebuilt nodes can share one new configuration.
+        let known = match *last_voted {
+            Some(number) => Ok(number),
+            None => self.coordinator.highest_voter_config().await,
+        };
+        *last_voted = known.as_ref().ok().copied();
         if local_status.rebuilt.is_under_way() {
             return Some(NextStep::after(CHECK_INTERVAL));
         }
-        let regained = self.try_to_regain_vote().await;
+        let regained = match known {
+            Ok(number) => self.try_to_regain_vote(number).await,
+            Err(error) => Err(error),
+        };
         match &regained {
             Ok(VoteRecovery::Recovered) => return None,
-            // Another rebuilt node created a later voter configuration. Back off, because two nodes
-            // that retry immediately would keep superseding each other.
-            Ok(VoteRecovery::Superseded) => *times_superseded = times_superseded.saturating_add(1),
+            // The next attempt joins the later configuration, and starts none of its own.
+            Ok(VoteRecovery::Superseded) => {}
             Err(error) => {
                 log::debug!(%error, "failed to regain the vote for strong buckets; retrying")
             }
         }
-        Some(
-            NextStep::after(CHECK_INTERVAL.saturating_mul((*times_superseded).max(1)))
-                .with_error_of(&regained),
-        )
+        Some(NextStep::after(CHECK_INTERVAL).with_error_of(&regained))
     }
 
-    async fn try_to_regain_vote(&self) -> Result<VoteRecovery, ReplicationError> {
+    async fn try_to_regain_vote(
+        &self,
+        last_voted: VoterConfigNumber,
+    ) -> Result<VoteRecovery, ReplicationError> {
         // This node fences its partitions at its current time, which makes them reject older
         // writes. If its clock runs ahead, the fences would also reject writes that have not been
         // made yet.
         self.coordinator.context().check_clock()?;
         let layout = self.coordinator.layout()?;
-        let number = self.coordinator.begin_voter_config().await?;
+        let number = self.coordinator.enter_voter_config_after(last_voted).await?;
         // The buckets come first, because their replication factors determine which partitions this
         // node replicates.
         self.sync_buckets_with_voters(&layout).await?;
@@ -362,12 +384,11 @@ impl Node {
         Ok(())
     }
 
-    /// Exchanges a partition that is being reassigned with the `replicas` that the catch-up did not
-    /// need. Otherwise, the rebuild and the plan would both wait for the next periodic repair round.
-    async fn complete_exchanges(&self, layout: &Layout, partition: Partition, replicas: &[NodeId]) {
+    /// Exchanges a partition with the `replicas` that a catch-up did not need, or that were down during
+    /// its repair round. Otherwise, the rebuild would wait for the next periodic round.
+    async fn complete_exchanges(&self, partition: Partition, replicas: &[NodeId]) {
         let (node, exchanged) = (self.coordinator.context().node, self.repair.exchanged(partition));
-        let is_reassigned = layout.reassignment(partition).is_some_and(|it| !it.before.is_empty());
-        if !is_reassigned || exchanged.is_empty() || self.repair.progress().paused {
+        if self.repair.progress().paused {
             return;
         }
         for &replica in replicas {
@@ -431,7 +452,7 @@ impl Node {
         Some(down)
     }
 
-    async fn mark_restored_partitions(&self) -> Result<(), ReplicationError> {
+    async fn mark_restored_partitions(&self, stall: &mut Stall) -> Result<(), ReplicationError> {
         let Some(layout) = self.membership.holder().current() else { return Ok(()) };
         // The replication factors are unknown until the buckets are known.
         if self.registry().unready().is_some() {
@@ -442,6 +463,9 @@ impl Node {
         let replication_factors = self.replication_factors();
         let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
         let rebuild_state = &self.coordinator.replica().local_status().rebuilt;
+        let done = replicated_partitions.iter().filter(|it| rebuild_state.has(**it)).count();
+        let checks = if done == stall.done { stall.checks.saturating_add(1) } else { 0 };
+        *stall = Stall { done, checks };
         for &partition in &replicated_partitions {
             if rebuild_state.has(partition) {
                 continue;
@@ -453,7 +477,12 @@ impl Node {
             let factors: BTreeSet<usize> = factors.collect();
             if !has_enough_sources(replica_set.all(), node, &factors, &exchanged) {
                 let replicas = replica_set.owners(factors.last().copied().unwrap_or_default());
-                Box::pin(self.complete_exchanges(&layout, partition, replicas)).await;
+                let is_moving =
+                    layout.reassignment(partition).is_some_and(|it| !it.before.is_empty());
+                // The first exchange transfers the rows, and is left to the paced repair rounds.
+                if !exchanged.is_empty() && (is_moving || checks >= STALLED_CHECKS) {
+                    Box::pin(self.complete_exchanges(partition, replicas)).await;
+                }
                 continue;
             }
             if needs_out_member(&layout, (partition, node), &factors, &exchanged) {

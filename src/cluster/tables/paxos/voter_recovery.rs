@@ -35,9 +35,41 @@ impl Coordinator {
     #[doc(hidden)]
     #[boxed]
     pub async fn begin_voter_config(&self) -> Result<VoterConfigNumber, ReplicationError> {
+        let highest = self.highest_voter_config().await?;
+        self.enter_voter_config(VoterConfigNumber(highest.0.saturating_add(1))).await
+    }
+
+    /// Returns the highest configuration number that any member knows. This node cannot have voted in
+    /// a later configuration.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`] if a member does not respond.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn highest_voter_config(&self) -> Result<VoterConfigNumber, ReplicationError> {
         let known = self.send_to_members(VoterConfigRequest::Query).await?;
-        let VoterConfigNumber(highest) = known.into_iter().max().unwrap_or(VoterConfigNumber(1));
-        let number = VoterConfigNumber(highest.saturating_add(1));
+        Ok(known.into_iter().max().unwrap_or(VoterConfigNumber(1)))
+    }
+
+    /// Makes all members vote in a configuration later than `last_voted`. An existing one is reused, so
+    /// that nodes which are rebuilt together do not cancel each other's recovery.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`] if a member does not respond.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn enter_voter_config_after(
+        &self,
+        last_voted: VoterConfigNumber,
+    ) -> Result<VoterConfigNumber, ReplicationError> {
+        let next = VoterConfigNumber(last_voted.0.saturating_add(1));
+        self.enter_voter_config(self.highest_voter_config().await?.max(next)).await
+    }
+
+    async fn enter_voter_config(
+        &self,
+        number: VoterConfigNumber,
+    ) -> Result<VoterConfigNumber, ReplicationError> {
         self.send_to_members(VoterConfigRequest::Learn(number)).await?;
         self.send_to_members(VoterConfigRequest::Follow(number)).await?;
         Ok(number)

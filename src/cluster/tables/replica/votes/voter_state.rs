@@ -14,7 +14,7 @@
 //! 3. A restarted node votes only after a majority and all reachable members have found no rollback
 //!    of its data directory. It stops voting as soon as one member detects a rollback.
 //! 4. A node that lost its data directory cannot vote until two steps are complete. First, all
-//!    members switch to a configuration that was started for this node. Then the node merges their
+//!    members switch to a configuration that was started after the loss. Then the node merges their
 //!    data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
