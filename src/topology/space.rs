@@ -33,8 +33,11 @@ fn sharing_peer<'a>(
     let known = peers.iter().filter(|peer| alike.contains(&peer.node));
     let known: Vec<_> = known.filter_map(|peer| Some((peer, DiskSize::of(peer)?))).collect();
     let is_shared = |size: &DiskSize| {
+        let explains =
+            |parts: usize| size.bytes.div_ceil(GIB * parts as u64) == u64::from(absent.capacity.0);
+        // A disk of up to 1 GiB has the same capacity whether or not it is shared.
         known.iter().filter(|it| it.1.file_system == size.file_system).count() > 1
-            || size.bytes.div_ceil(GIB * alike.len() as u64) == u64::from(absent.capacity.0)
+            || (explains(alike.len()) && !explains(1))
     };
     known.iter().find(|it| is_shared(&it.1)).map(|it| it.0)
 }
@@ -92,6 +95,15 @@ mod tests {
 
             assert_eq!(space, ByteCount::gib(300), "{devices:?}");
         }
+    }
+
+    #[test]
+    fn missing_small_disk_does_not_change_the_space() {
+        let peers: Vec<_> = (1..=4).map(|number| peer(number, number, GIB / 4)).collect();
+
+        let space = space_on_disks(ByteCount::gib(2), &members(&peers), peers[1..].to_vec());
+
+        assert_eq!(space, ByteCount::mib(512));
     }
 
     #[test]
