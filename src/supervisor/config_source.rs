@@ -17,6 +17,7 @@ use quorate_node::config::{
 
 use super::assignment::DiskAssignment;
 use super::directory::reject_server_disk;
+use super::near_misses::{reject_as_data_directory, reject_near_misses};
 use super::startup::{ExistingNode, ServerPlan};
 use super::volumes::names_server;
 
@@ -252,7 +253,13 @@ impl ConfigSource {
 
     fn read_for_start(&self) -> anyhow::Result<Config> {
         MinioVariables::new(relevant_variables(std::env::vars_os())?).check()?;
-        self.read(std::env::vars_os())
+        let config = self.read(std::env::vars_os())?;
+        match &config.node.volumes[..] {
+            _ if self.disk.is_some() => {}
+            [] => reject_as_data_directory(&config.node.data_dir)?,
+            volumes => reject_near_misses(volumes)?,
+        }
+        Ok(config)
     }
 
     fn complete_for_start(&self, loaded: Config) -> anyhow::Result<Deployment> {

@@ -25,6 +25,7 @@ mod label_vote;
 mod link;
 mod machine;
 mod mounts;
+mod near_misses;
 mod node_log;
 mod os_machine;
 mod peering;
