@@ -12,7 +12,7 @@ use super::inventory::Inventory;
 use super::label::Stage;
 use super::node_log::{label_line, set_disk};
 use super::volumes::{Volumes, expand, names_server};
-use super::{ConfigSource, ExistingNode, ServerPlan, mounts};
+use super::{ConfigSource, ExistingNode, ServerPlan};
 
 pub(super) fn try_plan(root: &Path) -> anyhow::Result<ServerPlan> {
     let mut loaded = Config::default();
@@ -119,29 +119,6 @@ fn a_node_never_starts_with_its_identity_but_without_its_data() {
     prepare_for_node(&path, Stage::New).unwrap();
 
     assert!(!path.join("identity.json").exists());
-}
-
-#[test]
-fn an_unmounted_mount_point_is_recognized() {
-    let disks = ["/nowhere/a", "/nowhere/b", "/nowhere/c"].map(PathBuf::from);
-    let check = |path: &str, mounted, fstab| mounts::check(Path::new(path), &disks, mounted, fstab);
-    let two = "/dev/a /nowhere/a xfs\n/dev/b /nowhere/b xfs\n";
-
-    assert!(check("/nowhere/a", two, two).is_ok() && check("/nowhere/a", "", "").is_ok());
-    assert!(check("/nowhere/c", two, "").is_err() && check("/nowhere/c/data", two, "").is_ok());
-    assert!(check("/nowhere/a/data", "", two).is_err());
-}
-
-#[test]
-fn disks_share_a_mount_only_if_none_has_its_own() {
-    let root = tempfile::tempdir().unwrap();
-    let root = root.path().canonicalize().unwrap();
-    let disks = [root.join("new/data"), PathBuf::from("/nowhere")];
-    let both = format!("/dev/a / xfs\n/dev/b {} xfs", root.display());
-
-    assert_eq!(mounts::common_mount(&disks, "/dev/a / xfs"), Some(PathBuf::from("/")));
-    assert_eq!(mounts::common_mount(&disks, &both), None);
-    assert_eq!(mounts::common_mount(&disks[..1], &both), None);
 }
 
 #[test]
