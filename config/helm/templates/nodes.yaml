@@ -13,6 +13,12 @@
 {{- if $drain }}
 {{- $_ := set $usual "QUORATE_NODE__DRAIN_TIME" (printf "%ds" $drain) }}
 {{- end }}
+{{- /* Without a limit, the default budget would follow the machine's memory, and the pod would be evicted first. */}}
+{{- $resources := .Values.resources | default dict }}
+{{- $usesRequest := and ($resources.requests).memory (not (or ($resources.limits).memory .Values.extraEnvFrom .Values.image.tag)) }}
+{{- if $usesRequest }}
+{{- $_ := set $usual "QUORATE_LIMITS__MEMORY" "$(POD_MEMORY)MiB" }}
+{{- end }}
 {{- $claims := list "data" }}
 {{- $count := int (ternary .Values.disk.count 1 (hasKey .Values.disk "count")) }}
 {{- if or (lt $count 1) (and (gt $count 1) (gt (mul $count .Values.nodes) 440)) }}
@@ -111,6 +117,11 @@ spec:
             - name: POD_IP
               valueFrom:
                 fieldRef: { fieldPath: status.podIP }
+            {{- if $usesRequest }}
+            - name: POD_MEMORY
+              valueFrom:
+                resourceFieldRef: { resource: requests.memory, divisor: 1Mi }
+            {{- end }}
             {{- if $readsZone }}
             - name: POD_ZONE
               valueFrom:

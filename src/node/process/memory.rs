@@ -27,18 +27,22 @@ pub(crate) fn default_budget() -> ByteCount {
 }
 
 /// Returns the memory limit files of the cgroups in `groups` and of all their ancestors. Each file
-/// holds a byte count or `max`. A container sees its own cgroup as the root, while the cgroup of a
+/// holds a byte count or `max`. Above `memory.high`, the kernel throttles the process.
+/// A container sees its own cgroup as the root, while the cgroup of a
 /// systemd service is nested below the root.
 fn limit_files(groups: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for line in groups.lines() {
-        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
-            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+        let (root, names, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
+            [_, "memory", group] => {
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..], group)
+            }
             _ => continue,
         };
-        let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        files.extend(groups.map(|group| Path::new(root).join(group).join(file)));
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            files.extend(names.iter().map(|name| Path::new(root).join(group).join(name)));
+        }
     }
     files
 }
@@ -66,10 +70,14 @@ mod tests {
     fn limit_files_cover_services_and_containers() {
         let files = limit_files("4:memory:/docker/1\n1:cpu:/x\n0::/system.slice/quorate.service\n");
 
-        for file in ["system.slice/quorate.service/memory.max", "memory/memory.limit_in_bytes"] {
+        for file in [
+            "system.slice/quorate.service/memory.max",
+            "system.slice/quorate.service/memory.high",
+            "memory/memory.limit_in_bytes",
+        ] {
             assert!(files.contains(&Path::new("/sys/fs/cgroup").join(file)), "{files:?}");
         }
-        assert_eq!(files.len(), 6);
+        assert_eq!(files.len(), 9);
     }
 
     #[test]
