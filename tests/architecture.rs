@@ -121,6 +121,7 @@ const IO_MODULES: &[&str] = &[
     "store/offline_meta.rs",
     "store/os_disk.rs",
     "store/page_cache.rs",
+    "store/private_directory.rs",
     "store/record_reads.rs",
     "store/rocks.rs",
     "store/rocks_opener.rs",

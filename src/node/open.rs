@@ -6,7 +6,10 @@ use anyhow::Context;
 
 use quorate_admin::backend::STORED_SECRETS;
 use quorate_base::env::blocking;
-use quorate_store::{Disk, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta};
+use quorate_store::{
+    Disk, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
+    create_private_directory,
+};
 
 use super::cluster::join::PeerLinks;
 use super::config::Config;
@@ -77,9 +80,12 @@ async fn open_storage(
     let inline =
         if config.store.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
-        super::storage::reserve::adjust(&directory)
-            .with_context(|| format!("cannot use the data directory '{}'", directory.display()))?;
+        let unusable = || format!("cannot use the data directory '{}'", directory.display());
+        super::storage::reserve::adjust(&directory).with_context(unusable)?;
         let disk = supervision.hold(OsDisk::open(&directory)?);
+        for name in ["meta", "segments"] {
+            create_private_directory(&directory.join(name)).with_context(unusable)?;
+        }
         // A failure recurs, and is reported, at the next backup.
         drop(super::metadata_backups::remove_checkpoint(&directory));
         let segments = supervision.hold(OsDisk::open(&directory.join("segments"))?);

@@ -9,6 +9,9 @@ use bytes::Bytes;
 
 use super::error::StoreError;
 
+/// The file that identifies a directory as an additional disk of a node.
+pub(crate) const DISK_LABEL_FILE: &str = "disk.json";
+
 /// One data directory, which holds named files and no subdirectories.
 ///
 /// The real implementation is a directory. The simulated implementation can lose unsynced writes in

@@ -28,6 +28,7 @@ mod inline_reads;
 mod offline_meta;
 mod os_disk;
 mod page_cache;
+mod private_directory;
 mod read_batches;
 mod record_reads;
 mod rocks;
@@ -68,6 +69,7 @@ pub use meta::{
 };
 pub use offline_meta::{OfflineMeta, RowPage};
 pub use os_disk::{OsDisk, OsMounts, inherit_directory_locks};
+pub use private_directory::create_private_directory;
 pub use rocks::RocksMeta;
 pub use rocks_options::{InlineStorage, MetaOptions};
 pub use rocks_shared::SharedRocks;

@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,11 +15,12 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, Advice, FlockOperation};
 
 use super::direct_io::{DirectFile, DirectHandle, total_length, write_all};
-use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
+use super::disk::{Create, DISK_LABEL_FILE, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
 use super::file_system::FileSystem;
 use super::metrics::BYTES_STAGED;
 use super::page_cache::{self, DiskActivity};
+use super::private_directory::close_to_others;
 use super::record_reads::{Misses, RecordReads, are_large};
 use quorate_base::env::note_disk_call;
 use quorate_base::types::SortSmall;
@@ -122,6 +123,7 @@ impl Disk for OsDisk {
             .write(true)
             .create(create == Create::IfMissing)
             .truncate(false)
+            .mode(0o600)
             .open(&path)
             .map_err(|error| StoreError::io("open", &path, &error))?;
         page_cache::disable_implicit_io(&file);
@@ -197,7 +199,12 @@ pub struct OsMounts;
 impl Mounts for OsMounts {
     fn open(&self, name: &str) -> Result<Arc<dyn Disk>, StoreError> {
         note_disk_call("open");
-        Ok(Arc::new(OsDisk::open_existing(Path::new(name))?))
+        let disk = OsDisk::open_existing(Path::new(name))?;
+        // A directory without a label may belong to somebody else. New segments are private anyway.
+        if disk.path.join(DISK_LABEL_FILE).exists() {
+            close_to_others(&disk.path);
+        }
+        Ok(Arc::new(disk))
     }
 }
 

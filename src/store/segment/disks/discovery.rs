@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::DisksDependencies;
 use super::drain::UNFLAGGED_KEY;
 use super::roster::{self, Entry, Role, Roster};
-use crate::disk::{Create, Disk};
+use crate::disk::{Create, DISK_LABEL_FILE, Disk};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family};
 use crate::segment::SegmentNumber;
@@ -21,7 +21,7 @@ use quorate_base::codec::TextSyntax;
 use quorate_base::env::{blocking, log};
 use quorate_base::types::{DiskId, SortSmall, SortedMap};
 
-pub(super) const LABEL_FILE: &str = "disk.json";
+pub(super) const LABEL_FILE: &str = DISK_LABEL_FILE;
 const LABEL_TEMP_FILE: &str = "disk.json.new";
 /// A file that is created and removed to check that the directory is writable.
 pub(super) const PROBE_FILE: &str = "probe";
