@@ -146,7 +146,7 @@ impl<'a> Server<'a> {
         self.disk(name)
     }
 
-    /// Runs `quorate disk replace`. All disks are checked before any is changed.
+    /// Runs `quorate disk replace`. The dangers of all disks are checked before any is changed.
     #[boxed('a)]
     pub(super) async fn replace(
         mut self,

@@ -189,7 +189,7 @@ health_codes! {
             run `quorate disk retire PATH`, or replace the node if it has no other disk.";
     DiskStopped = "DISK_STOPPED", Warning,
         meaning: "A write or fsync failed on a node. The node serves reads, but rejects writes until \
-            it is restarted.",
+            it is restarted. A server restarts the nodes of its disks itself.",
         action: "Check the node's log and disk, then restart the node. If the log reports corrupt \
             tables, rebuild the node from other replicas. Without other replicas, keep its \
             directories and use `quorate salvage`.";
@@ -435,10 +435,10 @@ health_codes! {
             too slow, or keeps rejecting some keys.";
     TimeUnconfirmed = "TIME_UNCONFIRMED", Conditional,
         meaning: "A node has paused lifecycle rules, expiry and garbage collection, because no peer \
-            confirms its time, or because it is the only member and its clock has jumped. The \
-            finding is critical if the responding node rejects writes for that reason.",
+            confirms its time, or because its machine is the only one and its clock has jumped. \
+            The finding is critical if the responding node rejects writes for that reason.",
         action: "Correct the clocks, and start the members that are down. If the clock of a sole \
-            node is right, run `quorate cluster confirm-time`.";
+            node or server is right, run `quorate cluster confirm-time`.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",
