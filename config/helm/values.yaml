@@ -86,6 +86,7 @@ serviceAccount:
   annotations: {}
   automountToken: false
 
+# The memory budget follows the memory limit. Without a limit, it is the request, unless image.tag or extraEnvFrom is set.
 resources:
   requests:
     cpu: 250m

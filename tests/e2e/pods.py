@@ -113,6 +113,8 @@ class Pod:
                     value = self.address
                 case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}}:
                     value = f"zone-of-{self.name}"
+                case {"valueFrom": {"resourceFieldRef": {"resource": "requests.memory", "divisor": "1Mi"}}}:
+                    value = str(1024 * int(self.container["resources"]["requests"]["memory"].removesuffix("Gi")))
                 case _:
                     value = re.sub(r"\$\((\w+)\)", lambda match: found[match[1]], variable["value"])
             found[variable["name"]] = value

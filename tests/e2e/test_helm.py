@@ -159,6 +159,16 @@ def test_extra_volumes_and_variables_reach_the_pod():
     assert {"name": "QUORATE_PEER__TCP", "value": "false"} in container["env"]
 
 
+def test_the_memory_request_is_the_budget_of_a_pod_without_a_limit() -> None:
+    def budgets(**values: object) -> list[str]:
+        (container,) = render(**values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+        return [it["value"] for it in container["env"] if it["name"] == "QUORATE_LIMITS__MEMORY"]
+
+    assert budgets() == ["$(POD_MEMORY)MiB"]
+    assert budgets(environment={"QUORATE_LIMITS__MEMORY": "3GiB"}) == ["3GiB"]
+    assert budgets(resources={"limits": {"memory": "2Gi"}}) == budgets(resources=None) == []
+
+
 def test_each_of_several_volumes_is_claimed_mounted_and_listed() -> None:
     spec = render(disk={"count": 2})["StatefulSet"]["spec"]
     (container,) = spec["template"]["spec"]["containers"]
