@@ -65,11 +65,12 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
     };
     let small = match summary.small_objects == summary.large_objects {
         true => String::new(),
-        false => format!(" (small objects before packing: {})", failures(summary.small_objects)),
+        false => format!(" (unpacked small objects: {})", failures(summary.small_objects)),
     };
     format!(
-        "Usable space: {} with {scheme}\nWhen healthy: requests survive the failure of {}, and \
-         new objects survive the loss of {}{small}\n{}",
+        "Usable space: {} with {scheme}\nWhen healthy: requests survive the failure of {}, and so \
+         does every acknowledged write\nOnce completely written, the data of large objects survives \
+         the loss of {}{small}\n{}",
         summary.usable,
         failures(summary.requests),
         failures(summary.large_objects),

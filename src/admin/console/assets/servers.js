@@ -36,10 +36,10 @@ export const notices = (storage) => storage.notices.map((it) => h('div.notice.in
 const summaryCard = (summary) => card('Redundancy', {}, facts({
   'Usable space': bytes(summary.usable),
   Protection: summary.code ? `erasure code ${summary.code}` : counted(summary.replicas, 'replica'),
-  'Requests survive': survived(summary.requests),
-  'New objects survive': survived(summary.large_objects),
-  'Small objects before packing': survived(summary.small_objects),
-}), note('The figures apply to the class STANDARD in a default bucket, while the cluster is healthy.',
+  'Requests and new writes survive': survived(summary.requests),
+  'Data of large objects survives': survived(summary.large_objects),
+  'Unpacked small objects survive': survived(summary.small_objects),
+}), note('The figures apply to the class STANDARD in a default bucket, while the cluster is healthy. Data reaches its figure once it is completely written.',
   summary.requests.disks === 1 && summary.large_objects.disks > 3
     && ' The 3 replicas of small objects and of the metadata of a new bucket limit requests. A bucket with replication factor 5 survives 2 disks.'));
 
