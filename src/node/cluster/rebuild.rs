@@ -282,6 +282,10 @@ impl Node {
             {
                 return Ok(());
             }
+            // The former replicas may never respond again, so the attempt starts over.
+            if self.coordinator.layout()?.epoch(partition) != layout.epoch(partition) {
+                return Err(ReplicationError::Moved);
+            }
             missing.retain(|replica| !exchanged.contains_key(replica));
             let reason = format!(
                 "too few replicas completed an exchange for partition {}",

@@ -8,7 +8,7 @@ use quorate_base::codec::encode_message;
 use quorate_base::ring::{Epoch, LayoutAssignment, LayoutVersion, Reassignment};
 use quorate_catalog::WriteCondition;
 use quorate_cluster::tables::{
-    Level, ReadDetail, RowContents, RowKey, RowWrite, TableId, WritePurpose,
+    Level, REPAIR_SERVICE, ReadDetail, RowContents, RowKey, RowWrite, TableId, WritePurpose,
 };
 use quorate_network::net::Message;
 use quorate_registry::{CreateBucket, OwnerId, routing_of};
@@ -131,6 +131,31 @@ fn interrupted_writes_do_not_block_a_join_beside_a_failure() {
         wait_until(&harness, "the join ends", || tenures.joining(PARTITION).is_none()).await;
         assert_eq!(harness.text(4, "delayed").await.as_deref(), Some("text"));
         harness.put(4, "later", "text", WriteCondition::Absent).await.unwrap();
+    });
+}
+
+#[test]
+fn wiped_replica_regains_its_vote_although_its_partition_moves_away() {
+    with_members(5, Level::Strong, |harness| async move {
+        let network = harness.cluster.world().network();
+        network.set_deaf(id(5), 1_000);
+        harness.cluster.wipe(id(3)).unwrap();
+        harness.start(3).await;
+        let wiped = harness.node(3);
+        let status = wiped.coordinator.replica().local_status();
+        wait_until(&harness, "the rebuild has ended", || !status.rebuilt.is_under_way()).await;
+        network.block_service(Some(REPAIR_SERVICE));
+        network.set_deaf(id(5), 0);
+        harness.sleep(DETECTION).await;
+        assert!(!status.electorates.has_vote(), "vote recovery was not delayed");
+
+        install(&harness.cluster, &[1, 2, 3, 4, 5], |draft, epoch| {
+            draft.lists[0] = [1, 2, 4, 5, 3].map(id).into();
+            draft.course.shifts.insert(PARTITION, Reassignment { epoch, ..<_>::default() });
+        });
+        network.block_service(None);
+
+        wait_until(&harness, "the replica votes", || status.electorates.has_vote()).await;
     });
 }
 
