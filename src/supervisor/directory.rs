@@ -104,7 +104,7 @@ fn contents_of(path: &Path) -> io::Result<Contents> {
 /// Looks at `path` without changing it.
 pub(super) fn inspect(path: &Path) -> Inspection {
     let inspected = Directory::open(path).and_then(|directory| {
-        let metadata = directory.0.metadata()?;
+        let metadata = directory.file.metadata()?;
         let stored = directory.label()?;
         let unchecked = stored.as_ref().filter(|it| it.integrity == TextIntegrity::Unchecked);
         let evidence = unchecked.map_or(LabelEvidence::Verified, |stored| {
@@ -164,7 +164,7 @@ pub(super) fn claim(path: &Path, label: &Label) -> anyhow::Result<()> {
     let disks: Vec<PathBuf> = label.server.active().map(|(_, it)| it.path.clone()).collect();
     check_location(path, &disks)?;
     let contents = inspect(path).contents;
-    ensure!(contents == Contents::Empty, "{}", contents.describe());
+    ensure!(contents == Contents::Empty, "{}; mount an empty disk there", contents.describe());
     let directory = Directory::open(path)?;
     // An update of the label can coincide with the erasure of the disk.
     let is_same = |it: Label| it.server.id == label.server.id && it.disk == label.disk;
@@ -199,9 +199,10 @@ pub(super) fn prepare_for_node(path: &Path, stage: Stage) -> anyhow::Result<()> 
 pub(super) fn probe(path: &Path) -> io::Result<()> {
     let directory = Directory::open(path)?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::CLOEXEC;
-    let mut file = File::from(openat(&directory.0, PROBE_FILE, flags, Mode::from_raw_mode(0o600))?);
+    let mut file =
+        File::from(openat(&directory.file, PROBE_FILE, flags, Mode::from_raw_mode(0o600))?);
     let written = file.write_all(b"probe").and_then(|()| file.sync_all());
-    unlinkat(&directory.0, PROBE_FILE, AtFlags::empty())?;
+    unlinkat(&directory.file, PROBE_FILE, AtFlags::empty())?;
     written
 }
 

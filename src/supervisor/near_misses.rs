@@ -57,7 +57,10 @@ fn correction(name: &str) -> Option<String> {
         return Some("only a shell expands it; write a range of disks as /mnt/d{1...4}".to_owned());
     }
     let is_joined = [",/", ", /", ";/", ",./", ",http"].iter().any(|it| name.contains(it));
-    (is_joined || name.ends_with(',')).then(|| "separate the disks with spaces".to_owned())
+    let is_disk = |it: &str| it.ends_with(char::is_numeric) && it.contains(char::is_alphabetic);
+    let is_list = name.contains(',') && name.split(',').all(is_disk);
+    (is_joined || is_list || name.ends_with(','))
+        .then(|| "separate the disks with spaces".to_owned())
 }
 
 /// Returns `name` with its first misspelled range, such as `{1..4}` or `[1-4]`, in the right form.
@@ -95,6 +98,7 @@ mod tests {
             ("/x/d{1,2}", "only a shell"),
             ("/x/d*", "only a shell"),
             ("/x/d1,/x/d2", "spaces"),
+            ("d1,d2,d3", "spaces"),
             ("/x/d1,|/x/d2", "spaces"),
         ] {
             assert!(rejection(names).is_some_and(|it| it.contains(remedy)), "{names}");

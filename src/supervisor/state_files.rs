@@ -10,7 +10,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, mkdirat, open, openat, renameat};
 
@@ -38,7 +38,10 @@ pub(super) struct StoredLabel {
 }
 
 /// The open directory of a disk.
-pub(super) struct Directory(pub(super) File);
+pub(super) struct Directory {
+    pub(super) file: File,
+    path: PathBuf,
+}
 
 /// Parses a label, or returns `None` if it is damaged. The parser's message could quote a secret.
 fn parse_label(file: &[u8]) -> io::Result<Option<StoredLabel>> {
@@ -57,11 +60,12 @@ fn label_text(label: &Label) -> io::Result<String> {
 
 impl Directory {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self(open(path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into()))
+        let file = open(path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into();
+        Ok(Self { file, path: path.to_owned() })
     }
 
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        let file = match openat(&self.0, name, OFlags::CLOEXEC, Mode::empty()) {
+        let file = match openat(&self.file, name, OFlags::CLOEXEC, Mode::empty()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => File::from(opened?),
         };
@@ -72,13 +76,13 @@ impl Directory {
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
         let mode = Mode::from_raw_mode(if name == CERTIFICATE_FILES[0] { 0o644 } else { 0o600 });
-        let mut file = File::from(openat(&self.0, TEMPORARY_FILE, flags, mode)?);
+        let mut file = File::from(openat(&self.file, TEMPORARY_FILE, flags, mode)?);
         // The file may be left over from a write with other permissions.
         rustix::fs::fchmod(&file, mode)?;
         file.write_all(bytes)?;
         file.sync_all()?;
-        renameat(&self.0, TEMPORARY_FILE, &self.0, name)?;
-        self.0.sync_all()
+        renameat(&self.file, TEMPORARY_FILE, &self.file, name)?;
+        self.file.sync_all()
     }
 
     /// Makes the file `name` hold `text`. Other contents are set aside unless they are `expendable`.
@@ -95,6 +99,7 @@ impl Directory {
                 let kept = format!("{name}.differing-{:08x}", Crc32c::of(&old).0);
                 self.write(&kept, &old)?;
                 log::warn!(
+                    disk = %self.path.display(),
                     file = name,
                     kept,
                     "replaced a file that is corrupt or has another secret"
@@ -158,7 +163,7 @@ impl Directory {
         self.store(SETTINGS_FILE, &settings.to_file()?.1, &is_known_settings)?;
         if let Some([certificate, key]) = certificate {
             // If the directory does not exist afterwards, the write reports it.
-            let _created = mkdirat(&self.0, "tls", Mode::from_raw_mode(0o755));
+            let _created = mkdirat(&self.file, "tls", Mode::from_raw_mode(0o755));
             self.store(CERTIFICATE_FILES[1], key, &|_| false)?;
             self.store(CERTIFICATE_FILES[0], certificate, &|_| false)?;
         }
