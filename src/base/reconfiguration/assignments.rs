@@ -118,6 +118,21 @@ impl ReplicaAssignments {
         self.newcomers().last().filter(|_| is_even).map(|assignment| assignment.node)
     }
 
+    /// Returns the previous replicas, if `joiner` may use them as the voters of a rewrite.
+    ///
+    /// Until the only joining replica counts, every majority of this epoch is also a majority of the
+    /// previous replicas. The joining replica must therefore run the rewrite itself, and must merge all
+    /// its sources again afterwards, so that it learns the promise.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn previous_voters(&self, joiner: NodeId) -> Option<BTreeSet<NodeId>> {
+        let mut previous = self.owners.iter().filter(|it| it.node != joiner);
+        let is_allowed = self.newcomers().any(|it| it.node == joiner)
+            && previous.all(|it| self.before.contains(it))
+            && self.before.len() <= self.owners.len();
+        is_allowed.then(|| nodes(&self.before)).filter(|voters| !voters.contains(&joiner))
+    }
+
     /// Returns the number of this epoch's voter configuration.
     #[must_use]
     pub const fn number(&self) -> VoterConfigNumber {

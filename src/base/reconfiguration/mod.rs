@@ -19,8 +19,8 @@
 //!    epoch, and must adopt the new epoch before it sends its data. Promises are merged like
 //!    values. If a promised round may supersede a value, the merge must not give that value an
 //!    additional vote ([`Vote::agrees`]). A round then rewrites the value first
-//!    ([`ReplicaAssignments::spare_voter`]). Until the replica counts, it stores every write that
-//!    does not break a promise.
+//!    ([`ReplicaAssignments::previous_voters`], [`ReplicaAssignments::spare_voter`]). Until the
+//!    replica counts, it stores every write that does not break a promise.
 //! 4. At most one replica leaves in each change.
 //! 5. The next change waits until the joining replicas count and all earlier decisions are stored
 //!    on a majority again. Only a joining replica that does not count yet may be replaced at any

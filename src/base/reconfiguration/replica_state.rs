@@ -145,6 +145,12 @@ impl ReplicaState {
         }
     }
 
+    /// Discards the record of the merged sources, so that the catch-up starts again.
+    #[doc(hidden)]
+    pub fn restart_merges(&mut self) {
+        self.merged.clear();
+    }
+
     /// Returns whether the replica holds every value that was decided before this epoch.
     #[must_use]
     pub fn is_settled(&self) -> bool {

@@ -98,6 +98,10 @@ pub(crate) struct Plan {
     pub(crate) sloppy: bool,
     /// A bit mask of the nodes that never respond.
     pub(crate) dead: u8,
+    /// Whether a joining replica rewrites a contested value among the previous replicas.
+    pub(crate) joiner_rewrites: bool,
+    /// A bit mask of the nodes that serve clients, but hang during each rewrite.
+    pub(crate) misses_rewrites: u8,
     /// The purge watermark, if the plan purges tombstones.
     pub(crate) watermark: Option<u64>,
     /// A competing replica set for the last epoch, which one metadata voter accepted but which was
@@ -125,6 +129,8 @@ impl Plan {
             drops: false,
             sloppy: false,
             dead: 0,
+            joiner_rewrites: false,
+            misses_rewrites: 0,
             watermark: None,
             rival: None,
             absence: None,

@@ -29,6 +29,7 @@ const fn full_read() -> Op {
 /// Returns all quick plans. Each must pass when no fault is planted.
 pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = one_change();
+    plans.extend(rewrites_by_the_joiner());
     plans.extend(several_changes());
     plans.extend(other_replica_counts());
     plans.extend(widening_and_narrowing());
@@ -60,6 +61,22 @@ pub(crate) fn larger_plans() -> Vec<Plan> {
 /// risk.
 fn with_riskiest_holders(plan: Plan) -> Plan {
     Plan { initial_holders: vec![0b110], ..plan }
+}
+
+/// The swap's promise blocks the put's value, and one replica hangs during the rewrite.
+fn rewrites_by_the_joiner() -> Vec<Plan> {
+    let (ahead, late) = (during(0, swap(1, 3).at((5, 5))), in_any_epoch(blind(2).at((3, 3))));
+    let plan = |name, misses_rewrites, operations: &[PlannedOperation]| Plan {
+        joiner_rewrites: true,
+        misses_rewrites,
+        ..Plan::new(name, &[&[1, 2, 3], &[1, 2, 4]], operations)
+    };
+    let with_read = [ahead, late, during(1, full_read().at((6, 6)))];
+    vec![
+        plan("the joiner rewrites", 0, &[ahead, late]),
+        plan("the joiner rewrites, a staying replica hangs", 0b001, &[ahead, late]),
+        with_riskiest_holders(plan("the joiner rewrites, read", 0b001, &with_read)),
+    ]
 }
 
 fn one_change() -> Vec<Plan> {
@@ -277,6 +294,7 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::MergeOverPromise, "one seat moves, swap, put, read"),
     (Fault::NewcomerBreaksPromise, "one seat moves, swap, put, read"),
     (Fault::RewriteByOneVoter, "three, four, swap, put, read"),
+    (Fault::RewriteByOneVoter, "the joiner rewrites"),
     (Fault::MergeBeforeFollow, "one seat moves, put"),
     (Fault::MergeFromOne, "one seat moves, put"),
     (Fault::OldEpochServed, "one seat moves, put"),

@@ -446,6 +446,11 @@ impl Plan {
         let agree =
             voted || self.has_fault(Fault::MergeOverPromise) || at.vote().agrees(source.vote());
         if !agree || !self.exchange(at, &source) {
+            let previous = assignments.previous_voters(at.replica.node()).filter(|_| !voted);
+            if let Some(voters) = previous.filter(|_| self.joiner_rewrites) {
+                at.replica.restart_merges();
+                return self.renew_among(state, epoch, voters);
+            }
             return self.renew(state, epoch);
         }
         let at = Arc::make_mut(&mut state.nodes[to]);
@@ -490,12 +495,24 @@ impl Plan {
     /// Runs a Paxos round that leaves the value unchanged. The round resolves a difference between
     /// replicas when a promise blocks the merge.
     fn renew(&self, state: &mut ModelState, epoch: usize) -> Option<()> {
+        let assignments = &state.assignments[epoch];
+        let mut voters = assignments.voter_config().members().clone();
+        voters.retain(|node| Some(*node) != assignments.spare_voter());
+        self.renew_among(state, epoch, voters)
+    }
+
+    fn renew_among(
+        &self,
+        state: &mut ModelState,
+        epoch: usize,
+        mut voters: BTreeSet<NodeId>,
+    ) -> Option<()> {
         let assignments = Arc::clone(&state.assignments[epoch]);
+        let leaving: BTreeSet<NodeId> = &voters - assignments.voter_config().members();
+        let receivers = if leaving.is_empty() { &assignments.owners } else { &assignments.before };
         state.renewals += 1;
         let own = ballot(9, 20 + u64::from(state.renewals));
         let id = OperationId::from_bytes([0xff; 16]);
-        let mut voters = assignments.voter_config().members().clone();
-        voters.retain(|node| Some(*node) != assignments.spare_voter());
         if self.has_fault(Fault::RewriteByOneVoter) {
             voters = voters.into_iter().take(1).collect();
         }
@@ -505,14 +522,19 @@ impl Plan {
         let mut step = coordinator.prepare(own);
         while let Step::Send(request_message) = step {
             step = Step::Wait;
-            for assignment in &assignments.owners {
+            for assignment in receivers {
                 let to = node_index(assignment.node);
                 let at = Arc::make_mut(&mut state.nodes[to]);
                 follow(at, &assignments);
-                if self.dead & bit(to) != 0 || !at.replica.serves(assignments.epoch) {
+                if (self.dead | self.misses_rewrites) & bit(to) != 0
+                    || !at.replica.serves(assignments.epoch)
+                {
                     continue;
                 }
-                let vote_state = self.vote_state(at);
+                let mut vote_state = self.vote_state(at);
+                if leaving.contains(&assignment.node) && at.replica.counted_before() {
+                    vote_state.memory = VoteMemory::Whole;
+                }
                 let response = at
                     .acceptor
                     .handle(&self.rules(), &vote_state, request_message.clone())

@@ -134,6 +134,31 @@ fn interrupted_writes_do_not_block_a_join_beside_a_failure() {
     });
 }
 
+/// Node 4 replaces node 3, so node 2 is the only replica of the new epoch that can vote.
+#[test]
+fn interrupted_writes_do_not_block_a_move_beside_a_failure() {
+    for (holder, promiser) in [(2, 3), (3, 2)] {
+        with_members(4, Level::Strong, |harness| async move {
+            harness.put(2, "model", "text", WriteCondition::Always).await.unwrap();
+            harness.cut_off(&[promiser]).await;
+            let interrupted = harness.put(promiser, "delayed", "lost", WriteCondition::Absent);
+            harness.assert_unavailable(interrupted).await;
+            harness.take_down(&[1]).await;
+            accept_on(&harness, holder, "model").await;
+
+            install(&harness.cluster, &[2, 3, 4], replace_third_replica);
+            harness.reconnect();
+
+            let joiner = harness.node(4);
+            let tenures = &joiner.coordinator.replica().local_status().tenures;
+            assert!(tenures.joining(PARTITION).is_some());
+            wait_until(&harness, "the join ends", || tenures.joining(PARTITION).is_none()).await;
+            assert_eq!(harness.text(4, "delayed").await.as_deref(), Some("text"));
+            harness.put(4, "later", "text", WriteCondition::Absent).await.unwrap();
+        });
+    }
+}
+
 #[test]
 fn wiped_replica_regains_its_vote_although_its_partition_moves_away() {
     with_members(5, Level::Strong, |harness| async move {

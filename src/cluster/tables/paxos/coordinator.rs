@@ -154,20 +154,19 @@ impl Coordinator {
         n: usize,
         tombstone: Bytes,
     ) -> Result<(), ReplicationError> {
-        let kind = OperationKind::Renewed;
-        self.read_with_paxos(row, n, kind, tombstone, Voters::All).await.map(drop)
+        self.rewrite_among(Voters::All, row, n, tombstone).await
     }
 
-    /// Works like [`Coordinator::rewrite_latest`] for a row on which the replicas disagree. During a
-    /// join, it may succeed before a majority stores the value.
-    pub(in crate::tables) async fn rewrite_contested(
+    /// Works like [`Coordinator::rewrite_latest`], but succeeds once a majority of `voters` stores the
+    /// value.
+    pub(in crate::tables) async fn rewrite_among(
         &self,
+        voters: Voters,
         row: &RowKey,
         n: usize,
         tombstone: Bytes,
     ) -> Result<(), ReplicationError> {
-        let kind = OperationKind::Renewed;
-        self.read_with_paxos(row, n, kind, tombstone, Voters::WithoutSpare).await.map(drop)
+        self.read_with_paxos(row, n, OperationKind::Renewed, tombstone, voters).await.map(drop)
     }
 
     /// Reads a row through a Paxos round. The returned value is stored on a majority of `voters`.

@@ -380,6 +380,11 @@ impl ProposerDriver {
         if may_be_large && self.request_number > 1 { CallRoute::Bulk } else { CallRoute::BySize }
     }
 
+    fn has_all_voters(&self) -> bool {
+        let voters = self.proposer.voter_config().members();
+        self.plan.keepers.owners(self.operation.n).iter().all(|replica| voters.contains(replica))
+    }
+
     const fn is_rewrite(&self) -> bool {
         matches!(self.operation.wanted, OperationKind::Renewed)
     }
@@ -387,9 +392,8 @@ impl ProposerDriver {
     /// Handles responses until the proposer has a next step or the current request times out.
     /// Returns [`Step::Wait`] if a response has shortened the timeout.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
-        // A join waits for a rewrite with fewer voters, so that rewrite must not wait for a hung one.
-        let has_all_voters = self.proposer.voter_config().members().len() == self.plan.owners.len();
-        if self.is_preparing && self.is_rewrite() && has_all_voters {
+        // A join waits for a rewrite with other voters, so that rewrite must not wait for a hung one.
+        if self.is_preparing && self.is_rewrite() && self.has_all_voters() {
             return Box::pin(self.await_all_responses(deadline)).await;
         }
         let until = self.until;

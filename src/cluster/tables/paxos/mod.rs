@@ -46,4 +46,5 @@ pub use operation::{
 };
 pub use registry_sync::VOTER_SYNC_AGE_MAX;
 pub use registry_sync::max_registry_staleness;
+pub(in crate::tables) use resolve::Voters;
 pub use turns::TURN_SERVICE;

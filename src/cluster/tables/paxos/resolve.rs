@@ -32,11 +32,14 @@ pub(super) fn busy_error() -> ReplicationError {
 
 /// The replicas of which an operation needs a majority.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Voters {
+pub(in crate::tables) enum Voters {
     All,
     /// All except the [spare voter](ReplicaAssignments::spare_voter). The result may be on only half
     /// of the replicas, so no client may receive it.
     WithoutSpare,
+    /// The [previous replicas](ReplicaAssignments::previous_voters). Only the catch-up of the joining
+    /// replica may use them, because that replica must not count before the operation has ended.
+    Previous,
 }
 
 /// The conditions under which an operation runs while its coordinator holds the row lock.
@@ -72,7 +75,9 @@ impl Coordinator {
         self.context.check_clock()?;
         let deadline = self.deadline();
         let row_lock = self.paxos_state.row_lock(row);
-        let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);
+        let may_share = row.table == TableId::Registers
+            && voters == Voters::All
+            && is_batchable(&operation.wanted);
         let row_guard = match may_share {
             true => row_lock.try_lock_owned().ok().filter(|_| !self.is_contended(row)),
             false => match Arc::clone(&row_lock).try_lock_owned() {
@@ -174,6 +179,41 @@ impl Coordinator {
         ReplicationError::Unavailable { answered, needed, outcome: Certainty::None, reason }
     }
 
+    /// Returns the plan of a rewrite among the previous replicas, if this node alone is joining the
+    /// replicas of `row`.
+    pub(in crate::tables) fn plan_before_join(
+        &self,
+        row: &RowKey,
+        n: usize,
+    ) -> Option<ReplicaPlan> {
+        let (layout, status) = (self.layout.current()?, self.replica.local_status());
+        let plan = ReplicaPlan::for_row_in(&layout, row, n, Level::Strong).ok()?;
+        // A wiped replica may have voted in this epoch.
+        let has_never_counted = status.tenures.joining(plan.partition)
+            == Some(plan.keepers.epoch())
+            && status.rebuilt.has(plan.partition);
+        if !has_never_counted || !row.table.is_index() || has_bug("rewrite-needs-joiner") {
+            return None;
+        }
+        let assignments = ReplicaAssignments::of(&layout, plan.partition, n);
+        let owners = assignments.previous_voters(self.context.node)?.into_iter().collect();
+        Some(ReplicaPlan { owners, ..plan })
+    }
+
+    /// Returns the nodes that receive the requests of an operation among `voters`.
+    fn plan_among(
+        &self,
+        row: &RowKey,
+        n: usize,
+        voters: Voters,
+    ) -> Result<ReplicaPlan, ReplicationError> {
+        let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong)?;
+        Ok(match voters {
+            Voters::All | Voters::WithoutSpare => plan,
+            Voters::Previous => self.plan_before_join(row, n).unwrap_or(plan),
+        })
+    }
+
     /// Returns the voters of an operation on the replicas of `plan`.
     fn voter_config(&self, plan: &ReplicaPlan, row: &RowKey, voters: Voters) -> VoterConfig {
         let mut nodes: BTreeSet<NodeId> = plan.owners.iter().copied().collect();
@@ -200,7 +240,7 @@ impl Coordinator {
         run: &mut LockedRun,
         offer_use: &mut OfferUse,
     ) -> Result<PaxosReceipt, ReplicationError> {
-        let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
+        let plan = self.plan_among(row, request.n, run.voters)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
         let electorate = self.voter_config(&plan, row, run.voters);
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());

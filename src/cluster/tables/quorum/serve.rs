@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
+use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
@@ -399,11 +400,21 @@ impl QuorumCoordinator {
         ReplicaReply::StaleLayout { version: epoch.0 }
     }
 
-    /// Returns the partition of a row if this node is one of its `n` replicas. Only replicas may
-    /// vote.
+    /// Returns the partition of a row if this node is one of its `n` replicas. While a replica joins,
+    /// the replica that it replaces also votes, but only the joining replica asks for that vote
+    /// ([`ReplicaAssignments::previous_voters`]).
     fn locate_as_voter(&self, epoch: u64, row: &RowKey, n: u8) -> Result<Partition, ReplicaReply> {
-        let (partition, replica_set) = self.locate(epoch, row)?;
-        if replica_set.is_owner(self.context.node, usize::from(n)) && row.table.has_rounds() {
+        let (layout, me) = (self.layout_or_refusal()?, self.context.node);
+        let partition = row.partition(&layout);
+        let replica_set = ReplicaSet::of_rows(&layout, row.table, partition);
+        if replica_set.epoch() != Epoch(epoch) {
+            return Err(ReplicaReply::StaleLayout { version: replica_set.epoch().0 });
+        }
+        let is_leaving = || {
+            let previous = ReplicaAssignments::of(&layout, partition, n.into()).before;
+            row.table.is_index() && previous.iter().any(|assignment| assignment.node == me)
+        };
+        if row.table.has_rounds() && (replica_set.is_owner(me, n.into()) || is_leaving()) {
             return Ok(partition);
         }
         let reason = "the node is not a voter for this row".to_owned();

@@ -12,6 +12,7 @@ use quorate_macros::boxed;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
+use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
@@ -20,6 +21,7 @@ use quorate_base::types::NodeId;
 
 use super::message::{RepairOperation, RepairReply};
 use super::service::{Repair, unexpected};
+use super::sources::HEDGE_DELAY;
 
 impl Repair {
     /// Merges the data of a partition's previous replicas. Returns true once enough replicas are
@@ -59,7 +61,15 @@ impl Repair {
         };
         let is_enough = |merged: &BTreeSet<NodeId>| has_enough_sources(&assignments, merged, local);
         let sources = before.iter().map(|assignment| assignment.node).filter(|node| *node != me);
-        let merged = self.merge_sources(sources.collect(), &merge, &is_enough).await?;
+        // The rewrite of a contested row must not wait for a source that hangs.
+        let clock = &*self.context().clock;
+        let patient_until = deadline_in(clock, HEDGE_DELAY);
+        let may_stop = |merged: &BTreeSet<NodeId>| {
+            is_enough(merged)
+                || (clock.monotonic() >= patient_until
+                    && !self.coordinator.rows_blocking_join(partition).is_empty())
+        };
+        let merged = self.merge_sources(sources.collect(), &merge, &may_stop).await?;
         // This rule is weaker than the rule in the model checker. Data that only abandoned nodes
         // held is lost, so merging all other previous replicas is enough.
         let abandoned = &layout.rebalance().lost;
@@ -68,7 +78,11 @@ impl Repair {
             assignment.node == me || merged.contains(&assignment.node) || is_lost
         };
         let has_all_available = !abandoned.is_empty() && before.iter().all(is_merged_or_lost);
-        Ok(is_enough(&merged) || has_all_available)
+        let is_complete = is_enough(&merged) || has_all_available;
+        if !is_complete {
+            self.coordinator.unblock_join(partition).await;
+        }
+        Ok(is_complete)
     }
 
     /// Merges one replica's rows, buckets and promises. Returns false if that replica does not

@@ -28,7 +28,7 @@ use super::service::{REQUEST_TIMEOUT, Repair};
 
 /// The time without a finished merge after which one more source is tried. It is well below the time
 /// for which a request is retried during a reassignment.
-const HEDGE_DELAY: Duration = Duration::from_millis(500);
+pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
 /// A function that merges one source, and returns whether that source counts.
 type Merge<'a> = dyn Fn(NodeId) -> BoxFuture<'static, Result<bool, ReplicationError>> + Sync + 'a;
