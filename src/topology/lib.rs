@@ -73,6 +73,6 @@ pub use service::{TOPOLOGY_SERVICE, Topology};
 pub use splitter::DEFAULT_SPLIT_SIZE;
 pub use uncounted::UncountedReplicas;
 pub use widening::{
-    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, shared_pool, spare_ranges,
-    unsplit_shards,
+    WIDENING_RANGES_MAX, metadata_replicas_in, metadata_replicas_wanted, own_shards, shared_pool,
+    spare_ranges, unsplit_shards,
 };

@@ -89,9 +89,17 @@ struct PlannerState {
     deferred: Option<Monotonic>,
     /// The time at which the planner last started a plan for the voters.
     voters_planned: Option<Monotonic>,
-    /// The layout version, the count of bucket changes and the sharing threshold for which no
-    /// bucket needed a change.
-    satisfied: Option<(LayoutVersion, u64, usize)>,
+    /// The inputs for which no bucket needed a change.
+    satisfied: Option<WideningInputs>,
+}
+
+/// Everything that the choice of ranges depends on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct WideningInputs {
+    layout: LayoutVersion,
+    bucket_changes: u64,
+    threshold: usize,
+    server_replicas: Option<u8>,
 }
 
 /// Returns whether the running plan leaves a range with fewer replicas than it could have.
@@ -146,9 +154,8 @@ impl Topology {
     /// Returns whether the planner has nothing to retry.
     fn is_planned(&self, state: &PlannerState) -> bool {
         let Some(layout) = self.layout_for_splits() else { return false };
-        let inputs = (layout.version(), self.registry.bucket_changes());
         self.driving_member(&layout) != Some(self.me())
-            || (state.satisfied.is_some_and(|(version, changes, _)| (version, changes) == inputs)
+            || (state.satisfied == Some(self.widening_inputs(&layout))
                 && layout.rebalance().goal.is_none()
                 && !layout.splits().needs_placement
                 && !self.can_improve_voters(&layout))
@@ -203,22 +210,36 @@ impl Topology {
         self.propose_layout(&layout, next).await.map(drop)
     }
 
+    fn widening_inputs(&self, layout: &Layout) -> WideningInputs {
+        let configured = self.state.lock().sharing_threshold;
+        let threshold = match self.coordinator.supports(Feature::SharedRanges) {
+            true => configured.unwrap_or_else(|| default_sharing_threshold(layout)),
+            false => usize::MAX,
+        };
+        let server_replicas = layout
+            .server_replicas_needed()
+            .filter(|_| self.coordinator.supports(Feature::ServerProtection));
+        WideningInputs {
+            layout: layout.version(),
+            bucket_changes: self.registry.bucket_changes(),
+            threshold,
+            server_replicas,
+        }
+    }
+
     /// Creates the ranges that the buckets need, and records how many replicas each is to get.
     async fn set_wanted_replicas(
         &self,
         layout: &Layout,
         state: &mut PlannerState,
     ) -> Result<(), TopologyError> {
-        let configured = self.state.lock().sharing_threshold;
-        let threshold = match self.coordinator.supports(Feature::SharedRanges) {
-            true => configured.unwrap_or_else(|| default_sharing_threshold(layout)),
-            false => usize::MAX,
-        };
-        let inputs = Some((layout.version(), self.registry.bucket_changes(), threshold));
+        let current @ WideningInputs { threshold, server_replicas, .. } =
+            self.widening_inputs(layout);
+        let inputs = Some(current);
         if state.satisfied == inputs {
             return Ok(());
         }
-        let widening = Widening::of(layout, &self.registry.buckets(), threshold);
+        let widening = Widening::of(layout, &self.registry.buckets(), threshold, server_replicas);
         if widening.is_empty() {
             state.satisfied = inputs;
             return Ok(());
@@ -226,7 +247,8 @@ impl Topology {
         // An earlier release may have created a bucket that must leave the ring partition first.
         let may_share = !widening.to_share.is_empty() && self.knows_all_buckets(layout).await;
         let layout = self.layout()?;
-        let mut widening = Widening::of(&layout, &self.registry.buckets(), threshold);
+        let mut widening =
+            Widening::of(&layout, &self.registry.buckets(), threshold, server_replicas);
         widening.to_share.retain(|_| may_share);
         if let Some(next) = widening.apply(&layout, self.layout_nonce()) {
             self.propose_with_target(&layout, next).await?;

@@ -32,7 +32,7 @@ use quorate_registry::{Registry, bucket_of, shards};
 use super::proposal::TopologyError;
 use super::range_size;
 use super::service::Topology;
-use super::widening::{metadata_replicas_wanted, spare_narrow_ranges, spare_small_ranges};
+use super::widening::{metadata_replicas_in, spare_narrow_ranges, spare_small_ranges};
 
 /// The default size at which an index shard or a range is split.
 pub const DEFAULT_SPLIT_SIZE: ByteCount = ByteCount(1 << 30);
@@ -221,7 +221,7 @@ impl Topology {
     /// so that their writes reach only as many replicas as they need.
     fn busy_plain_shards(&self, layout: &Layout) -> Vec<PendingChange> {
         let mut plain = self.registry.take_busy_buckets();
-        plain.retain(|bucket| metadata_replicas_wanted(bucket) == bucket.n);
+        plain.retain(|bucket| metadata_replicas_in(layout, bucket) == bucket.n);
         let scan_ranges = plain.iter().flat_map(|bucket| {
             shards(bucket).into_iter().map(|routing| LedRange {
                 scan_range: layout.scan_range_of_key(&routing, b""),
@@ -277,7 +277,7 @@ impl Topology {
                 inputs.homes.contains_key(&scan_range.partition.home())
                     && self.leads(layout, scan_range, bucket.n)
             });
-            let wanted = metadata_replicas_wanted(&bucket);
+            let wanted = metadata_replicas_in(layout, &bucket);
             led.extend(scan_ranges.map(|scan_range| LedRange { scan_range, n: bucket.n, wanted }));
         }
         if led.is_empty() {
@@ -364,7 +364,7 @@ impl PendingChange {
             Self::LeaveSharedRange { led } => {
                 let bucket =
                     bucket_of(&led.scan_range.routing).and_then(|id| registry.bucket_by_id(id));
-                bucket.is_some_and(|bucket| metadata_replicas_wanted(&bucket) == led.wanted)
+                bucket.is_some_and(|bucket| metadata_replicas_in(layout, &bucket) == led.wanted)
                     && led.has_surplus_replicas(layout)
                     && spare_narrow_ranges(layout) > 0
             }

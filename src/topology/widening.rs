@@ -52,6 +52,16 @@ pub fn metadata_replicas_wanted(bucket: &BucketRecord) -> u8 {
     }
 }
 
+/// Works like [`metadata_replicas_wanted`], but includes the replicas that a sole server gives to every
+/// bucket with at least the default replication factor.
+#[must_use]
+pub fn metadata_replicas_in(layout: &Layout, bucket: &BucketRecord) -> u8 {
+    let is_covered = bucket.n >= SharedPool::GENERAL.factor()
+        && !matches!(bucket.level, Level::All | Level::Numbers { .. });
+    metadata_replicas_wanted(bucket)
+        .max(layout.server_replicas().filter(|_| is_covered).unwrap_or(0))
+}
+
 /// Returns the shards of a bucket that have their own ranges.
 #[must_use]
 pub fn own_shards<'a>(layout: &'a Layout, bucket: &BucketRecord) -> &'a [SplitShard] {
@@ -113,7 +123,7 @@ fn shared_width(
     let current = layout.splits().shared_in(pool).iter().map(|shard| shard.wanted_replicas).max();
     let (mut demand, mut width) = (SortedMap::<u8, usize>::new(), pool.factor());
     for bucket in buckets.iter().filter(|bucket| can_share(bucket, pool)) {
-        let wanted = metadata_replicas_wanted(bucket);
+        let wanted = metadata_replicas_in(layout, bucket);
         *demand.entry(wanted).or_default() += usize::from(bucket.index_shards);
         if wanted > width && unsplit_shards(layout, bucket) > 0 {
             width = wanted.min(current.unwrap_or(width));
@@ -145,7 +155,13 @@ pub(super) struct Widening {
 
 impl Widening {
     /// Finds the changes for these buckets. Buckets share ranges beyond `threshold` widened shards.
-    pub(super) fn of(layout: &Layout, buckets: &[Arc<BucketRecord>], threshold: usize) -> Self {
+    /// The general pool gets at least `server_replicas`.
+    pub(super) fn of(
+        layout: &Layout,
+        buckets: &[Arc<BucketRecord>],
+        threshold: usize,
+        server_replicas: Option<u8>,
+    ) -> Self {
         let mut pools = SortedMap::<Option<SharedPool>, Vec<&BucketRecord>>::new();
         for bucket in buckets {
             pools.entry(SharedPool::of(bucket.id.as_bytes())).or_default().push(bucket);
@@ -153,7 +169,11 @@ impl Widening {
         let (mut widening, mut widths) = (Self::default(), SortedMap::new());
         for pool in SharedPool::all() {
             let members = pools.entry(Some(pool)).or_default();
-            if let Some(width) = shared_width(layout, pool, members, threshold)
+            // A disk that is out narrows the automatic code only until it is replaced.
+            let least = server_replicas
+                .max(layout.server_replicas())
+                .filter(|_| pool == SharedPool::GENERAL);
+            if let Some(width) = shared_width(layout, pool, members, threshold).max(least)
                 && widening.share(layout, (pool, width), members)
             {
                 widths.insert(pool, width);
@@ -164,7 +184,9 @@ impl Widening {
                 .and_then(|pool| Some((pool, *widths.get(&pool)?)));
             widening.serve(layout, bucket, shared);
         }
-        widening.keep_plain_buckets(layout, buckets, threshold);
+        if server_replicas.is_none() {
+            widening.keep_plain_buckets(layout, buckets, threshold);
+        }
         widening
     }
 
@@ -194,7 +216,7 @@ impl Widening {
     /// Gives a bucket the replicas that it needs. `shared` is its pool with the number of replicas,
     /// if that pool has shared ranges.
     fn serve(&mut self, layout: &Layout, bucket: &BucketRecord, shared: Option<(SharedPool, u8)>) {
-        let (n, wanted) = (bucket.n, metadata_replicas_wanted(bucket));
+        let (n, wanted) = (bucket.n, metadata_replicas_in(layout, bucket));
         self.resize(own_shards(layout, bucket), n, wanted);
         let is_served = match shared {
             Some((pool, width)) if can_share(bucket, pool) => wanted <= width,
@@ -240,7 +262,7 @@ impl Widening {
 
     /// Gives each shard of a bucket a range of its own.
     fn separate(&mut self, layout: &Layout, bucket: &BucketRecord) {
-        let (n, wanted) = (bucket.n, metadata_replicas_wanted(bucket));
+        let (n, wanted) = (bucket.n, metadata_replicas_in(layout, bucket));
         let unsplit = shards(bucket).into_iter().filter(|it| layout.splits().shard(it).is_none());
         self.shards.extend(unsplit.map(|routing| ShardChange { routing, n, wanted }));
         self.separated += unsplit_shards(layout, bucket);
@@ -338,8 +360,14 @@ mod tests {
 
     /// Applies all changes that the buckets need, which must take one step.
     fn widened(layout: &Layout, buckets: &[Arc<BucketRecord>]) -> Layout {
-        let widening =
-            |layout: &Layout| Widening::of(layout, buckets, default_sharing_threshold(layout));
+        let widening = |layout: &Layout| {
+            Widening::of(
+                layout,
+                buckets,
+                default_sharing_threshold(layout),
+                layout.server_replicas_needed(),
+            )
+        };
         let next = layout.succeeded(widening(layout).apply(layout, 1).unwrap()).unwrap();
         assert!(widening(&next).is_empty());
         next
@@ -353,6 +381,21 @@ mod tests {
             assert_eq!(ranges.wanted_replicas, wanted, "{}", bucket.name);
             assert_eq!(ranges.ranges[0].replica_nodes(), before.owners(bucket.n.into()));
         }
+    }
+
+    #[test]
+    fn sole_server_widens_buckets_without_a_code() {
+        let nodes = first_layout();
+        let disks = nodes.members().iter().map(|it| it.clone().with_server("one")).collect();
+        let upgraded = Layout::first(nodes.cluster(), nodes.partitions(), disks).unwrap();
+        let mut plain = bucket(1, 3, "4+2");
+        Arc::make_mut(&mut plain).settings = Arc::default();
+        let buckets = [plain];
+
+        assert_wanted(&widened(&upgraded, &buckets), &buckets[0], 7);
+        let new = upgraded.with_server_ranges().unwrap();
+        assert!(new.splits().ranges().all(|range| range.replicas == 7));
+        assert!(Widening::of(&new, &buckets, usize::MAX, new.server_replicas_needed()).is_empty());
     }
 
     #[test]

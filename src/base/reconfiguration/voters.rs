@@ -26,6 +26,8 @@ pub struct VoterCandidates<'a> {
     storage_domains: usize,
     /// The number of voters that invariant 2 requires.
     widest: usize,
+    /// Whether these are the disks of a sole server, and each range has a replica on all of them.
+    needs_all: bool,
 }
 
 impl<'a> VoterCandidates<'a> {
@@ -38,11 +40,13 @@ impl<'a> VoterCandidates<'a> {
         let storage = members.clone().filter(|it| it.capacity.owns());
         let level = target.quorum_level();
         let widths = target.splits().ranges().map(|range| usize::from(range.replicas));
+        let widest = widths.fold(replicas, usize::max);
         Self {
+            needs_all: target.server_replicas().is_some() && widest >= members.clone().count(),
             members: members.map(|member| (member.node, member)).collect(),
             level,
             storage_domains: level.loads(storage).len(),
-            widest: odd_at_most(widths.fold(replicas, usize::max)),
+            widest: odd_at_most(widest),
         }
     }
 
@@ -73,7 +77,7 @@ impl<'a> VoterCandidates<'a> {
         let (wanted, mut next) = (self.wanted_count(), voters.to_vec());
         if voters.len() < wanted {
             // An even number of voters tolerates no additional failure.
-            for _ in 0..=voters.len() % 2 {
+            for _ in 0..(1 + voters.len() % 2).min(wanted - voters.len()) {
                 next.push(self.best_addition(&next, &is_up)?);
             }
             return Some(next);
@@ -137,8 +141,12 @@ impl<'a> VoterCandidates<'a> {
         others.min_by_key(|node| levels.map(|level| self.load(level, voters, *node)))
     }
 
-    /// Returns the odd number of voters that invariants 1 and 2 call for.
+    /// Returns the number of voters that invariants 1 and 2 call for. It is even only on a sole server,
+    /// where three acknowledgements of four survive two disks.
     fn wanted_count(&self) -> usize {
+        if self.needs_all {
+            return self.members.len();
+        }
         let limit = self.members.len().min(METADATA_VOTERS_MAX.max(self.widest));
         let most = odd_at_most(limit);
         let mut counts = (self.widest.max(DOMAINS_MIN)..=most).rev().step_by(2);

@@ -23,6 +23,11 @@ pub struct FragmentPlacement {
 }
 
 impl FragmentPlacement {
+    /// Returns the placement of a layout that has one server, without visiting its partitions.
+    pub(super) fn of_one_domain(layout: &Layout) -> Self {
+        Self { zone_loads: vec![0; layout.slots()], space: MemberSpace::of(layout.members()) }
+    }
+
     /// Returns whether every partition has a node for each fragment of `code`.
     #[must_use]
     pub const fn fits(&self, code: Code) -> bool {

@@ -45,6 +45,7 @@ mod reserved_slots;
 mod roster;
 mod share;
 mod shared;
+mod sole_server;
 mod splits;
 mod tail;
 mod token;

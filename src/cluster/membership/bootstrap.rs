@@ -231,6 +231,7 @@ impl Membership {
             .cluster
             .unwrap_or_else(|| ClusterId::from_bytes(self.env.entropy.next_id()));
         let layout = Layout::first(cluster, partitions, members)
+            .and_then(Layout::with_server_ranges)
             .map_err(|error| BootstrapError::Placement(error.describe(|node| self.name(node))))?;
         self.activate_layout(Arc::new(layout)).await
     }

@@ -121,6 +121,8 @@ features! {
     SkippedAccountRevisions = 12,
     /// Compressed bodies.
     Compression = 12,
+    /// Wide extents, and wide metadata for all buckets of a sole server.
+    ServerProtection = 13,
 }
 
 impl Feature {
