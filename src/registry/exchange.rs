@@ -370,7 +370,10 @@ impl Registry {
             return;
         }
         self.freshness.record_comparison(me, context.clock.wall());
-        let Some(time) = self.freshness.majority_time(&voters) else { return };
+        let Some(time) = self.freshness.majority_time(&voters, layout.read_quorum(voters.len()))
+        else {
+            return;
+        };
         if (!is_idle || !self.freshness.has_synced()) && self.freshness.should_persist(time) {
             let freshness = Arc::clone(&self.freshness);
             let result = blocking(&context.tasks, move || freshness.persist(time)).await;

@@ -82,13 +82,13 @@ impl Freshness {
         self.last_comparisons.lock().insert(peer, now);
     }
 
-    /// Returns the freshness time for `voters`, unless no majority of them has been compared.
-    pub(super) fn majority_time(&self, voters: &[NodeId]) -> Option<UnixMillis> {
+    /// Returns the freshness time for `voters`, unless fewer than `quorum` have been compared.
+    pub(super) fn majority_time(&self, voters: &[NodeId], quorum: usize) -> Option<UnixMillis> {
         let comparisons = self.last_comparisons.lock();
         let mut times: Vec<u64> =
             voters.iter().filter_map(|it| Some(comparisons.get(it)?.0)).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
-        times.get(voters.len() / 2).copied().map(UnixMillis)
+        times.get(quorum.checked_sub(1)?).copied().map(UnixMillis)
     }
 
     /// Sets the freshness time in memory.

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 
-use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::Layout;
@@ -76,7 +75,9 @@ impl Registry {
     async fn await_majority(&self, layout: &Layout, voters: &[NodeId]) {
         let clock = &self.coordinator.context().clock;
         let started = clock.monotonic();
-        while voters.iter().filter(|it| self.has_rows_of(**it)).count() < majority(voters.len()) {
+        while voters.iter().filter(|it| self.has_rows_of(**it)).count()
+            < layout.read_quorum(voters.len())
+        {
             let is_expected = voters.iter().any(|it| self.is_comparable(*it));
             let limit = if is_expected { SYNC_WAIT } else { CONTACT_WAIT };
             if clock.monotonic().since(started) >= limit {

@@ -133,6 +133,22 @@ impl ReplicaAssignments {
         is_allowed.then(|| nodes(&self.before)).filter(|voters| !voters.contains(&joiner))
     }
 
+    /// Returns the failed replica that a read may leave out of its voters, if exactly half of the
+    /// replicas have failed. The other half is then a majority of those voters.
+    ///
+    /// That half intersects every majority, so it holds every chosen value, and every later majority
+    /// sees what it writes back. It does not intersect the failed half, so it must decide no write, and
+    /// the caller must know that the failed half serves no reads.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn spare_reader(&self, has_failed: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let failed: Vec<NodeId> =
+            self.owners.iter().map(|it| it.node).filter(|it| has_failed(*it)).collect();
+        let is_half =
+            2 * failed.len() == self.owners.len() && self.before.len() <= self.owners.len();
+        failed.last().copied().filter(|_| is_half)
+    }
+
     /// Returns the number of this epoch's voter configuration.
     #[must_use]
     pub const fn number(&self) -> VoterConfigNumber {

@@ -15,6 +15,7 @@ use super::{
     Layout, LayoutError, METADATA_VOTERS_MAX, Member, RANGES_MAX, Rebalance, ShardRange,
     SharedPool, SplitShard, Splits, VoterSet,
 };
+use crate::consensus::majority;
 
 #[doc(hidden)]
 impl Layout {
@@ -23,6 +24,13 @@ impl Layout {
     pub fn is_sole_server(&self) -> bool {
         let mut servers = self.members().iter().map(Member::server);
         servers.next().flatten().is_some_and(|first| servers.all(|it| it == Some(first)))
+    }
+
+    /// Returns how many of `replicas` must survive for reads. Half of them intersect every majority, and
+    /// only a sole server knows that the other half has failed.
+    #[must_use]
+    pub fn read_quorum(&self, replicas: usize) -> usize {
+        if self.is_sole_server() { replicas.div_ceil(2) } else { majority(replicas) }
     }
 
     /// Returns the number of metadata replicas that the automatic code of a sole server calls for, or

@@ -17,7 +17,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::consensus::majority;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, blocking, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
@@ -221,12 +220,13 @@ impl Membership {
         members.filter(|it| *it != me && !confirmation.confirmers.contains(it)).collect()
     }
 
-    /// Returns whether this node and the confirmers that `counts` accepts are a majority.
+    /// Returns whether this node and the confirmers that `counts` accepts are a majority, or half
+    /// of the disks of a sole server.
     fn has_majority(&self, counts: impl Fn(&NodeId) -> bool) -> bool {
         let Some(layout) = self.holder().current() else { return false };
         let (confirmation, members) = (self.confirmation.lock(), layout.members());
         let confirmers = members.iter().filter(|it| confirmation.confirmers.contains(&it.node));
-        confirmers.filter(|it| counts(&it.node)).count() + 1 >= majority(members.len())
+        confirmers.filter(|it| counts(&it.node)).count() + 1 >= layout.read_quorum(members.len())
     }
 
     pub(super) fn may_be_clone(&self) -> bool {

@@ -27,6 +27,7 @@ struct PeerSnapshot {
     is_connected: bool,
     round_trip_micros: u64,
     takes_writes: bool,
+    has_vote: bool,
     is_idle: bool,
     is_draining: bool,
     has_corrupt_rows: bool,
@@ -97,6 +98,7 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 is_connected: micros.is_some(),
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
+                has_vote: peer.facts.get(facts::VOTES).is_none_or(|it| it != "no"),
                 is_idle: is_idle(&peer),
                 is_draining: is_draining(&peer),
                 has_corrupt_rows: quorate_admin::backend::has_corrupt_rows(&peer),
@@ -123,6 +125,10 @@ impl PeerView for GossipPeerView {
 
     fn takes_writes(&self, node: NodeId) -> bool {
         self.snapshot.load().get(&node).is_none_or(|known| known.takes_writes)
+    }
+
+    fn has_vote(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_none_or(|known| known.has_vote)
     }
 
     fn is_connected(&self, node: NodeId) -> bool {

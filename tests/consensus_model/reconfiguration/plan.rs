@@ -98,6 +98,8 @@ pub(crate) struct Plan {
     pub(crate) sloppy: bool,
     /// A bit mask of the nodes that never respond.
     pub(crate) dead: u8,
+    /// A bit mask of the disks that every read takes for failed. Writes still reach them.
+    pub(crate) failed_for_reads: u8,
     /// Whether a joining replica rewrites a contested value among the previous replicas.
     pub(crate) joiner_rewrites: bool,
     /// A bit mask of the nodes that serve clients, but hang during each rewrite.
@@ -129,6 +131,7 @@ impl Plan {
             drops: false,
             sloppy: false,
             dead: 0,
+            failed_for_reads: 0,
             joiner_rewrites: false,
             misses_rewrites: 0,
             watermark: None,
@@ -245,6 +248,8 @@ faults! {
     NewcomerBreaksPromise,
     /// The rewrite that unblocks a merge has fewer than half of the replicas as voters.
     RewriteByOneVoter,
+    /// Half of the replicas decide a write, and the other half serve reads.
+    WriteByHalf,
     /// A merge source keeps serving the previous epoch.
     MergeBeforeFollow,
     /// A joining replica counts after merging a single source.

@@ -30,6 +30,7 @@ const fn full_read() -> Op {
 pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = one_change();
     plans.extend(rewrites_by_the_joiner());
+    plans.extend(surviving_half());
     plans.extend(several_changes());
     plans.extend(other_replica_counts());
     plans.extend(widening_and_narrowing());
@@ -76,6 +77,32 @@ fn rewrites_by_the_joiner() -> Vec<Plan> {
         plan("the joiner rewrites", 0, &[ahead, late]),
         plan("the joiner rewrites, a staying replica hangs", 0b001, &[ahead, late]),
         with_riskiest_holders(plan("the joiner rewrites, read", 0b001, &with_read)),
+    ]
+}
+
+/// A sole server reads from two of four disks, while interrupted writes are anywhere.
+fn surviving_half() -> Vec<Plan> {
+    let (three, four, five): (&[u8], &[u8], &[u8]) = (&[1, 2, 3], &[1, 2, 3, 4], &[1, 2, 3, 4, 5]);
+    let read = in_any_epoch(full_read().at((6, 6)).reaching(0b1001));
+    let plan = |name, replicas: &[&[u8]], operations: &[PlannedOperation]| Plan {
+        failed_for_reads: 0b0110,
+        ..Plan::new(name, replicas, operations)
+    };
+    let [ahead, late] = competing_writes();
+    let retried = during(0, late.op.with_retry());
+    vec![
+        plan("half reads, put", &[four], &[late, read]),
+        Plan {
+            initial_holders: vec![0b0111],
+            ..plan("half reads, swap, put", &[four], &[ahead, late, read])
+        },
+        Plan {
+            initial_holders: vec![0b0111],
+            delivers_rejections: true,
+            ..plan("half reads, put tried again", &[four], &[retried, read])
+        },
+        with_riskiest_holders(plan("half reads, three, four", &[three, four], &[late, read])),
+        plan("half reads, five, four", &[five, four], &[read]),
     ]
 }
 
@@ -295,6 +322,7 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::NewcomerBreaksPromise, "one seat moves, swap, put, read"),
     (Fault::RewriteByOneVoter, "three, four, swap, put, read"),
     (Fault::RewriteByOneVoter, "the joiner rewrites"),
+    (Fault::WriteByHalf, "half reads, put"),
     (Fault::MergeBeforeFollow, "one seat moves, put"),
     (Fault::MergeFromOne, "one seat moves, put"),
     (Fault::OldEpochServed, "one seat moves, put"),

@@ -276,6 +276,12 @@ impl Plan {
         if self.has_fault(Fault::BucketFactorUsed) {
             assignments.owners.truncate(self.replicas[0].len());
         }
+        let is_read = planned.register_operation() == RegisterOperation::Read;
+        if is_read || self.has_fault(Fault::WriteByHalf) {
+            let failed = if is_read { self.failed_for_reads } else { !self.failed_for_reads };
+            let spare = assignments.spare_reader(|node| failed & bit(node_index(node)) != 0);
+            assignments.owners.retain(|it| Some(it.node) != spare);
+        }
         let electorate = Arc::new(assignments.voter_config());
         let mut coordinator = Proposer::new(self.rules(), id, planned.intent, electorate);
         let step = start_attempt(&mut coordinator, planned.start, ballot(op, planned.times.0));

@@ -12,6 +12,7 @@ use quorate_macros::boxed;
 
 use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
+use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::quorum::{
     CoordinatorParts, HeldBy, NewWrite, QuorumCoordinator, ReadReceipt, RowReader, ScanPage,
     ScanQuery, WriteReceipt, count_read,
@@ -133,8 +134,11 @@ impl Coordinator {
         if !matches!(read, Err(ReplicationError::Contested)) {
             return read;
         }
-        let read =
-            self.read_with_paxos(row, n, OperationKind::Read, Bytes::new(), Voters::All).await;
+        let is_half = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong)
+            .is_ok_and(|plan| self.surviving_half(row.table, &plan).is_some());
+        let voters = if is_half { Voters::SurvivingHalf } else { Voters::All };
+        let read = self.read_with_paxos(row, n, OperationKind::Read, Bytes::new(), voters).await;
+        let read = if is_half { read.map(ReadReceipt::of_half) } else { read };
         count_read(&read);
         // A promise omits the inline bytes of a lost object.
         if want == ReadDetail::RecordAndBytes

@@ -313,7 +313,9 @@ impl ProposerDriver {
     }
 
     fn can_all_vote(&self) -> bool {
+        // A blind write to the surviving half of a server would fail, and yet be read.
         self.coordinator.paxos_state.can_all_vote(&self.plan.owners)
+            && self.coordinator.surviving_half(self.row.table, &self.plan).is_none()
     }
 
     fn is_registry_current(&self) -> bool {

@@ -40,6 +40,8 @@ pub(in crate::tables) enum Voters {
     /// The [previous replicas](ReplicaAssignments::previous_voters). Only the catch-up of the joining
     /// replica may use them, because that replica must not count before the operation has ended.
     Previous,
+    /// All except the [spare reader](ReplicaAssignments::spare_reader). Only a read may use them.
+    SurvivingHalf,
 }
 
 /// The conditions under which an operation runs while its coordinator holds the row lock.
@@ -210,6 +212,7 @@ impl Coordinator {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong)?;
         Ok(match voters {
             Voters::All | Voters::WithoutSpare => plan,
+            Voters::SurvivingHalf => self.surviving_half(row.table, &plan).unwrap_or(plan),
             Voters::Previous => self.plan_before_join(row, n).unwrap_or(plan),
         })
     }

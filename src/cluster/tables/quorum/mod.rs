@@ -12,6 +12,7 @@
 //!    skew.
 
 pub(super) mod catch_up_watch;
+mod failed_disks;
 mod fanout;
 mod feature_gate;
 mod forward;

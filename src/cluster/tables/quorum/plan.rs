@@ -216,6 +216,12 @@ pub trait PeerView: Send + Sync {
         false
     }
 
+    /// Returns false if the node reports that it has lost its Paxos state, and has not recovered yet.
+    #[doc(hidden)]
+    fn has_vote(&self, _node: NodeId) -> bool {
+        true
+    }
+
     /// Returns false if the disk of `node` is known to have failed.
     fn takes_writes(&self, node: NodeId) -> bool;
 

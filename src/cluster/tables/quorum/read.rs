@@ -49,6 +49,17 @@ pub struct ReadReceipt {
     pub served: ServiceLevel,
 }
 
+impl ReadReceipt {
+    /// Marks the result of a read from only half of the replicas.
+    pub(in crate::tables) fn of_half(self) -> Self {
+        Self {
+            held_by: HeldBy::Minority,
+            served: ServiceLevel { degraded: true, ..self.served },
+            ..self
+        }
+    }
+}
+
 /// How widely the result of a read is known to be replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeldBy {
@@ -110,6 +121,8 @@ impl QuorumCoordinator {
         want: ReadDetail,
     ) -> Result<ReadReceipt, ReplicationError> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, level)?;
+        let half = self.surviving_half(row.table, &plan);
+        let (is_half, plan) = (half.is_some(), half.unwrap_or(plan));
         let mut read = QuorumRead::start(self, &plan, row, want).run().await;
         for pause in CONFLICT_RETRY_DELAYS {
             if !matches!(read, Err(ReplicationError::Contested)) {
@@ -123,7 +136,7 @@ impl QuorumCoordinator {
         if !matches!(read, Err(ReplicationError::Contested)) {
             count_read(&read);
         }
-        read
+        if is_half { read.map(ReadReceipt::of_half) } else { read }
     }
 
     /// Sends a read request to one replica.

@@ -193,7 +193,8 @@ impl PageScan<'_> {
     ) -> Result<ReplicaPlan, ReplicationError> {
         let partition = partition_in(layout, self.query.table, routing, from);
         super::plan::check_sole_holders(layout, self.query.table, partition, self.query.n)?;
-        ReplicaPlan::for_partition(layout, partition, self.query.n, self.query.level)
+        let plan = ReplicaPlan::for_partition(layout, partition, self.query.n, self.query.level)?;
+        Ok(self.coordinator.surviving_half(self.query.table, &plan).unwrap_or(plan))
     }
 
     /// Switches a slice to the replicas of the range that its scan has reached.
