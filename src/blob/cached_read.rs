@@ -115,7 +115,7 @@ impl CachedRead {
             return Some(Holders::Own(own));
         }
         let has_it = |node: &BlobContext| node.segments.in_memory(id, LOCAL_SLOT).map(drop);
-        let mut owners = self.owners(placed, self.n)?.into_iter();
+        let mut owners = self.owners(placed, placed.extent.owners(self.n))?.into_iter();
         owners
             .find(|node| self.may_visit(*node) && self.group.visit(*node, has_it).is_some())
             .map(Holders::Sibling)

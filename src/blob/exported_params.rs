@@ -24,6 +24,6 @@ pub struct ExportedWriteParams {
 
 impl From<ExportedWriteParams> for BlobWriteParams {
     fn from(ExportedWriteParams { object, begun, n, level, code }: ExportedWriteParams) -> Self {
-        Self { object, begun, n, level, code, medium: Medium::Regular }
+        Self { object, begun, n, level, code, medium: Medium::Regular, disks_survived: 0 }
     }
 }

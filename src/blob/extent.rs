@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Crc32c, Format};
+use quorate_base::types::wide_extent;
 use quorate_base::types::{Code, ExtentId, Medium, NodeId};
 use quorate_cluster::tables::{Level, RowKey, TableId};
 
@@ -40,7 +41,8 @@ impl ExtentRef {
     /// `n`.
     #[must_use]
     pub fn owners(&self, n: usize) -> usize {
-        self.code.map_or(n, Code::fragments)
+        let replicas = || n.max(wide_extent::replicas(self.id.as_bytes()).into());
+        self.code.map_or_else(replicas, Code::fragments)
     }
 }
 
@@ -128,7 +130,7 @@ impl ExtentRecord {
     /// Returns the number of nodes that store the extent.
     #[must_use]
     pub fn owners(&self) -> u8 {
-        owners(self.n, self.coded.as_ref())
+        owners(self.n.max(wide_extent::replicas(&self.routing)), self.coded.as_ref())
     }
 }
 
@@ -163,6 +165,22 @@ pub struct BlobWriteParams {
     pub code: Option<Code>,
     /// The kind of disk that the replicas should use.
     pub medium: Medium,
+    /// The number of a sole server's disks whose loss the data must survive from its acknowledgement
+    /// on. It is zero in any other cluster.
+    pub disks_survived: usize,
+}
+
+impl BlobWriteParams {
+    /// Returns the number of replicas of an extent that is not erasure-coded.
+    pub(super) fn replicas(&self) -> usize {
+        self.n.max(self.disks_survived + 1)
+    }
+
+    /// Returns whether the acknowledgement waits for [`Self::disks_survived`]. A level that asks for
+    /// only one replica does not.
+    pub(super) fn awaits_protection(&self) -> bool {
+        self.disks_survived > 0 && self.level.writes(self.n) > 1
+    }
 }
 
 /// Returns the row key of an extent with the routing key `routing`.

@@ -53,8 +53,8 @@ struct LaneCounts {
     needed: usize,
     /// The write quorum of the consistency level.
     quorum: usize,
-    /// The number below which an erasure-coded extent is rewritten as a replicated extent before the
-    /// client gets a response. It is at least `quorum`.
+    /// The number below which the extent is rewritten as a new replicated extent before the client
+    /// gets a response. It is at least `quorum`.
     wanted: usize,
     /// The number of fastest lanes that set the pace.
     pacing: usize,
@@ -102,14 +102,13 @@ impl ExtentWrite {
         code: Option<Code>,
     ) -> Result<Self, BlobError> {
         let coded = code.filter(|code| context.fits_target(*code)).map(|code| {
-            // Fragments never go to fallback nodes, because a missing fragment can be rebuilt.
-            let placement =
-                Placement::new(context, code.fragments(), Level::Strict, params.medium)?;
+            let placement = Placement::new(context, params, Some(code))?;
             let zone_load =
                 context.coordinator.request_layout()?.zone_load(placement.plan.partition, code);
-            let wanted = zone_safe_fragment_count(code, params, zone_load);
+            let wanted = zone_safe_fragment_count(code, params, zone_load)
+                .max(placement.protective_quorum(context, params, code.data()));
             let is_enough = placement.plan.owners.len() == code.fragments()
-                && placement.usable(context) >= wanted;
+                && placement.usable(context, params) >= wanted;
             let quorum = fragment_write_quorum(code, params.level);
             let pacing = code.fragments() - usize::from(params.level != Level::All);
             let counts = LaneCounts { needed: code.data(), quorum, wanted, pacing };
@@ -122,10 +121,11 @@ impl ExtentWrite {
         let (Placement { id, plan }, counts, encoder) = match coded.transpose()?.flatten() {
             Some(coded) => coded,
             None => {
-                let placement = Placement::new(context, params.n, params.level, params.medium)?;
+                let placement = Placement::new(context, params, None)?;
                 let quorum = placement.plan.writes();
                 let pacing = quorum.max(majority(placement.plan.owners.len()));
-                (placement, LaneCounts { needed: quorum, quorum, wanted: quorum, pacing }, None)
+                let wanted = quorum.max(placement.protective_quorum(context, params, 1));
+                (placement, LaneCounts { needed: quorum, quorum, wanted, pacing }, None)
             }
         };
         invariant!(counts.needed <= counts.quorum, "an extent needs more lanes than its quorum");
@@ -148,6 +148,11 @@ impl ExtentWrite {
         };
         write.open_lanes();
         Ok(write)
+    }
+
+    /// Makes the write wait for the slow lanes that it wants, because rewrites have not avoided them.
+    pub(super) fn wait_for_slow_lanes(&mut self) {
+        self.counts.pacing = self.counts.pacing.max(self.counts.wanted);
     }
 
     /// Returns the reference to this extent that an object record stores.
@@ -303,7 +308,7 @@ impl ExtentWrite {
     }
 
     fn record_failure(&mut self, node: NodeId, cause: FailureCause) {
-        if self.encoder.is_some() {
+        if self.encoder.is_some() || self.counts.wanted > self.counts.needed {
             // The extent may be rewritten before the failure detector has noticed anything.
             self.context.stragglers.avoid(node, self.context.clock().monotonic());
         }
@@ -423,7 +428,14 @@ impl ExtentWrite {
         if !is_complete {
             lanes.iter().for_each(|lane| self.leave_behind(lane.node));
         }
-        let written = WrittenExtent { extent: self.extent(), is_complete };
+        let shortfall = (!is_complete).then(|| {
+            let late = lanes
+                .iter()
+                .map(|it| (it.node, FailureCause::Failed("the transfer was too slow".into())));
+            let errors = self.errors.drain(..).chain(late).collect();
+            quorum_error(&self.context, &self.plan, self.counts.wanted, errors)
+        });
+        let written = WrittenExtent { extent: self.extent(), shortfall };
         self.finish_in_background(lanes, missed);
         Ok(written)
     }
@@ -457,8 +469,8 @@ impl ExtentWrite {
 /// An extent that is durable on enough nodes to be read.
 pub(super) struct WrittenExtent {
     pub(super) extent: ExtentRef,
-    /// Whether enough nodes sealed the extent for it to stay in its current form.
-    pub(super) is_complete: bool,
+    /// The reason why too few nodes sealed the extent for it to stay in its current form, if they did.
+    pub(super) shortfall: Option<BlobError>,
 }
 
 /// The result of a lane, with the replica that the lane wrote to or substituted for. An error

@@ -240,8 +240,9 @@ impl ExtentProber {
         let mut others = self.context.secondary_sources(&plan, width);
         others.push(self.context.local_node());
         others.extend(reassignment.iter().flat_map(|reassignment| &reassignment.leaving));
-        // Only a sloppy quorum writes to fallback nodes, and it never writes fragments there.
-        if level.is_sloppy() && routed.extent.code.is_none() {
+        // Only a sloppy quorum and a sole server write to fallback nodes, and never fragments.
+        if (level.is_sloppy() || layout.server_replicas().is_some()) && routed.extent.code.is_none()
+        {
             others.extend(plan.keepers.fallbacks(width));
         }
         others.retain(|node| !plan.is_owner(*node));

@@ -114,6 +114,7 @@ impl<'a> ReplicatedRead<'a> {
         n: usize,
     ) -> Result<Self, BlobError> {
         let ReplicaSource { context, placed, .. } = source;
+        let n = placed.extent.owners(n);
         let (me, peers) = (context.local_node(), &**context.coordinator.peers());
         let (plan, clock) =
             (context.plan(&placed.routing, n)?, &*context.coordinator.context().clock);

@@ -9,6 +9,10 @@
 //! levels, the write skips a replica that is down, rejects the write or does not respond, provided
 //! that a quorum remains. Repair soon informs a replica of any body that it missed.
 //!
+//! A sole server needs all replicas before the acknowledgement (I21). It uses a sloppy quorum at every
+//! level, so that another disk can take the place of a slow or full one. An extent never changes, so
+//! that quorum does not weaken consistency.
+//!
 //! Storing bodies of up to 64 KiB inline instead would save a sync, but no CPU time.
 
 use std::sync::Arc;
@@ -23,6 +27,7 @@ use quorate_base::codec::{Crc32c, encode_format, encode_message};
 use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::tables::Level;
 use quorate_cluster::tables::{Fanout, Payload, WriteAnswer, WriteResponse};
 use quorate_macros::boxed;
 use quorate_network::net::Message;
@@ -36,6 +41,8 @@ use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
 /// How long a replica may be silent before a fallback node takes its place.
 const FALLBACK_DELAY: Duration = Duration::from_millis(500);
+/// The same time for the disk of a sole server, where every write waits for the slowest replica.
+const DISK_FALLBACK_DELAY: Duration = Duration::from_millis(100);
 
 /// A small body that is being sent to its replicas.
 struct SmallBody {
@@ -109,8 +116,14 @@ pub(super) async fn put_small_body(
 ) -> Result<ExtentRef, BlobError> {
     let (id, routing, plan) = match place_by {
         PlaceBy::ExtentId => {
-            let Placement { id, plan } =
-                Placement::new(context, params.n, params.level, params.medium)?;
+            let placement = Placement::new(context, &params, None)?;
+            let quorum =
+                placement.protective_quorum(context, &params, 1).max(placement.plan.writes());
+            let Placement { id, mut plan } = placement;
+            if params.awaits_protection() && params.level != Level::All {
+                let level = Level::Numbers { r: 1, w: u8::try_from(quorum).unwrap_or(u8::MAX) };
+                plan = context.plan_at(id.as_bytes(), params.replicas(), level)?;
+            }
             (id, Bytes::copy_from_slice(id.as_bytes()), plan)
         }
         PlaceBy::Object => {
@@ -119,10 +132,11 @@ pub(super) async fn put_small_body(
             (id, params.object.routing.clone(), plan)
         }
     };
-    let length = body.len() as u64;
+    let (length, is_protected) = (body.len() as u64, params.awaits_protection());
+    let delay = if is_protected { DISK_FALLBACK_DELAY } else { FALLBACK_DELAY };
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
     let body = SmallBody { context: Arc::clone(context), id, routing, params, body, checksums };
-    let mut write = Fanout::begin(&context.coordinator, &plan, body, FALLBACK_DELAY);
+    let mut write = Fanout::begin(&context.coordinator, &plan, body, delay);
     if !has_bug("head-before-bytes") && !write.reached().await {
         let failure = write.refused();
         let errors = failure
@@ -131,6 +145,11 @@ pub(super) async fn put_small_body(
             .filter_map(|answer| Some((answer.node, answer.remark?.into())))
             .collect();
         return Err(quorum_error(context, &plan, plan.writes(), errors));
+    }
+    if is_protected {
+        for node in write.replaced() {
+            context.stragglers.avoid(node, context.clock().monotonic());
+        }
     }
     // Each pending message to a slow replica retains the whole body, so `late_permits` limits the
     // number of writes that continue in the background.

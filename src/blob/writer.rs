@@ -18,16 +18,18 @@
 //! - *An erasure-coded extent lacks a fragment that it needs for its quorum or to survive the loss
 //!   of a zone, or a layout change leaves too few nodes for its code.* The extent is rewritten as a
 //!   replicated extent before the write finishes.
+//! - *An extent on a sole server misses a working disk.* It is rewritten as replicas on other disks, so
+//!   that it survives the promised number of failures from its acknowledgement on (I21).
 //! - *The client disconnects after the first extents.* No record refers to those extents, so they
 //!   are freed immediately.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::StreamExt;
 
 use quorate_base::env::mutation::has_bug;
+use quorate_base::types::SortedMap;
 use quorate_base::types::{ExtentId, Regrouper};
 use quorate_cluster::tables::ReplicationError;
 use quorate_macros::boxed;
@@ -42,6 +44,8 @@ use super::release::discard_extents;
 
 /// Maximum number of extents that are waiting for their seals while the next extent is written.
 const SEALING_MAX: usize = 2;
+/// Maximum number of times that one extent is rewritten. Only the first rewrite leaves slow nodes behind.
+const REWRITES_MAX: usize = 3;
 
 /// A writer that stores a body as extents. Dropping it before `finish` abandons the unsealed
 /// extents and frees the sealed ones.
@@ -59,8 +63,10 @@ pub struct BlobWriter {
     current: Option<ExtentWrite>,
     sealing: Vec<ExtentWrite>,
     written: Vec<ExtentRef>,
-    /// Written extents that have too few durable fragments to stay erasure-coded.
-    incomplete: BTreeSet<ExtentId>,
+    /// The written extents that have too few durable fragments or replicas, each with the reason.
+    incomplete: SortedMap<ExtentId, BlobError>,
+    /// The number of earlier attempts to write the same data.
+    rewrites: usize,
 }
 
 impl BlobWriter {
@@ -81,7 +87,8 @@ impl BlobWriter {
             current: None,
             sealing: Vec::new(),
             written: Vec::new(),
-            incomplete: BTreeSet::new(),
+            incomplete: SortedMap::new(),
+            rewrites: 0,
         }
     }
 
@@ -117,43 +124,42 @@ impl BlobWriter {
     pub async fn finish(mut self) -> Result<Vec<ExtentRef>, BlobError> {
         self.seal_all().await?;
         while let Some(at) = self.written.iter().position(|extent| self.is_at_risk(extent)) {
-            let coded = self.written[at];
-            let copy = Box::pin(self.copy_to_replicas(coded)).await?;
-            self.written[at] = copy;
-            discard_extents(&self.context, vec![coded], &self.params);
+            let weak = self.written[at];
+            if self.rewrites == REWRITES_MAX
+                && let Some(error) = self.incomplete.remove(&weak.id)
+            {
+                return Err(error);
+            }
+            self.written[at] = Box::pin(self.copy_to_replicas(weak)).await?;
+            discard_extents(&self.context, vec![weak], &self.params);
         }
         Ok(std::mem::take(&mut self.written))
-    }
-
-    /// Finishes a replicated write that must consist of a single extent of `length` bytes.
-    async fn finish_replicas(mut self, length: u64) -> Result<ExtentRef, BlobError> {
-        self.seal_all().await?;
-        let extent = self.written.pop_if(|extent| extent.length == length);
-        let reason = "the copy of an extent has a different length than the original";
-        extent.ok_or_else(|| ReplicationError::Damaged(reason.to_owned()).into())
     }
 
     /// Copies the bytes of `extent` into a new, replicated extent.
     async fn copy_to_replicas(&mut self, extent: ExtentRef) -> Result<ExtentRef, BlobError> {
         let params = BlobWriteParams { code: None, ..self.params.clone() };
         let mut writer = Self::new(&self.context, &self.reader, params);
+        writer.rewrites = self.rewrites + 1;
         let mut pieces = self.reader.read(&[extent], self.params.n, 0..extent.length);
         while let Some(piece) = pieces.next().await {
             writer.push(piece?).await?;
         }
-        writer.finish_replicas(extent.length).await
+        let copy = writer.finish().await?.pop_if(|copy| copy.length == extent.length);
+        let reason = "the copy of an extent has a different length than the original";
+        copy.ok_or_else(|| ReplicationError::Damaged(reason.to_owned()).into())
     }
 
     fn is_at_risk(&self, extent: &ExtentRef) -> bool {
-        let is_incomplete = self.incomplete.contains(&extent.id);
-        extent.code.is_some_and(|code| is_incomplete || !self.context.fits_target(code))
+        self.incomplete.contains_key(&extent.id)
+            || extent.code.is_some_and(|code| !self.context.fits_target(code))
     }
 
     async fn await_oldest(&mut self) -> Result<(), BlobError> {
-        let WrittenExtent { extent, is_complete } = self.sealing.remove(0).wait_for_seals().await?;
+        let WrittenExtent { extent, shortfall } = self.sealing.remove(0).wait_for_seals().await?;
         self.written.push(extent);
-        if !is_complete {
-            self.incomplete.insert(extent.id);
+        if let Some(error) = shortfall {
+            self.incomplete.insert(extent.id, error);
         }
         Ok(())
     }
@@ -196,6 +202,9 @@ impl BlobWriter {
         // The last extent of a long body must survive as many failures as the others.
         self.codes_short_extents = true;
         let write = self.current.insert(ExtentWrite::open(&self.context, &self.params, code)?);
+        if self.rewrites > 1 {
+            write.wait_for_slow_lanes();
+        }
         for chunk in first_chunks {
             write.send_chunk(chunk).await?;
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_base::env::Worker;
 use quorate_base::types::BucketId;
+use quorate_base::types::{SortSmall, wide_extent};
 use quorate_cluster::tables::{Coordinator, Repair, ReplicationError, RowLocks, Tables};
 
 use super::cache::RegistryCache;
@@ -150,10 +151,20 @@ impl Registry {
     }
 
     /// Returns the replication factor and the fragment counts of every bucket. Deleted buckets are
-    /// included, because their tombstones remain.
+    /// included, because their tombstones remain, and so are the widths of wide extents.
     #[must_use]
     pub fn copies_ever(&self) -> Vec<u8> {
-        self.cache.copies_ever()
+        let mut widths = self.cache.copies_ever();
+        if let Ok(layout) = self.coordinator.layout()
+            && layout.may_have_wide_extents()
+        {
+            widths.extend(
+                wide_extent::REPLICAS.filter(|it| usize::from(*it) <= layout.members().len()),
+            );
+            widths.sort_small();
+            widths.dedup();
+        }
+        widths
     }
 
     /// Returns the lowest replication factor of any existing bucket.

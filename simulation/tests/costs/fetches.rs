@@ -196,6 +196,7 @@ fn fetch_does_not_take_the_chunks_of_a_slow_put() {
     run(options, async |harness| {
         let (bucket, gateway) = (harness.bucket("objects", Level::All).await, harness.node(3));
         let mut writer = gateway.blobs.writer(BlobWriteParams {
+            disks_survived: 0,
             object: ObjectName {
                 routing: routing_of(&bucket, &key(0)),
                 sort: key(0).as_bytes().to_vec().into(),

@@ -236,6 +236,7 @@ fn rejected_copy_stores_nothing_and_does_not_condemn_the_intact_directory() {
 async fn write_extents(harness: &TestCluster, via: u8) -> [bool; 2] {
     let (node, body) = (harness.node(via), Bytes::from(vec![7_u8; 50_000]));
     let params = BlobWriteParams {
+        disks_survived: 0,
         object: ObjectName { routing: vec![1_u8; 18].into(), sort: Bytes::from_static(b"key") },
         begun: node.coordinator.context().now(),
         n: 3,

@@ -69,7 +69,7 @@ pub use rebalance::{
     CommittedPlan, Epoch, LayoutAssignment, LayoutDraft, MemberChange, Reassignment, Rebalance,
     VoterSet,
 };
-pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
+pub use report::{DEFAULT_REPLICATION_FACTOR, LayoutReport, NodeReport, ReplicationFactorReport};
 pub(crate) use shared::SharedInterval;
 pub use shared::SharedPool;
 pub use splits::{RANGES_MAX, ScanRange, ShardRange, SplitShard, Splits, is_valid_boundary};

@@ -11,7 +11,7 @@ use super::share::FairShares;
 use crate::types::{NodeId, SortedSet, Zone};
 
 /// The replication factor used for per-node statistics, which is the default for new buckets.
-const DEFAULT_REPLICATION_FACTOR: usize = 3;
+pub const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
 /// Balance and zone spread statistics of a layout.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -24,6 +24,7 @@ mod replica_failures;
 mod slab;
 mod sorted;
 mod user_input;
+pub mod wide_extent;
 mod zone;
 
 pub use backoff::ExponentialBackoff;

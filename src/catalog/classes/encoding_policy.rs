@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_base::ring::{FragmentPlacement, Layout};
+use quorate_base::types::wide_extent;
 use quorate_base::types::{Code, Medium, SortedMap};
 use quorate_blob::{CHUNK_BYTES, ExtentRef};
 use quorate_registry::settings::StorageClass;
@@ -47,6 +48,8 @@ pub(crate) enum Mismatch {
     UnsafeAsConfigured,
     /// The extent is safe, but its class now uses a different form or medium.
     Outdated,
+    /// The extent survives the loss of fewer disks than its sole server promises.
+    Underprotected,
     /// The extent would not survive the loss of a zone.
     ZoneUnsafe,
     /// The extent has more fragments than the target layout has storage nodes.
@@ -60,18 +63,24 @@ pub(crate) struct ExtentForm {
     /// The number of chunks, capped at the maximum number of data fragments of any code.
     pub(crate) chunks: u64,
     pub(crate) medium: Medium,
+    /// The number of replicas of a wide extent, and otherwise zero.
+    pub(crate) wide_replicas: u8,
 }
 
 impl ExtentForm {
     pub(crate) fn of(extent: &ExtentRef) -> Self {
         let chunks = extent.length.div_ceil(CHUNK_BYTES as u64).min(u64::from(Code::DATA_MAX));
-        Self { code: extent.code, chunks, medium: Medium::of(extent.id) }
+        let wide_replicas = extent.code.map_or(wide_extent::replicas(extent.id.as_bytes()), |_| 0);
+        Self { code: extent.code, chunks, medium: Medium::of(extent.id), wide_replicas }
     }
 
-    /// Returns the form of a small body. It is replicated in every class, so only its medium can
-    /// differ from the policy.
-    pub(crate) const fn small(medium: Medium) -> Self {
-        Self { code: None, chunks: 0, medium }
+    /// The form of a row that has no extent of its own.
+    pub(crate) const NONE: Self =
+        Self { code: None, chunks: 0, medium: Medium::Regular, wide_replicas: 0 };
+
+    /// Returns the form of a small body, which is replicated in every class.
+    pub(crate) fn small(extent: &ExtentRef) -> Self {
+        Self { code: None, chunks: 0, ..Self::of(extent) }
     }
 
     /// Returns the form of one of a body's `count` extents. In a body with several extents, a short
@@ -116,6 +125,8 @@ pub(crate) struct EncodingPolicy {
     /// The number of storage nodes in each zone or server once the members that are out have
     /// returned. It is empty if no member is out.
     restored_zones: Vec<usize>,
+    /// The number of disks whose loss every extent of a sole server must survive.
+    disks_survived: usize,
 }
 
 impl EncodingPolicy {
@@ -149,6 +160,7 @@ impl EncodingPolicy {
             rules,
             media: ClassMedia::default(),
             restored_zones: Vec::new(),
+            disks_survived: 0,
         }
     }
 
@@ -164,6 +176,24 @@ impl EncodingPolicy {
     /// Also requires the extents of each class in `media` to be on its medium.
     pub(crate) fn with_media(self, media: &ClassMedia) -> Self {
         Self { media: media.clone(), ..self }
+    }
+
+    /// Also requires every extent to survive the loss of this many disks.
+    pub(crate) fn with_disks_survived(self, disks_survived: usize) -> Self {
+        Self { disks_survived, ..self }
+    }
+
+    /// Returns whether replicated extents need more replicas than the bucket's replication factor.
+    pub(crate) const fn needs_wide_extents(&self) -> bool {
+        self.disks_survived >= self.replicas
+    }
+
+    /// Returns whether an extent survives too few disks, although its class does not ask for that.
+    fn is_underprotected(&self, class: StorageClass, form: ExtentForm) -> bool {
+        let Some(code) = form.code else {
+            return self.replicas.max(form.wide_replicas.into()) <= self.disks_survived;
+        };
+        code.parity() < self.disks_survived.min(self.code(class).map_or(usize::MAX, Code::parity))
     }
 
     /// Keeps the codes that are zone-unsafe only while members of `layout` are out. Otherwise, one
@@ -231,6 +261,7 @@ impl EncodingPolicy {
             code: Some(code),
             chunks: u64::from(Code::DATA_MAX),
             medium: self.media.of(class),
+            wide_replicas: 0,
         };
         self.classify(class, form).is_none()
     }
@@ -255,6 +286,7 @@ impl EncodingPolicy {
                 Some(Mismatch::UnsafeAsConfigured)
             }
             _ if is_unsafe => Some(Mismatch::ZoneUnsafe),
+            _ if self.is_underprotected(class, form) => Some(Mismatch::Underprotected),
             _ if self.medium(class).is_some_and(|it| it != form.medium) => Some(Mismatch::Outdated),
             (Some(code), ReencodeScope::Suitable) if code.parity() + 1 >= self.replicas => None,
             (Some(code), ReencodeScope::Automatic) => {
@@ -296,7 +328,7 @@ mod tests {
     }
 
     fn long(code: &str) -> ExtentForm {
-        ExtentForm { code: code.parse().ok(), chunks: 16, medium: Medium::Regular }
+        ExtentForm { code: code.parse().ok(), chunks: 16, ..ExtentForm::NONE }
     }
 
     #[test]
@@ -342,10 +374,7 @@ mod tests {
         assert_eq!(default.classify(StandardIa, long("4+2")), None);
         assert_eq!(default.classify(StandardIa, long("copies")), Some(Mismatch::Outdated));
         assert_eq!(
-            default.classify(
-                StandardIa,
-                ExtentForm { code: None, chunks: 5, medium: Medium::Regular }
-            ),
+            default.classify(StandardIa, ExtentForm { code: None, chunks: 5, ..ExtentForm::NONE }),
             None
         );
         assert_eq!(default.classify(StandardIa, long("7+2")), Some(Mismatch::ZoneUnsafe));

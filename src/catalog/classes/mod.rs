@@ -128,6 +128,21 @@ impl Agreement {
         agreement
     }
 
+    /// Returns the code of `class` at replication factor `replicas`, once no plan is running.
+    pub(super) fn code(
+        &self,
+        class: StorageClass,
+        placement: &FragmentPlacement,
+        replicas: usize,
+    ) -> Option<Code> {
+        match self.agreed.0.get(&class) {
+            _ if self.automatic.contains(&class) => placement.automatic_code(replicas),
+            Some(RedundancyScheme::Copies) => None,
+            Some(RedundancyScheme::Coded(code)) if placement.fits(*code) => Some(*code),
+            _ => encoding_policy::default_code(class, &[placement], replicas),
+        }
+    }
+
     fn with_automatic(mut self, members: &[AutomaticClasses]) -> Self {
         for class in StorageClass::ALL {
             match members.iter().filter(|member| member.0.contains(&class)).count() {

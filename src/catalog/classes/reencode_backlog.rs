@@ -38,7 +38,10 @@ impl MismatchCounts {
 
     /// Returns the amount that the job will re-encode.
     pub(crate) fn pending(&self) -> StorageAmount {
-        self.of(Mismatch::Outdated) + self.of(Mismatch::ZoneUnsafe) + self.of(Mismatch::TooWide)
+        self.of(Mismatch::Outdated)
+            + self.of(Mismatch::Underprotected)
+            + self.of(Mismatch::ZoneUnsafe)
+            + self.of(Mismatch::TooWide)
     }
 
     /// Returns the number of objects that would not survive the loss of a zone.

@@ -99,7 +99,7 @@ impl RowForm {
     pub(super) const BYTES: usize = 6;
 
     pub(super) const fn bare(kind: RowKind) -> Self {
-        Self { kind, class: StorageClass::Standard, extent: ExtentForm::small(Medium::Regular) }
+        Self { kind, class: StorageClass::Standard, extent: ExtentForm::NONE }
     }
 
     /// Returns the form of each of `extents`, regardless of its length.
@@ -126,7 +126,7 @@ impl RowForm {
             BodyLocation::Extents(extents) => match &extents[..] {
                 [] => vec![Self { class, ..Self::bare(RowKind::Empty) }],
                 [only] if object.has_small_body(small_max) => {
-                    let extent = ExtentForm::small(Medium::of(only.id));
+                    let extent = ExtentForm::small(only);
                     vec![Self { kind: RowKind::Small, class, extent }]
                 }
                 [only] if only.code.is_none() => {
@@ -150,8 +150,9 @@ impl RowForm {
     }
 
     pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
-        let ExtentForm { code, chunks, medium } = self.extent;
-        let (data, parity) = code.map_or((0, 0), |code| (code.data() as u8, code.parity() as u8));
+        let ExtentForm { code, chunks, medium, wide_replicas } = self.extent;
+        let (data, parity) =
+            code.map_or((0, wide_replicas), |code| (code.data() as u8, code.parity() as u8));
         [self.kind as u8, self.class as u8, data, parity, chunks as u8, medium as u8]
     }
 
@@ -161,7 +162,12 @@ impl RowForm {
         Some(Self {
             kind: *RowKind::ALL.get(usize::from(kind))?,
             class: StorageClass::ALL.into_iter().find(|it| *it as u8 == class)?,
-            extent: ExtentForm { code: Code::new(data, parity), chunks: chunks.into(), medium },
+            extent: ExtentForm {
+                code: Code::new(data, parity),
+                chunks: chunks.into(),
+                medium,
+                wide_replicas: if data == 0 { parity } else { 0 },
+            },
         })
     }
 }
@@ -172,7 +178,7 @@ mod tests {
 
     #[test]
     fn forms_keep_their_stored_encoding() {
-        let extent = ExtentForm { code: Code::new(4, 2), chunks: 16, medium: Medium::Regular };
+        let extent = ExtentForm { code: Code::new(4, 2), chunks: 16, ..ExtentForm::NONE };
         for (number, kind) in (0..).zip(RowKind::ALL) {
             let form = RowForm { kind, class: StorageClass::Glacier, extent };
             assert_eq!(form.to_bytes(), [number, 6, 4, 2, 16, 1]);

@@ -116,25 +116,26 @@ async fn encrypt_into(
     Ok(())
 }
 
-/// Returns the write parameters for new extents of the object `key`.
-pub(crate) fn extent_write_params(
-    bucket: &BucketRecord,
-    key: &Key,
-    started_at: HybridTime,
-) -> BlobWriteParams {
-    let object = object_name(&object_row(bucket, key));
-    BlobWriteParams {
-        object,
-        begun: started_at,
-        n: usize::from(bucket.n),
-        level: bucket.level,
-        code: None,
-        medium: Medium::Regular,
-    }
-}
-
 impl Catalog {
-    /// Returns the parameters of [`extent_write_params`] with the code and medium of `class`.
+    /// Returns the write parameters for new extents of the object `key`.
+    pub(crate) fn extent_write_params(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        started_at: HybridTime,
+    ) -> BlobWriteParams {
+        BlobWriteParams {
+            object: object_name(&object_row(bucket, key)),
+            begun: started_at,
+            n: usize::from(bucket.n),
+            level: bucket.level,
+            code: None,
+            medium: Medium::Regular,
+            disks_survived: self.disks_survived(bucket.n.into()),
+        }
+    }
+
+    /// Returns the parameters of [`Self::extent_write_params`] with the code and medium of `class`.
     ///
     /// # Errors
     /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the class.
@@ -147,7 +148,7 @@ impl Catalog {
     ) -> Result<BlobWriteParams, CatalogError> {
         let code = self.code_of(class, bucket)?;
         let medium = self.medium_of(class);
-        Ok(BlobWriteParams { code, medium, ..extent_write_params(bucket, key, started_at) })
+        Ok(BlobWriteParams { code, medium, ..self.extent_write_params(bucket, key, started_at) })
     }
 
     fn body_cipher(&self, encryption: Option<Box<Encryption>>) -> Result<BodyCipher, CatalogError> {

@@ -11,6 +11,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::{deadline_in, log, timeout_at};
 use quorate_base::reconfiguration::Protection;
+use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{FragmentPlacement, Layout};
 use quorate_base::types::{Code, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
@@ -96,19 +97,33 @@ impl Catalog {
         }
     }
 
+    /// Returns the number of disks whose loss every new body survives on a sole server, which is the
+    /// parity of the class `STANDARD`. It is zero in other clusters, before the upgrade is final, and for
+    /// a bucket that has chosen fewer than three `replicas`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disks_survived(&self, replicas: usize) -> usize {
+        let Ok(layout) = self.coordinator.layout() else { return 0 };
+        if replicas < DEFAULT_REPLICATION_FACTOR
+            || layout.server_replicas().is_none()
+            || !self.coordinator.supports(Feature::ServerProtection)
+        {
+            return 0;
+        }
+        let (agreement, placements) =
+            (self.classes.agreement(&layout), self.classes.placements(&layout));
+        let code =
+            agreement.code(StorageClass::Standard, &placements.target, DEFAULT_REPLICATION_FACTOR);
+        code.map_or(0, Code::parity)
+    }
+
     /// Returns the space and the failure tolerance of `class` at replication factor `replicas`.
     /// `layout` may be the target of a plan that is not committed yet.
     #[doc(hidden)]
     #[must_use]
     pub fn protection(&self, layout: &Layout, class: StorageClass, replicas: usize) -> Protection {
-        let (agreement, placement) =
-            (self.classes.agreement_in(layout), layout.fragment_placement());
-        let code = match agreement.agreed.0.get(&class) {
-            _ if agreement.automatic.contains(&class) => placement.automatic_code(replicas),
-            Some(RedundancyScheme::Copies) => None,
-            Some(RedundancyScheme::Coded(code)) if placement.fits(*code) => Some(*code),
-            _ => default_code(class, &[&placement], replicas),
-        };
+        let code =
+            self.classes.agreement_in(layout).code(class, &layout.fragment_placement(), replicas);
         Protection::of(layout, code, replicas)
     }
 
@@ -173,5 +188,6 @@ impl Catalog {
             .with_automatic(&agreement.automatic)
             .with_media(&agreement.media.agreed)
             .with_out_members(layout)
+            .with_disks_survived(self.disks_survived(bucket.n.into()))
     }
 }

@@ -32,7 +32,7 @@ pub use location::{KeyLocation, ReplicaContents};
 pub use placement::{BodyPlacement, ExtentPlacement};
 pub use settings::ObjectSettingsChange;
 
-pub(super) use bodies::{SmallBodies, StoredBody, extent_write_params};
+pub(super) use bodies::{SmallBodies, StoredBody};
 pub(super) use body_swap::BodySwap;
 #[cfg(test)]
 pub(super) use get::decode_manifest;

@@ -8,7 +8,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use crate::error::CatalogError;
 use crate::jobs::stripe_bytes;
-use crate::objects::{BodySwap, extent_write_params};
+use crate::objects::BodySwap;
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
@@ -215,6 +215,7 @@ impl Catalog {
             level: Level::Strict,
             code: Some(code),
             medium,
+            disks_survived: self.disks_survived(bucket.n.into()),
         };
         let (members, bodies): (Vec<PackMember>, Vec<Bytes>) = bodies.into_iter().unzip();
         let pieces = std::iter::once(header).chain(bodies).collect();
@@ -314,7 +315,7 @@ impl Catalog {
         let params = BlobWriteParams {
             level: Level::Strict,
             medium: self.medium_of(member.class),
-            ..extent_write_params(bucket, &member.key, started_at)
+            ..self.extent_write_params(bucket, &member.key, started_at)
         };
         let extent = self.store_durably(&params, vec![bytes.clone()], member.length()).await?;
         let (before, after) = (member.body.clone(), BodyLocation::Extents(vec![extent]));

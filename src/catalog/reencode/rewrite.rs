@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
+
 use crate::classes::encoding_policy::Mismatch;
 use crate::error::CatalogError;
-use crate::objects::{BodySwap, extent_write_params};
+use crate::objects::BodySwap;
 use crate::pack::PackMember;
 use crate::rows::{BodyLocation, UploadKind, UploadRow};
 use crate::service::Catalog;
@@ -52,7 +54,7 @@ impl Catalog {
         // whose extents may have been garbage collected.
         let started_at = self.coordinator.context().start_time();
         let body = self.reread(shard, listed).await?.filter(|body| {
-            !matches!(body.location, BodyLocation::Inline { .. } | BodyLocation::Attached(_))
+            !matches!(body.location, BodyLocation::Inline { .. })
                 && !matches!(body.holder, BodyRecord::Completion)
         });
         let Some(body) = body else { return Ok(RewriteResult::default()) };
@@ -69,9 +71,12 @@ impl Catalog {
         let params = BlobWriteParams {
             level: Level::Strict,
             medium: shard.policy.medium(body.class).unwrap_or_default(),
-            ..extent_write_params(shard.bucket, &body.key, started_at)
+            ..self.extent_write_params(shard.bucket, &body.key, started_at)
         };
-        let copied = Box::pin(self.copy_manifest(shard, (&body, &params), permit)).await?;
+        let copied = match body.location {
+            BodyLocation::Attached(extent) => Some(Box::pin(self.detach(extent, &params)).await?),
+            _ => Box::pin(self.copy_manifest(shard, (&body, &params), permit)).await?,
+        };
         let (rewritten, location) = match copied {
             Some(copied) => copied,
             None => {
@@ -97,6 +102,24 @@ impl Catalog {
         }
         probe::sometimes("a body is re-encoded");
         Ok(rewritten)
+    }
+
+    /// Copies an attached body into an extent that has replicas of its own.
+    async fn detach(
+        &self,
+        extent: ExtentRef,
+        params: &BlobWriteParams,
+    ) -> Result<(RewriteResult, BodyLocation), CatalogError> {
+        let (routing, mut data) = (params.object.routing.clone(), Vec::new());
+        let mut pieces =
+            self.blobs.reader().read_attached(extent, routing, params.n, 0..extent.length);
+        while let Some(piece) = pieces.next().await {
+            data.extend_from_slice(&piece?);
+        }
+        let copy = self.blobs.put_small(params.clone(), data.into()).await?;
+        self.await_all_shares(copy, params.n).await?;
+        let amount = StorageAmount { bytes: copy.length, objects: 1 };
+        Ok((RewriteResult { amount, has_more: false }, BodyLocation::Extents(vec![copy])))
     }
 
     /// Replaces mismatching `extents` with copies until the batch time is up. It fails only if it

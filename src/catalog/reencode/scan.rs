@@ -72,15 +72,15 @@ pub(super) struct ScannedBody {
     pub(super) holder: BodyRecord,
     pub(super) class: StorageClass,
     pub(super) location: BodyLocation,
-    /// Whether the body is replicated in every class, so that only its medium can differ.
+    /// Whether the body is replicated in every class, so that its code cannot differ.
     is_small: bool,
 }
 
 impl ScannedBody {
     /// Returns the form of one of the body's `count` extents.
     pub(super) fn form_of(&self, extent: &ExtentRef, count: usize) -> ExtentForm {
-        match self.is_small {
-            true => ExtentForm::small(Medium::of(extent.id)),
+        match self.is_small || matches!(self.location, BodyLocation::Attached(_)) {
+            true => ExtentForm::small(extent),
             false => ExtentForm::in_body(extent, count),
         }
     }
@@ -108,8 +108,12 @@ impl Shard<'_> {
     fn may_differ(&self, body: &ScannedBody) -> bool {
         let has_codes =
             !self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some();
-        !matches!(body.location, BodyLocation::Inline { .. } | BodyLocation::Attached(_))
-            && ((has_codes && !body.is_small) || self.policy.medium(body.class).is_some())
+        match body.location {
+            BodyLocation::Inline { .. } => false,
+            _ if self.policy.needs_wide_extents() => true,
+            BodyLocation::Attached(_) => false,
+            _ => (has_codes && !body.is_small) || self.policy.medium(body.class).is_some(),
+        }
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) fn is_suspect(policy: &EncodingPolicy, form: RowForm) -> bool {
         }
         // A part that suits any class is safe, so it can wait until its upload is completed.
         RowKind::Part => StorageClass::ALL.into_iter().all(differs_from),
+        RowKind::Attached => policy.needs_wide_extents(),
         RowKind::MixedManifest => true,
         _ => false,
     }

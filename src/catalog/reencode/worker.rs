@@ -43,7 +43,7 @@ static FAILURES: PerNode<IntCounter> = PerNode::new(|| {
 
 static PENDING: PerNode<IntGaugeVec> = PerNode::new(|| {
     let help = "Objects and parts that this node has yet to re-encode. The label 'reason' is outdated, \
-         zone_unsafe or too_wide.";
+         underprotected, zone_unsafe or too_wide.";
     metrics::gauges("quorate_reencoding_pending_objects", help, &["reason"])
 });
 
@@ -386,6 +386,7 @@ impl Reencoder {
         let gauge = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         for (reason, mismatch) in [
             ("outdated", Mismatch::Outdated),
+            ("underprotected", Mismatch::Underprotected),
             ("zone_unsafe", Mismatch::ZoneUnsafe),
             ("too_wide", Mismatch::TooWide),
         ] {

@@ -26,7 +26,6 @@ use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::model::row_keys::upload_row;
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::objects::extent_write_params;
 use crate::rows::{AttemptProgress, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
 use crate::versions::earliest_version_time;
 use quorate_base::causality::HybridTime;
@@ -102,7 +101,7 @@ impl Uploads<'_> {
         {
             return Err(rejection);
         }
-        let params = extent_write_params(bucket, key, started_at);
+        let params = self.catalog.extent_write_params(bucket, key, started_at);
         let object =
             StoredObject { body: self.catalog.body_location(params, extents).await?, ..object };
         let operation =

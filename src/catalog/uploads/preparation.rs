@@ -10,7 +10,6 @@ use futures_util::future::{BoxFuture, Either, ready, select, try_join};
 use crate::error::CatalogError;
 use crate::model::records::UploadSummary;
 use crate::model::row_keys::upload_row;
-use crate::objects::extent_write_params;
 use crate::rows::{StoredObject, UploadKind, UploadState};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{Monotonic, probe};
@@ -121,7 +120,7 @@ impl<'a> Uploads<'a> {
             let IntentInputs { parts, base, read_at, started_at } = inputs.await?;
             let (object, extents) =
                 self.assemble(bucket, &summary, parts, request, declared_size).await?;
-            let params = extent_write_params(bucket, key, started_at);
+            let params = self.catalog.extent_write_params(bucket, key, started_at);
             let body = self.catalog.body_location(params, extents).await?;
             if self.catalog.coordinator.context().clock.monotonic().since(read_at) > timeout {
                 inputs = self.read_inputs(bucket, key, upload);

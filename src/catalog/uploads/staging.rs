@@ -5,7 +5,6 @@ use crate::encryption::Encryption;
 use crate::error::CatalogError;
 use crate::model::records::NewObject;
 use crate::model::row_keys::upload_row;
-use crate::objects::extent_write_params;
 use crate::rows::{BodyLocation, UploadKind, UploadState};
 use quorate_base::causality::HybridTime;
 use quorate_base::compression::Compression;
@@ -58,7 +57,7 @@ impl Uploads<'_> {
         for part in parts {
             extents.extend(self.catalog.extents_of(bucket, &part.body).await?);
         }
-        let params = extent_write_params(bucket, key, started_at);
+        let params = self.catalog.extent_write_params(bucket, key, started_at);
         let location = Box::pin(self.catalog.body_location(params, extents)).await?;
         // The upload is read last. If it is still open, its parts outlive the write that follows by
         // at least the read grace period.

@@ -236,6 +236,19 @@ impl<C: Payload> Fanout<C> {
         true
     }
 
+    /// Returns the replicas that have not stored the payload, and were assigned a fallback node.
+    #[doc(hidden)]
+    pub fn replaced(&self) -> impl Iterator<Item = NodeId> {
+        let has_stored = |node| {
+            self.responses.iter().any(|it| it.node == node && it.answer == WriteAnswer::Durable)
+        };
+        self.plan
+            .owners
+            .iter()
+            .copied()
+            .filter(move |node| self.tally.has_stand_in(*node) && !has_stored(*node))
+    }
+
     /// Returns the responses received so far.
     pub(super) fn responses(&self) -> &[WriteResponse<C::Remark>] {
         &self.responses
