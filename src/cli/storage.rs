@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use quorate_admin::admin_api::ServerProtection;
 use quorate_admin::admin_api::{
     NodeStatus, StorageDisk, StorageReport, StorageServer, ToleratedFailures, endpoints,
 };
@@ -54,6 +55,29 @@ pub(super) const fn replica_limit_note(requests: u64, large_objects: u64) -> &'s
     }
 }
 
+/// Formats the promise of a sole server, followed by its exceptions.
+fn render_protection(protection: &ServerProtection, writes: ToleratedFailures) -> String {
+    let count = |count: u64, noun| (count > 0).then(|| counted(count, noun));
+    let uncounted = || Some("older objects, which are being counted".to_owned());
+    let weaker = [
+        protection.weaker_objects.map_or_else(uncounted, |objects| count(objects, "object")),
+        count(protection.weaker_buckets, "bucket"),
+        protection.is_registry_weaker.then(|| "bucket settings and credentials".to_owned()),
+    ];
+    let classes = protection.weaker_classes.iter().map(|class| format!("the class {class}"));
+    let weaker: Vec<String> = weaker.into_iter().flatten().chain(classes).collect();
+    let mut text = format!(
+        "When healthy: every acknowledged write stays readable after the loss of {}, and writes \
+         continue without {}\n",
+        counted(protection.disks.into(), "disk"),
+        failures(writes)
+    );
+    if !weaker.is_empty() {
+        text += &format!("Less protected: {}\n", weaker.join("; "));
+    }
+    text
+}
+
 /// Formats the usable space and the failures survived, if the cluster has servers.
 pub(super) fn render_summary(report: &StorageReport) -> String {
     let Some(summary) = &report.summary else {
@@ -63,6 +87,13 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
         Some(code) => format!("erasure code {code}"),
         None => counted(summary.replicas.into(), "replica"),
     };
+    if let Some(protection) = &summary.protection {
+        return format!(
+            "Usable space: {} with {scheme}\n{}",
+            summary.usable,
+            render_protection(protection, summary.requests)
+        );
+    }
     let small = match summary.small_objects == summary.large_objects {
         true => String::new(),
         false => format!(" (unpacked small objects: {})", failures(summary.small_objects)),

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use super::service::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap, counted};
 use quorate_blob::fragment_write_quorum;
@@ -48,6 +49,8 @@ pub(super) struct UnavailableNodes<'a> {
     pub(super) abandoned: &'a BTreeSet<NodeId>,
     /// Nodes that lost their data directory earlier and are still being rebuilt.
     pub(super) rebuilding: &'a BTreeSet<NodeId>,
+    /// The number of disks whose loss all bodies of a sole server survive once repaired, or else zero.
+    pub(super) protected_disks: usize,
 }
 
 impl Scheme {
@@ -180,7 +183,12 @@ impl UnavailableNodes<'_> {
                 buckets.push(bucket.name.as_str());
                 *ranges += count;
             }
-            for scheme in Scheme::of(bucket) {
+            for mut scheme in Scheme::of(bucket) {
+                if let Scheme::Replicas { n: n @ DEFAULT_REPLICATION_FACTOR.., .. } = &mut scheme
+                    && shards(bucket).iter().all(|it| layout.ranges_of_shard(it).is_some())
+                {
+                    *n = (self.protected_disks + 1).max(*n);
+                }
                 by_scheme.entry(scheme).or_default().push(bucket.name.as_str());
             }
         }
@@ -287,8 +295,11 @@ mod tests {
 
     fn worst(nodes: u8, abandoned: &[u8], rebuilding: &[u8], scheme: Scheme) -> Option<Severity> {
         let set = |numbers: &[u8]| numbers.iter().copied().map(node).collect();
-        let unavailable =
-            UnavailableNodes { abandoned: &set(abandoned), rebuilding: &set(rebuilding) };
+        let unavailable = UnavailableNodes {
+            protected_disks: 0,
+            abandoned: &set(abandoned),
+            rebuilding: &set(rebuilding),
+        };
         unavailable.worst(&layout(nodes), scheme).map(|(severity, _)| severity)
     }
 
@@ -342,7 +353,11 @@ mod tests {
         next.course.word = 1;
         let moving = first.succeeded(next).unwrap();
         let abandoned = BTreeSet::from([former]);
-        let unavailable = UnavailableNodes { abandoned: &abandoned, rebuilding: &BTreeSet::new() };
+        let unavailable = UnavailableNodes {
+            protected_disks: 0,
+            abandoned: &abandoned,
+            rebuilding: &BTreeSet::new(),
+        };
         let severity =
             |layout, n| unavailable.severity(layout, partition, replicas(n, Level::Strong));
 

@@ -218,7 +218,12 @@ impl Topology {
         };
         let server_replicas = layout
             .server_replicas_needed()
-            .filter(|_| self.coordinator.supports(Feature::ServerProtection));
+            .filter(|_| self.coordinator.supports(Feature::ServerProtection))
+            // A configured code may have more parity than the automatic one.
+            .map(|automatic| {
+                automatic
+                    .max(2 * self.reencoder.get().map_or(0, |it| it.promised_disks()) as u8 + 1)
+            });
         WideningInputs {
             layout: layout.version(),
             bucket_changes: self.registry.bucket_changes(),

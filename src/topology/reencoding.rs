@@ -18,6 +18,11 @@ use quorate_cluster::membership::{Feature, facts};
 use super::service::{MemberProgress, Topology};
 
 impl Topology {
+    /// Returns the number of disks whose loss all bodies of a sole server survive, or else zero.
+    pub(super) fn protected_disks(&self) -> usize {
+        self.reencoder.get().map_or(0, |reencoder| reencoder.protected_disks())
+    }
+
     /// Makes plans wait for `reencoder`. Only the first call has an effect.
     pub fn rely_on_reencoder(&self, reencoder: Arc<dyn Reencoder>) {
         self.reencoder.get_or_init(|| reencoder);

@@ -27,7 +27,11 @@ impl Topology {
     #[must_use]
     pub fn losses(&self, layout: &Layout, abandoned: &BTreeSet<NodeId>) -> Vec<String> {
         let buckets = self.registry.buckets();
-        let unavailable = UnavailableNodes { abandoned, rebuilding: &self.rebuilding_nodes() };
+        let unavailable = UnavailableNodes {
+            abandoned,
+            rebuilding: &self.rebuilding_nodes(),
+            protected_disks: self.protected_disks(),
+        };
         unavailable.losses(
             layout,
             buckets.iter().map(|bucket| &**bucket),
@@ -52,7 +56,11 @@ impl Topology {
                 || layout.has_reserved_slot(**other)
         }));
         let (buckets, abandoned) = (self.registry.buckets(), BTreeSet::from([node]));
-        let unavailable = UnavailableNodes { abandoned: &abandoned, rebuilding: &absent };
+        let unavailable = UnavailableNodes {
+            abandoned: &abandoned,
+            rebuilding: &absent,
+            protected_disks: self.protected_disks(),
+        };
         unavailable.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name(node))
     }
 

@@ -120,8 +120,8 @@ pub use settings::{
 };
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 pub use storage::{
-    BucketSurvival, PartSurvival, StorageDisk, StorageReport, StorageServer, StorageSummary,
-    ToleratedFailures,
+    BucketSurvival, PartSurvival, ServerProtection, StorageDisk, StorageReport, StorageServer,
+    StorageSummary, ToleratedFailures,
 };
 pub use targets::{
     TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,

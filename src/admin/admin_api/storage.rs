@@ -93,6 +93,24 @@ pub struct StorageSummary {
     pub large_objects: ToleratedFailures,
     /// The losses that small objects survive until they are packed.
     pub small_objects: ToleratedFailures,
+    /// The promise of a sole server with an erasure code; `null` in any other cluster.
+    #[serde(default)]
+    pub protection: Option<ServerProtection>,
+}
+
+/// The losses that all acknowledged data of a sole server survives, and the exceptions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerProtection {
+    /// The number of disks without which everything can still be read and listed.
+    pub disks: u32,
+    /// The number of objects that are yet to be rewritten; `null` until they are counted.
+    pub weaker_objects: Option<u64>,
+    /// The number of buckets that are being widened, or whose level or replication factor gives less.
+    pub weaker_buckets: u64,
+    /// The storage classes whose codes have fewer parity fragments.
+    pub weaker_classes: Vec<String>,
+    /// Whether the registry of buckets and credentials is still gaining voters.
+    pub is_registry_weaker: bool,
 }
 
 /// The numbers of failures that are survived. They are alternatives and do not add up.

@@ -31,6 +31,7 @@ mod rebuild_state;
 mod repair;
 mod routes;
 mod secret_rotation;
+mod server_protection;
 mod settings;
 mod sites;
 mod status;

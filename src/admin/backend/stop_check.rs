@@ -16,6 +16,7 @@ use crate::backend::LocalNode;
 use crate::backend::published::{ability, is_draining};
 use quorate_base::consensus::majority;
 use quorate_base::env::Monotonic;
+use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{NodeId, SortSmall, counted};
 use quorate_cluster::membership::Liveness;
@@ -146,9 +147,14 @@ impl dyn LocalNode {
         let mut buckets = self.registry.buckets();
         buckets.retain(|bucket| !ignored.contains(&bucket.name.to_string()));
         let (voters, mut has_majority) = (layout.voters().nodes, true);
-        let alone =
-            ClusterView { layout, down: nodes.clone(), uncounted: UncountedReplicas::new() };
+        let alone = ClusterView {
+            layout,
+            down: nodes.clone(),
+            uncounted: UncountedReplicas::new(),
+            protected_disks: self.catalog.protected_disks(),
+        };
         let now = ClusterView {
+            protected_disks: self.catalog.protected_disks(),
             layout,
             down: nodes | absent,
             uncounted: self.topology.uncounted(layout),

@@ -14,6 +14,7 @@ use crate::admin_api::{
     Finding, MemberState, NodeStatus, ServerDiskState, StorageDisk, StorageReport, StorageServer,
     StorageSummary,
 };
+use quorate_base::env::metrics::gauge;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::{NextStep, PerNode, Step, Worker, blocking, log};
 use quorate_base::ring::Layout;
@@ -34,6 +35,14 @@ const FIRST_EXPORT_DELAY: Duration = Duration::from_secs(2);
 const EXPORT_INTERVAL: Duration = Duration::from_secs(30);
 const ACCEPT_ADVICE: &str = "to accept the risk, set node.accept_no_redundancy = true";
 
+static DISKS_SURVIVED: PerNode<prometheus::IntGauge> = PerNode::new(|| {
+    let help = "Number of disks without which every new write to a default bucket stays readable.";
+    gauge("quorate_disk_losses_survived", help)
+});
+static WEAKER_BUCKETS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
+    let help = "Number of buckets of a sole server that survive fewer disks than its erasure code.";
+    gauge("quorate_underprotected_buckets", help)
+});
 static TOLERATED: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_layout_failures_tolerated",
@@ -235,9 +244,14 @@ impl dyn LocalNode {
             code: protection.code.map(|code| code.to_string()),
             replicas: protection.replicas as u32,
             usable: self.topology.actual_space(layout, protection.usable),
-            requests: Topology::requests_survive(layout, &protection).into(),
+            requests: if protection.is_uniform {
+                protection.metadata.into()
+            } else {
+                Topology::requests_survive(layout, &protection).into()
+            },
             large_objects: protection.data.into(),
             small_objects: protection.replicated.into(),
+            protection: self.server_protection(layout),
         }
     }
 
@@ -298,7 +312,10 @@ impl dyn LocalNode {
 
     fn export_redundancy(&self, risk: RedundancyRisk) -> Option<()> {
         let (layout, peers) = (self.membership.holder().current()?, self.peers());
-        let StorageSummary { usable, requests, .. } = self.storage_summary(&layout);
+        let StorageSummary { usable, requests, protection, .. } = self.storage_summary(&layout);
+        let readable = protection.as_ref().map_or(requests.disks, |it| it.disks);
+        DISKS_SURVIVED.set(readable.into());
+        WEAKER_BUCKETS.set(protection.map_or(0, |it| it.weaker_buckets.cast_signed()));
         set(&USABLE, &["STANDARD"], usable.0);
         set(&TOLERATED, &["disk"], requests.disks.into());
         set(&TOLERATED, &["server"], requests.servers.into());

@@ -13,6 +13,7 @@ use crate::admin_api::{
 use crate::backend::LocalNode;
 use crate::backend::published::ability;
 use quorate_base::consensus::majority;
+use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::{FailuresSurvived, Layout, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap};
 use quorate_blob::fragment_write_quorum;
@@ -21,6 +22,7 @@ use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::UncountedReplicas;
 
+use super::DEFAULT_REPLICATION_FACTOR;
 use super::health::availability::NodeAbility;
 use super::health::ranges::{metadata_replicas, replicas_needed};
 
@@ -32,6 +34,8 @@ pub(super) struct ClusterView<'a> {
     pub(super) layout: &'a Layout,
     pub(super) down: BTreeSet<NodeId>,
     pub(super) uncounted: UncountedReplicas,
+    /// The number of disks whose loss all bodies of a sole server survive, or else zero.
+    pub(super) protected_disks: usize,
 }
 
 /// The figures of a [`Survival`], which also count servers.
@@ -92,7 +96,20 @@ impl ClusterView<'_> {
         FailuresSurvived::of(&live.collect::<Vec<_>>(), needed)
     }
 
-    /// Evaluates replicated bodies, which any one replica can serve.
+    /// Returns whether a sole server acknowledges these bodies only with their full protection.
+    fn is_protected(&self, n: usize, level: Level) -> bool {
+        self.protected_disks > 0 && n >= DEFAULT_REPLICATION_FACTOR && level.writes(n) > 1
+    }
+
+    /// Evaluates replicated bodies.
+    fn bodies(&self, partition: Partition, n: usize, level: Level) -> Margins {
+        if self.is_protected(n, level) && n <= self.protected_disks + 1 {
+            return self.replicas(partition, self.protected_disks + 1, Level::All);
+        }
+        self.replicas(partition, n, level)
+    }
+
+    /// Evaluates replicated data, which any one replica can serve.
     fn replicas(&self, partition: Partition, n: usize, level: Level) -> Margins {
         if n == 1 && self.layout.absences().sole_holders_of(partition).next().is_some() {
             return Margins { available: None, durable: None, recent_writes: None };
@@ -131,7 +148,9 @@ impl ClusterView<'_> {
         // A write waits for all fragments if the loss of a zone would leave none to spare.
         let is_tight =
             self.layout.zone_load(partition, code) == code.parity() && level.writes(n) > 1;
-        let written = if is_tight { nodes.len() } else { fragment_write_quorum(code, level) };
+        let is_protected = self.is_protected(n, level) && code.parity() <= self.protected_disks;
+        let written =
+            if is_tight || is_protected { nodes.len() } else { fragment_write_quorum(code, level) };
         let durable = self.tolerance(partition, nodes, code.data());
         let recent_writes = self.tolerance(partition, nodes, nodes.len() - written + code.data());
         Some(Margins { available: durable, durable, recent_writes })
@@ -152,6 +171,9 @@ impl ClusterView<'_> {
     fn serves_bodies(&self, n: usize, level: Level, code: Option<Code>) -> bool {
         self.layout.ring_partitions().all(|partition| {
             let Some(code) = code else {
+                if self.is_protected(n, level) && level != Level::All {
+                    return self.bodies(partition, n, level).recent_writes.is_some();
+                }
                 return self.records(partition, n, level).available.is_some();
             };
             let spare = match self.fragments(partition, code, n, level) {
@@ -197,7 +219,7 @@ impl ClusterView<'_> {
 
     fn parts(&self, bucket: &BucketRecord) -> Vec<Part> {
         let (layout, n, level) = (self.layout, usize::from(bucket.n), bucket.level);
-        let bodies = layout.ring_partitions().map(|it| self.replicas(it, n, level));
+        let bodies = layout.ring_partitions().map(|it| self.bodies(it, n, level));
         let mut parts = vec![
             ("metadata".to_owned(), self.metadata(bucket)),
             ("replicated bodies".to_owned(), bodies.reduce(weaker)),
@@ -218,7 +240,12 @@ impl dyn LocalNode {
     fn cluster_view<'a>(&self, layout: &'a Layout) -> ClusterView<'a> {
         let (peers, members) = (self.peers(), layout.members().iter().map(|member| member.node));
         let down = members.filter(|node| ability(&peers, *node) == NodeAbility::Down).collect();
-        ClusterView { layout, down, uncounted: self.topology.uncounted(layout) }
+        ClusterView {
+            layout,
+            down,
+            uncounted: self.topology.uncounted(layout),
+            protected_disks: self.catalog.protected_disks(),
+        }
     }
 
     /// Reports the failures of disks and servers that a bucket survives.

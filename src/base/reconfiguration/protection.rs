@@ -26,6 +26,9 @@ pub struct Protection {
     pub replicated: FailuresSurvived,
     /// The failures after which the object records and the metadata voters still have majorities.
     pub metadata: FailuresSurvived,
+    /// Whether replicated bodies and the metadata of every bucket are as wide as the code requires,
+    /// which is the case on a sole server.
+    pub is_uniform: bool,
 }
 
 impl Protection {
@@ -52,6 +55,21 @@ impl Protection {
             replicated: layout.failures_survived(replicas, 1),
             // Ranges are placed under the same limits as ring partitions, and may not exist yet.
             metadata: layout.failures_survived(records, majority(records)).weaker(voters),
+            is_uniform: false,
+        }
+    }
+
+    /// Returns the protection of a sole server, which extends its code to all data.
+    #[must_use]
+    pub const fn made_uniform(self) -> Self {
+        match self.code {
+            Some(code) if self.replicas <= code.parity() + 1 => Self {
+                replicas: code.parity() + 1,
+                replicated: self.data,
+                is_uniform: true,
+                ..self
+            },
+            _ => self,
         }
     }
 }

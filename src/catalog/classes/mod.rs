@@ -205,6 +205,10 @@ impl StorageClasses {
         Arc::clone(cached.insert(Arc::new(Placements { version, current, target })))
     }
 
+    pub(super) fn peers(&self) -> Vec<PeerState> {
+        self.gossip.peers()
+    }
+
     /// Publishes a gossip fact of the re-encoding job.
     pub(super) fn publish(&self, fact: &str, value: String) {
         self.gossip.publish(fact, value);

@@ -124,7 +124,10 @@ impl Catalog {
     pub fn protection(&self, layout: &Layout, class: StorageClass, replicas: usize) -> Protection {
         let code =
             self.classes.agreement_in(layout).code(class, &layout.fragment_placement(), replicas);
-        Protection::of(layout, code, replicas)
+        let protection = Protection::of(layout, code, replicas);
+        let is_uniform = layout.server_replicas_needed().is_some()
+            && self.coordinator.supports(Feature::ServerProtection);
+        if is_uniform { protection.made_uniform() } else { protection }
     }
 
     /// Returns the medium for new extents of `class`.

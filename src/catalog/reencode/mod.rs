@@ -44,6 +44,7 @@ mod manifests;
 mod membership;
 mod packs;
 mod progress;
+mod protection;
 mod rewrite;
 mod scan;
 mod schedule;

@@ -15,6 +15,7 @@ use crate::jobs::{Assignment, Follower, FormWatch, NEVER, Pace, RowForm, ShardWo
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
+use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ScanRange};
 use quorate_base::types::{NodeId, SortSmall, SortedMap};
 use quorate_cluster::membership::{Feature, facts};
@@ -23,6 +24,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
 
 use super::progress::{may_be_too_wide, shrinking_plan};
+use super::protection::UNDERPROTECTED;
 use super::rewrite::RewritePermit;
 use super::scan::{BodyRecord, Cursor, ScannedBody, Shard};
 use super::schedule::{Pass, PassKind, Schedule};
@@ -229,6 +231,7 @@ impl Reencoder {
         // The manifests remain queued after a failure, which must not stop the other work.
         let has_manifests = catalog.check_manifests().await.unwrap_or(false);
         let placements = catalog.classes.placements(layout);
+        let promised_disks = catalog.disks_survived(DEFAULT_REPLICATION_FACTOR);
         self.watch.configure(catalog, assignment, |it| {
             catalog.encoding_policy(layout, &placements.target, it)
         });
@@ -257,7 +260,7 @@ impl Reencoder {
             .lock()
             .retain(|scan_range, _| self.tasks.contains_key(scan_range));
         self.tasks.iter().for_each(|(scan_range, task)| self.publish_status(scan_range, task));
-        self.report();
+        self.report(promised_disks);
         Ok(())
     }
 
@@ -381,7 +384,7 @@ impl Reencoder {
     }
 
     /// Updates the metrics and the gossip facts behind the health warnings.
-    fn report(&mut self) {
+    fn report(&mut self, promised_disks: usize) {
         let census = self.catalog.backlog.census(None);
         let gauge = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         for (reason, mismatch) in [
@@ -396,9 +399,10 @@ impl Reencoder {
         let zone_unsafe = census.zone_unsafe();
         ZONE_UNSAFE.set(gauge(zone_unsafe));
         let state = self.state_for_plan().to_owned();
-        for (fact, value) in
-            [(facts::ZONE_UNSAFE, zone_unsafe.to_string()), (facts::REENCODING, state)]
-        {
+        let common = [(facts::ZONE_UNSAFE, zone_unsafe.to_string()), (facts::REENCODING, state)];
+        let is_needed = promised_disks > 0 || self.published.contains_key(&UNDERPROTECTED);
+        let count = || (UNDERPROTECTED, self.catalog.underprotected_fact(promised_disks));
+        for (fact, value) in common.into_iter().chain(is_needed.then(count)) {
             if self.published.insert(fact, value.clone()).as_ref() != Some(&value) {
                 self.catalog.classes.publish(fact, value);
             }

@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::admin_api::{Finding, QuorumShortfall, WithoutQuorum};
 use crate::backend::published::ability;
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
+use quorate_base::ring::SharedPool;
 use quorate_base::ring::{Layout, Partition, SplitShard};
 use quorate_base::types::{NodeId, counted};
 use quorate_base::types::{SortedMap, invariant};
@@ -108,6 +109,8 @@ pub struct QuorumAvailability {
     under_replicated: usize,
     /// Highest number of replicas that are down in one partition.
     replicas_down_max: usize,
+    /// Whether half of the replicas serve the reads that otherwise need a majority, as on a sole server.
+    reads_from_half: bool,
 }
 
 /// The quorums that the buckets need.
@@ -150,6 +153,13 @@ fn blocked_bodies(
     ability_of: &dyn Fn(&NodeId) -> NodeAbility,
 ) -> QuorumRequirements {
     let is_blocked = |&(n, level): &(usize, Level)| {
+        // A sole server finds disks for a body as long as its ranges have their majorities.
+        if layout.server_replicas().is_some()
+            && n >= DEFAULT_REPLICATION_FACTOR
+            && level != Level::All
+        {
+            return false;
+        }
         let unwritable = layout.ring_partitions().filter(|partition| {
             let set = ReplicaSet::of(layout, *partition);
             let serving = if level.is_sloppy() { set.all() } else { set.owners(n) };
@@ -172,7 +182,8 @@ pub fn availability(
     let members = layout.members().iter();
     let members: SortedMap<NodeId, NodeAbility> =
         members.map(|member| (member.node, ability_of(member.node))).collect();
-    let mut availability = QuorumAvailability::default();
+    let mut availability =
+        QuorumAvailability { reads_from_half: layout.is_sole_server(), ..<_>::default() };
 
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
     let largest_factor =
@@ -187,6 +198,7 @@ pub fn availability(
         let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
         if !partition.is_range() {
             availability.evaluate(partition, &nodes, requirements);
+
             availability.evaluate(partition, &nodes, &bodies);
         }
         let quorums = requirements.ranges.get(&partition).map_or(&[][..], Vec::as_slice);
@@ -224,10 +236,18 @@ impl QuorumAvailability {
         requirements: &QuorumRequirements,
     ) {
         let replicas_for = |n: usize| &nodes[..n.min(nodes.len())];
+        let reads_from_half = self.reads_from_half;
+        let reads = |level: Level, replicas: usize| match level {
+            Level::Quorum | Level::Strict | Level::Strong if reads_from_half => {
+                replicas.div_ceil(2)
+            }
+            _ => level.reads(replicas),
+        };
         for &n in &requirements.majorities {
             let replicas = replicas_for(n);
             let majority = Level::Strict.writes(replicas.len());
-            self.unreadable.evaluate(partition, replicas, NodeAbility::ReadOnly, majority);
+            let readers = reads(Level::Strict, replicas.len());
+            self.unreadable.evaluate(partition, replicas, NodeAbility::ReadOnly, readers);
             self.unwritable.evaluate(partition, replicas, NodeAbility::NonVoting, majority);
             self.without_paxos_majority.evaluate(partition, replicas, NodeAbility::Up, majority);
         }
@@ -244,7 +264,7 @@ impl QuorumAvailability {
                     partition,
                     serving,
                     NodeAbility::ReadOnly,
-                    level.reads(replicas.len()),
+                    reads(level, replicas.len()),
                 );
             }
             for shortfall in [&mut self.unwritable, &mut self.without_paxos_majority] {
@@ -309,7 +329,8 @@ impl dyn LocalNode {
         let on_ring: Vec<&BucketRecord> =
             buckets.iter().map(|it| &**it).filter(is_on_ring).collect();
         let mut requirements = QuorumRequirements::default();
-        if buckets.is_empty() || !on_ring.is_empty() {
+        let is_new_server = buckets.is_empty() && layout.server_replicas().is_some();
+        if !is_new_server && (buckets.is_empty() || !on_ring.is_empty()) {
             requirements.majorities =
                 majority_factors(on_ring.iter().map(|it| (it.n, it.level, it.settings.kv)));
             requirements.levels = on_ring.iter().map(|it| (usize::from(it.n), it.level)).collect();
@@ -331,6 +352,10 @@ impl dyn LocalNode {
             }
         };
         let mut shared = BTreeSet::new();
+        if is_new_server {
+            shared
+                .insert((SharedPool::GENERAL, (SharedPool::GENERAL.factor(), Level::Strong, true)));
+        }
         for bucket in &buckets {
             require(own_shards(layout, bucket), needs(bucket));
             shared.extend(shared_pool(layout, bucket).map(|pool| (pool, needs(bucket))));

@@ -323,7 +323,12 @@ health_codes! {
             their only copy is on a disk that was replaced or retired.",
         action: "Bring back those nodes and disks. `quorate object list --unreadable` lists the \
             objects.";
-    ObjectsZoneUnsafe = "OBJECTS_ZONE_UNSAFE", Warning,
+    ObjectsUnderprotected = "OBJECTS_UNDERPROTECTED", Warning,
+        meaning: "Some objects of a sole server survive the loss of fewer disks than its erasure code, \
+            usually after an upgrade or after disks were added.",
+        action: "Keep all disks running, and leave free space. The objects are rewritten automatically; \
+            `quorate transfers` shows the progress.";
+    ObjectsZoneUnsafe =  "OBJECTS_ZONE_UNSAFE", Warning,
         meaning: "Some stored objects use an erasure code that would not survive the loss of a zone.",
         action: "Resolve `NODE_OUT`, `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if \
             they are reported. The objects are then re-encoded automatically; `quorate transfers` \

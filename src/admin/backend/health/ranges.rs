@@ -11,7 +11,7 @@ use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::{
-    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, shared_pool, spare_ranges,
+    WIDENING_RANGES_MAX, metadata_replicas_in, own_shards, shared_pool, spare_ranges,
     unsplit_shards,
 };
 
@@ -35,7 +35,7 @@ pub(crate) fn metadata_replicas(layout: &Layout, bucket: &BucketRecord) -> usize
 /// bucket's codes survive, within the size of the cluster.
 pub(crate) fn replicas_needed(layout: &Layout, bucket: &BucketRecord) -> usize {
     let codes = bucket.settings.codes.iter().map(|code| 2 * code.parity() + 1);
-    codes.fold(usize::from(bucket.n), usize::max).min(layout.storage_nodes())
+    codes.fold(metadata_replicas_in(layout, bucket).into(), usize::max).min(layout.storage_nodes())
 }
 
 /// Returns the smallest number of replicas in the ranges of `shards`, without the replicas that a
@@ -55,6 +55,9 @@ fn replicas_for_codes(bucket: &BucketRecord, layout: &Layout) -> usize {
     let nodes = layout.storage_nodes();
     let codes = bucket.settings.codes.iter().filter(|code| code.fragments() <= nodes);
     let replicas = codes.map(|code| 2 * code.parity() + 1).max().unwrap_or(0);
+    if layout.server_replicas().is_some() {
+        return replicas_needed(layout, bucket);
+    }
     match (bucket.level.is_sloppy(), layout.has_servers()) {
         (true, _) => replicas.min(nodes),
         // Servers use 2+2 on four disks by design, and their status shows the lower tolerance. An even
@@ -67,6 +70,17 @@ fn replicas_for_codes(bucket: &BucketRecord, layout: &Layout) -> usize {
 impl dyn LocalNode {
     /// Returns the buckets whose metadata survives fewer failures than their erasure codes.
     pub fn narrow_buckets(&self, layout: &Layout) -> Vec<Arc<BucketRecord>> {
+        self.buckets_with_too_few(layout, &|bucket, count| {
+            count < replicas_for_codes(bucket, layout)
+        })
+    }
+
+    /// Returns the buckets with a range whose number of caught-up replicas `is_too_few`.
+    pub(crate) fn buckets_with_too_few(
+        &self,
+        layout: &Layout,
+        is_too_few: &dyn Fn(&BucketRecord, usize) -> bool,
+    ) -> Vec<Arc<BucketRecord>> {
         let counted =
             |pool| Some((pool, counting_replicas(layout, layout.splits().shared_in(pool))?));
         let shared: SortedMap<SharedPool, usize> =
@@ -78,7 +92,7 @@ impl dyn LocalNode {
                 .unwrap_or(usize::from(bucket.n).min(nodes));
             let unsplit = (unsplit_shards(layout, bucket) > 0).then_some(unsplit);
             let own = counting_replicas(layout, own_shards(layout, bucket));
-            own.into_iter().chain(unsplit).any(|count| count < replicas_for_codes(bucket, layout))
+            own.into_iter().chain(unsplit).any(|count| is_too_few(bucket, count))
         });
         buckets
     }
@@ -101,7 +115,7 @@ impl dyn LocalNode {
             shared_pool(layout, bucket).and_then(|pool| layout.splits().shared_in(pool).first());
         let is_covered = shared.is_some_and(|it| usize::from(it.wanted_replicas) >= needed);
         let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
-        let (reason, remedy) = if usize::from(metadata_replicas_wanted(bucket)) < needed {
+        let (reason, remedy) = if usize::from(metadata_replicas_in(layout, bucket)) < needed {
             let reason = format!("the level {} fixes the quorum sizes", bucket.level);
             (reason, "quorate bucket set BUCKET --level strong")
         } else if let Ok(Some(name)) = self.coordinator.member_without(Feature::Splits) {
@@ -149,6 +163,7 @@ impl dyn LocalNode {
         };
         let mut findings: Vec<Finding> = narrow.into_iter().map(finding).collect();
         findings.extend(super::voters::range_zone_finding(layout));
+        findings.extend(self.underprotected_finding());
         // A split needs room for its new range and for the shard's first range.
         if layout.range_count() + 1 >= RANGES_MAX {
             findings.push(HealthCode::RangeLimit.finding(

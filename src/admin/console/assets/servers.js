@@ -11,7 +11,7 @@ import { actions, advice, badge, bar, button, card, facts, note, problem, senten
  * @typedef {{ path: ?string, node: string, is_up: boolean, state: string, reason: ?string, next: ?string, total: ?number,
  *   used: ?number, free: ?number }} Disk
  * @typedef {{ disks: number, servers: number, zones: number }} Failures
- * @typedef {{ code: ?string, replicas: number, usable: number, requests: Failures, large_objects: Failures, small_objects: Failures }} Summary
+ * @typedef {{ code: ?string, replicas: number, usable: number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection }} Summary
  * @typedef {{ server: ?string, servers: { name: string, disks: Disk[] }[], summary: ?Summary,
  *   notices: { code: string, summary: string, next: string }[] }} Storage
  */
@@ -31,6 +31,28 @@ export const survived = ({ disks, servers, zones }) => [disks && counted(disks, 
 
 /** @param {Storage} storage */
 export const notices = (storage) => storage.notices.map((it) => h('div.notice.info', null, h('p', null, badge(it.code, 'info'), ' ', sentence(it.summary)), advice(it.next)));
+
+/** @typedef {{ disks: number, weaker_objects: number | null, weaker_buckets: number, weaker_classes: string[], is_registry_weaker: boolean }} Protection */
+
+/** @param {Protection} protection */
+const lessProtected = ({ weaker_objects: objects, weaker_buckets: buckets, weaker_classes: classes, is_registry_weaker: isRegistryWeaker }) => [
+  objects === null ? 'older objects, which are being counted' : objects && counted(objects, 'object'),
+  buckets && counted(buckets, 'bucket'),
+  isRegistryWeaker && 'bucket settings and credentials',
+  ...classes.map((name) => `the class ${name}`),
+].filter(Boolean).join('; ') || 'nothing';
+
+/**
+ * @param {Summary} summary
+ * @param {Protection} protection
+ */
+const protectionCard = (summary, protection) => card('Redundancy', {}, facts({
+  'Usable space': bytes(summary.usable),
+  Protection: `erasure code ${summary.code}`,
+  'Everything stays readable without': counted(protection.disks, 'disk'),
+  'Writes continue without': survived(summary.requests),
+  'Less protected': lessProtected(protection),
+}), note('The figures apply from the acknowledgement of a write. Disks that have already failed count toward them.'));
 
 /** @param {Summary} summary */
 const summaryCard = (summary) => card('Redundancy', {}, facts({
@@ -88,7 +110,7 @@ const OWN_COLUMNS = [...COLUMNS, { kind: 'offers', cell: (it) => actions(!it.is_
 
 /** @param {Storage} storage */
 export const serverCards = ({ server, servers, summary }) => servers.length > 0 && [
-  summary && summaryCard(summary),
+  summary && (summary.protection ? protectionCard(summary, summary.protection) : summaryCard(summary)),
   ...servers.map(({ name, disks }) => card(`Server ${name}`, { line: 'quorate disk list', controls: name === server && button('Add disk', add) },
     table(`Disks of ${name}`, name === server ? OWN_COLUMNS : COLUMNS, disks), remedies(disks))),
 ];

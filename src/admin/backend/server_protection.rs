@@ -1,0 +1,59 @@
+//! The number of disks whose loss all data of a sole server survives, and the data that still lacks
+//! that protection (I21).
+
+use quorate_base::consensus::majority;
+use quorate_base::reconfiguration::Reencoder;
+use quorate_base::ring::Layout;
+use quorate_base::types::counted;
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+
+use super::health::codes::HealthCode;
+use super::{DEFAULT_REPLICATION_FACTOR, LocalNode};
+use crate::admin_api::{Finding, ServerProtection};
+
+/// Returns whether every acknowledged row of `bucket` can be read from `replicas` without `disks`.
+fn survives(layout: &Layout, bucket: &BucketRecord, replicas: usize, disks: usize) -> bool {
+    let level = bucket.level.widened(bucket.n.into(), replicas);
+    let readers = match level {
+        Level::Quorum | Level::Strict | Level::Strong => layout.read_quorum(replicas),
+        _ => level.reads(replicas),
+    };
+    usize::from(bucket.n) >= DEFAULT_REPLICATION_FACTOR
+        && level.writes(replicas) > disks
+        && readers + disks <= replicas
+}
+
+impl dyn LocalNode {
+    /// Returns the protection of a sole server with an erasure code, or `None` for any other cluster.
+    #[must_use]
+    pub fn server_protection(&self, layout: &Layout) -> Option<ServerProtection> {
+        let disks = Some(self.catalog.promised_disks()).filter(|disks| *disks > 0)?;
+        let buckets = self.buckets_with_too_few(layout, &|bucket, replicas| {
+            !survives(layout, bucket, replicas, disks)
+        });
+        let voters = layout.voters();
+        Some(ServerProtection {
+            disks: disks as u32,
+            weaker_objects: self.catalog.underprotected_objects(),
+            weaker_buckets: buckets.len() as u64,
+            weaker_classes: self
+                .catalog
+                .weaker_classes(disks)
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            is_registry_weaker: majority(voters.nodes.len()) <= disks
+                || !voters.shift.before.is_empty(),
+        })
+    }
+
+    pub(super) fn underprotected_finding(&self) -> Option<Finding> {
+        let objects = self.catalog.underprotected_objects().filter(|objects| *objects > 0)?;
+        let disks = counted(self.catalog.promised_disks() as u64, "disk");
+        Some(HealthCode::ObjectsUnderprotected.finding(
+            format!("{} would not survive the loss of {disks} yet", counted(objects, "object")),
+            "keep all disks running until they are rewritten; 'quorate transfers' shows the progress",
+        ))
+    }
+}
