@@ -78,7 +78,7 @@ test: deps ## Run all Rust tests, or a selection (PACKAGE=api TEST_ARGS="--lib s
 
 test-all: ## Run every test that needs no release package: CI with all slow tests, all fault mixes and the installation (hours)
 	$(MAKE) check simulation simulation-fixed mutations
-	$(MAKE) test TEST_ARGS="--test simulation -- --ignored idle_server"
+	$(MAKE) test TEST_ARGS="--test simulation -- --ignored idle_server each_shape"
 	$(MAKE) e2e E2E_ARGS="--suite all"
 	$(MAKE) jepsen-slice jepsen install-test
 

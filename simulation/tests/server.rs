@@ -1,5 +1,6 @@
 //! Tests of a server that runs the nodes of all its disks in one process.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -20,6 +21,8 @@ use quorate_simulation::world::{World, WorldOptions, simulate};
 
 const SOLE: ServerOptions =
     ServerOptions { servers: 1, disks: 4, blocking_max: Duration::from_millis(3) };
+/// Four disks whose buckets start with three metadata replicas, unlike those of a sole server.
+const PAIR: ServerOptions = ServerOptions { servers: 2, disks: 2, ..SOLE };
 /// The time after which a request counts as stalled. It is half the time in which a node declares its
 /// disk hung, so no request may wait for that.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
@@ -164,10 +167,14 @@ fn counter_replicas(node: &Node) -> (Partition, Vec<NodeId>) {
     (partition, ReplicaSet::of(&layout, partition).owners(bucket.n.into()).to_vec())
 }
 
+fn all_nodes(servers: &Servers) -> Vec<Arc<Node>> {
+    servers.all.iter().flat_map(|server| server.gateway_nodes()).collect()
+}
+
 /// Waits until `condition` holds on all nodes.
 async fn await_all_nodes(servers: &Servers, condition: fn(&Node) -> bool) {
     for _ in 0..60_000 {
-        if servers.all[0].gateway_nodes().iter().all(|node| condition(node)) {
+        if all_nodes(servers).iter().all(|node| condition(node)) {
             return;
         }
         sleep(servers, 1).await;
@@ -182,7 +189,7 @@ fn is_counter_wide(node: &Node) -> bool {
 /// Freezes the counter's replica at `position` once `moment` has completed. The first large object has
 /// just started the widening of the bucket's metadata from three to four replicas.
 fn freeze_during_widening(position: usize, moment: impl AsyncFnOnce(&Servers)) {
-    run(SOLE, async |servers, workload| {
+    run(PAIR, async |servers, workload| {
         let (server, time) = (&servers.all[0], servers.cluster.world().time());
         let send = async |request: S3Request| {
             let started = time.elapsed();
@@ -198,11 +205,12 @@ fn freeze_during_widening(position: usize, moment: impl AsyncFnOnce(&Servers)) {
         };
         let faults = async {
             moment(servers).await;
-            let wide_nodes =
-                || server.gateway_nodes().iter().filter(|it| is_counter_wide(it)).count();
+            let wide_nodes = || all_nodes(servers).iter().filter(|it| is_counter_wide(it)).count();
             let was_narrow = wide_nodes() == 0;
             let victim = counter_replicas(&server.gateway_nodes()[0]).1[position];
-            let disk = (1..=4).find(|disk| server.node_of(*disk) == victim).unwrap();
+            let mut disks = servers.all.iter().flat_map(|server| [(server, 1), (server, 2)]);
+            let (server, disk) =
+                disks.find(|(server, disk)| server.node_of(*disk) == victim).unwrap();
             server.set_mount(disk, Mount::Frozen);
             join(sleep(servers, 6_000), other_requests).await;
             assert!(!was_narrow || wide_nodes() == 0, "a join began beside a frozen replica");
@@ -221,7 +229,7 @@ fn freeze_during_widening(position: usize, moment: impl AsyncFnOnce(&Servers)) {
 async fn await_join(servers: &Servers) {
     await_all_nodes(servers, is_counter_wide).await;
     let is_joining = |node: &Node| node.coordinator.is_rebuilding(counter_replicas(node).0);
-    assert!(servers.all[0].gateway_nodes().iter().any(|it| is_joining(it)), "the join is over");
+    assert!(all_nodes(servers).iter().any(|it| is_joining(it)), "the join is over");
 }
 
 #[test]
@@ -320,4 +328,24 @@ fn same_seed_gives_the_same_trace() {
         assert!(first.trace.events > 100);
         assert_eq!(first.trace, run(seed).trace, "seed {seed}");
     }
+}
+
+fn assert_promises_hold(seeds: std::ops::Range<u64>) {
+    let options = RunOptions { span: Duration::ZERO, text: TextLog::Off };
+    for seed in seeds {
+        let report = scenario::find("survival").unwrap().run_seed(Seed(seed), options).unwrap();
+
+        assert_eq!(report.violations, [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn each_code_survives_the_disks_that_the_status_promises() {
+    assert_promises_hold(0..8);
+}
+
+#[test]
+#[ignore = "takes minutes; `make test-all` runs it"]
+fn each_shape_survives_the_disks_that_the_status_promises() {
+    assert_promises_hold(0..4 * scenario::survival::SHAPES.len() as u64);
 }

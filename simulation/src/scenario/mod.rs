@@ -21,6 +21,7 @@ pub mod set;
 pub mod sites;
 pub mod sloppy;
 pub mod strong;
+pub mod survival;
 pub mod tombstones;
 
 use std::collections::BTreeMap;
@@ -231,6 +232,12 @@ pub const ALL: &[Scenario] = &[
         about: "servers with several disks restart and crash, and their disks vanish, hang or are erased",
         draw: server::generate_plan,
         run: server::run,
+    },
+    Scenario {
+        name: "survival",
+        about: "servers lose as many disks as their status promises, directly after an acknowledgement",
+        draw: survival::generate_plan,
+        run: survival::run,
     },
     Scenario {
         name: "sites",

@@ -30,9 +30,9 @@ use crate::tasks::SimTasks;
 /// The host that accepts and records every request, as the receiver of event notifications.
 pub const WEBHOOK: &str = "webhook";
 /// The port of the admin API.
-pub(super) const ADMIN_PORT: u16 = 9001;
+pub(crate) const ADMIN_PORT: u16 = 9001;
 /// The port of the key-value API. Every other port is the S3 port.
-pub(super) const KV_PORT: u16 = 9003;
+pub(crate) const KV_PORT: u16 = 9003;
 /// The time after which an attempt to connect over a cut link fails.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 

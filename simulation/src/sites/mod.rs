@@ -25,7 +25,7 @@ use crate::world::{SimNode, World, WorldOptions};
 
 pub use client::{ACCESS_KEY, Client, REGION, SECRET_KEY};
 use internet::Uplink;
-pub(crate) use internet::as_received;
+pub(crate) use internet::{ADMIN_PORT, KV_PORT, as_received};
 pub use internet::{Internet, WEBHOOK};
 
 /// The pause between two attempts of [`Deployment::eventually`].

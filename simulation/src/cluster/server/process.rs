@@ -23,7 +23,7 @@ use quorate_supervisor::{Command, Ending, EventLoop, Machine, ServerSetup};
 use super::{Mount, Server, server_config};
 use crate::clock::{SimClock, WallClock, WorldTime};
 use crate::cluster::POLL_INTERVAL;
-use crate::sites::{ACCESS_KEY, Client, as_received};
+use crate::sites::{ACCESS_KEY, ADMIN_PORT, Client, KV_PORT, as_received};
 use crate::tasks::SimTasks;
 
 /// The speed at which a client receives a response, so that a large download outlasts a fault.
@@ -150,7 +150,7 @@ impl Server {
         Arc::new(SimClock::boot(Arc::new(WallClock::new(self.cluster.world().time()))))
     }
 
-    /// Returns a client of the S3 port with the root credential.
+    /// Returns a client with the root credential.
     #[must_use]
     pub fn client(self: &Arc<Self>) -> Client {
         let (host, access_key) = (self.name.clone(), ACCESS_KEY.to_owned());
@@ -164,10 +164,15 @@ impl Outbound for Server {
         &self,
         request: Request<OutboundBody>,
     ) -> Result<Response<OutboundBody>, TransportError> {
+        let service = match request.uri().port_u16() {
+            Some(ADMIN_PORT) => Service::Admin,
+            Some(KV_PORT) => Service::Kv,
+            _ => Service::S3,
+        };
         let (request, (sender, response)) = (as_received(request).await?, oneshot::channel());
         let (time, clock) = (self.cluster.world().time(), self.clock());
         let accept = |it: &Process| {
-            Some((it.port.clone()?, it.router.handler(Service::S3), Arc::clone(&it.tasks)))
+            Some((it.port.clone()?, it.router.handler(service), Arc::clone(&it.tasks)))
         };
         let accepted = self.process.lock().as_ref().and_then(accept);
         let refused = || TransportError::Unreached("the connection was refused".to_owned());

@@ -26,7 +26,7 @@ mod script;
 mod setup;
 mod site_changes;
 mod values;
-mod workload;
+pub(super) mod workload;
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

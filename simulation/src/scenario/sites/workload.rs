@@ -250,7 +250,7 @@ impl Run {
 }
 
 /// Uploads `data` as one part, and returns the first unsuccessful response or else the last one.
-pub(super) async fn upload(
+pub(in crate::scenario) async fn upload(
     client: &Client,
     (bucket, key): (&str, &str),
     create: S3Request,

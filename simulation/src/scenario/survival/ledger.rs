@@ -1,0 +1,158 @@
+//! Writes of every kind of data, and the check that all acknowledged ones can be read and listed.
+
+use std::cell::{Cell, RefCell};
+
+use anyhow::{Context, ensure};
+use http::Method;
+use quorate_network::client::s3::S3Request;
+
+use crate::cluster::server::BUCKET;
+use crate::scenario::sites::workload::upload;
+use crate::sites::Client;
+
+const VERSIONED: &str = "versioned";
+const VERSIONED_KEY: &str = "history";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    /// An object of about this many bytes.
+    Object(usize),
+    Multipart,
+    Version,
+    Entry,
+    /// A new bucket with its first object.
+    Bucket,
+}
+
+/// The objects are inline, small, shorter than a stripe of 8+4, and erasure-coded.
+pub(super) const KINDS: [Kind; 8] = [
+    Kind::Object(100),
+    Kind::Object(20_000),
+    Kind::Object(1_100_000),
+    Kind::Object(2_200_000),
+    Kind::Multipart,
+    Kind::Version,
+    Kind::Entry,
+    Kind::Bucket,
+];
+
+#[derive(Clone, Debug)]
+struct Write {
+    kind: Kind,
+    number: usize,
+    version: Option<String>,
+}
+
+impl Write {
+    fn bucket(&self) -> String {
+        match self.kind {
+            Kind::Version => VERSIONED.to_owned(),
+            Kind::Bucket => format!("bucket-{}", self.number),
+            _ => BUCKET.to_owned(),
+        }
+    }
+
+    fn key(&self) -> String {
+        match self.kind {
+            Kind::Version => VERSIONED_KEY.to_owned(),
+            _ => format!("key-{}", self.number),
+        }
+    }
+
+    fn body(&self) -> String {
+        let size = if let Kind::Object(size) = self.kind { size } else { 8_000 };
+        format!("{:07}", self.number).repeat(size / 7)
+    }
+
+    async fn send(&mut self, client: &Client) -> anyhow::Result<()> {
+        let (bucket, key, body) = (self.bucket(), self.key(), self.body());
+        if matches!(self.kind, Kind::Bucket) {
+            client.s3_ok(&bucket, S3Request::bucket(Method::PUT)).await?;
+        }
+        let response = match self.kind {
+            Kind::Entry => client.kv((Method::PUT, &format!("{bucket}/{key}")), &[], &body).await?,
+            Kind::Multipart => {
+                upload(client, (&bucket, &key), S3Request::new(Method::POST, &key), body).await?
+            }
+            _ => client.s3(&bucket, S3Request::new(Method::PUT, &key).bytes(body)).await?,
+        };
+        ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
+        self.version = response.header("x-amz-version-id").map(|id| id.to_string());
+        Ok(())
+    }
+
+    async fn check(&self, client: &Client) -> anyhow::Result<()> {
+        let (bucket, key) = (self.bucket(), self.key());
+        let (mut get, mut list) = (
+            S3Request::new(Method::GET, &key),
+            S3Request::bucket(Method::GET).query("prefix", &key),
+        );
+        if let Some(version) = &self.version {
+            (get, list) = (get.query("versionId", version), list.query("versions", ""));
+        }
+        let (read, listing) = if matches!(self.kind, Kind::Entry) {
+            let read = client.kv((Method::GET, &format!("{bucket}/{key}")), &[], "").await?;
+            (read, client.kv((Method::GET, &format!("{bucket}?prefix={key}")), &[], "").await?)
+        } else {
+            (client.s3(&bucket, get).await?, client.s3(&bucket, list).await?)
+        };
+        for response in [&read, &listing] {
+            ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
+        }
+        ensure!(read.body == self.body(), "it has other bytes");
+        let is_listed = match (&self.version, self.kind) {
+            (Some(version), _) => listing.elements("VersionId").contains(version),
+            (None, Kind::Entry) => {
+                String::from_utf8_lossy(&listing.body).contains(&format!(r#""key":"{key}""#))
+            }
+            (None, _) => listing.elements("Key").contains(&key),
+        };
+        ensure!(is_listed, "it is not in {:?}", listing.body);
+        Ok(())
+    }
+}
+
+/// The acknowledged writes of one run.
+#[derive(Default)]
+pub(super) struct Ledger {
+    started: Cell<usize>,
+    acknowledged: RefCell<Vec<Write>>,
+}
+
+impl Ledger {
+    pub(super) async fn prepare(client: &Client) -> anyhow::Result<()> {
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        let put = || S3Request::bucket(Method::PUT);
+        client.s3_ok(VERSIONED, put()).await?;
+        client.s3_ok(VERSIONED, put().query("versioning", "").bytes(enabled)).await.map(drop)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.acknowledged.borrow().len()
+    }
+
+    pub(super) async fn write(&self, client: &Client, kind: Kind) -> anyhow::Result<()> {
+        let number = self.started.replace(self.started.get() + 1);
+        let mut write = Write { kind, number, version: None };
+        Box::pin(write.send(client)).await.with_context(|| format!("cannot write {kind:?}"))?;
+        self.acknowledged.borrow_mut().push(write);
+        Ok(())
+    }
+
+    pub(super) async fn write_each_kind(&self, client: &Client) -> anyhow::Result<()> {
+        for kind in KINDS {
+            self.write(client, kind).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn audit(&self, client: &Client) -> anyhow::Result<()> {
+        let writes = self.acknowledged.borrow().clone();
+        for write in writes.iter().rev() {
+            Box::pin(write.check(client))
+                .await
+                .with_context(|| format!("cannot read {write:?}"))?;
+        }
+        Ok(())
+    }
+}

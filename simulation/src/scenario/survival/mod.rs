@@ -1,0 +1,220 @@
+//! Servers lose as many disks as their status promises, at the moment of an acknowledgement (I21).
+//!
+//! A surviving disk may lag until then, and the power may fail at the same moment. Every acknowledged
+//! write must be readable and listed afterwards, and again after a restart. Writes must continue if the
+//! status says so. Some runs start with bodies that were written during a held upgrade.
+
+mod ledger;
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use futures_util::future::{join, join_all};
+use http::Method;
+use quorate_admin::admin_api::{StorageReport, StorageSummary};
+use quorate_cluster::membership::{Feature, facts};
+
+use super::{Plan, Report, RunOptions};
+use crate::cluster::server::{Mount, ServerOptions, Servers};
+use crate::entropy::Seed;
+use crate::faults::pick;
+use crate::sites::Client;
+use crate::world::{World, WorldOptions, simulate};
+use ledger::{KINDS, Ledger};
+
+/// The size of a cluster, and the number of disks that its status must promise.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    servers: u8,
+    disks: u8,
+    promised: u32,
+}
+
+const fn shape(servers: u8, disks: u8, promised: u32) -> Shape {
+    Shape { servers, disks, promised }
+}
+
+/// The shapes, of which a seed selects one by its remainder. The first ones have one of each code.
+pub const SHAPES: [Shape; 16] = [
+    shape(1, 3, 1),
+    shape(1, 4, 2),
+    shape(1, 12, 4),
+    shape(1, 5, 2),
+    shape(1, 6, 2),
+    shape(1, 9, 3),
+    shape(3, 2, 1),
+    shape(2, 4, 1),
+    shape(1, 7, 2),
+    shape(1, 8, 2),
+    shape(1, 10, 3),
+    shape(1, 11, 3),
+    shape(1, 16, 4),
+    shape(3, 4, 1),
+    shape(2, 12, 1),
+    shape(3, 12, 1),
+];
+
+/// The time within which a server must notice a disk that is gone.
+const DETECTION_MILLIS: u64 = 2_000;
+
+fn shape_of(seed: Seed) -> Shape {
+    SHAPES[(seed.0 % SHAPES.len() as u64) as usize]
+}
+
+pub(super) fn generate_plan(seed: Seed, _span: Duration) -> Plan {
+    Plan::sized(seed, shape_of(seed).disks)
+}
+
+pub(super) fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
+    simulate(Box::pin(async {
+        let world = World::new(seed, WorldOptions { text: options.text, ..<_>::default() });
+        let shape @ Shape { servers, disks, .. } = shape_of(seed);
+        let blocking_max = Duration::from_millis(plan.blocking_millis);
+        let servers =
+            Servers::start(&world, ServerOptions { servers, disks, blocking_max }).await?;
+        let run = Run {
+            seed,
+            shape,
+            client: servers.all[0].client(),
+            servers,
+            ledger: Ledger::default(),
+        };
+        let failure =
+            Box::pin(run.play()).await.err().map(|error| format!("I21: {shape:?}: {error:#}"));
+        let violations = failure.into_iter().chain(run.servers.shut_down()).collect();
+        let coverage = run.servers.cluster.coverage();
+        Ok(Report {
+            seed,
+            trace: world.trace().summary(),
+            operations: [("succeeded", run.ledger.count() as u64)].into(),
+            passed: coverage.passed(),
+            died: coverage.died(),
+            violations,
+            lines: world.trace().lines(),
+        })
+    }))?
+}
+
+struct Run {
+    seed: Seed,
+    shape: Shape,
+    servers: Servers,
+    client: Client,
+    ledger: Ledger,
+}
+
+impl Run {
+    async fn play(&self) -> anyhow::Result<()> {
+        let summary = self.summary().await?;
+        let promised = summary.protection.as_ref().map_or(summary.requests.disks, |it| it.disks);
+        ensure!(promised == self.shape.promised, "the status promises {promised} disks");
+        Ledger::prepare(&self.client).await?;
+        if summary.protection.is_some() && self.seed.of("upgrade").happens(500) {
+            self.write_before_upgrade().await?;
+        }
+        self.ledger.write_each_kind(&self.client).await?;
+
+        let mut disks: Vec<usize> =
+            (0..usize::from(self.shape.servers * self.shape.disks)).collect();
+        disks.sort_by_key(|disk| self.seed.of("order").with(*disk as u64).between(0, 1 << 32));
+        let (victims, survivors) = disks.split_at(promised as usize);
+        let loses_power = self.seed.of("power").happens(500);
+        self.fail_after_acknowledgement(victims, survivors[0], loses_power).await?;
+        for restarts in [loses_power, true] {
+            if restarts {
+                self.restart(survivors).await?;
+            }
+            self.sleep(DETECTION_MILLIS).await;
+            let moment = if restarts { "after a restart" } else { "after the failure" };
+            self.ledger.audit(&self.client).await.context(moment)?;
+            if promised <= summary.requests.disks {
+                self.ledger.write_each_kind(&self.client).await.context(moment)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all kinds of data at once, and unplugs `victims` as one of the writes returns.
+    async fn fail_after_acknowledgement(
+        &self,
+        victims: &[usize],
+        survivor: usize,
+        loses_power: bool,
+    ) -> anyhow::Result<()> {
+        let is_over = &Cell::new(false);
+        let writer = |kind| async move {
+            // The failure interrupts some of these writes, and only the acknowledged ones count.
+            while !is_over.get() && self.ledger.write(&self.client, kind).await.is_ok() {
+                self.sleep(500).await;
+            }
+        };
+        let failure = async {
+            if self.seed.of("lag").happens(700) {
+                self.set_mount(survivor, Mount::Frozen);
+            }
+            self.sleep(self.seed.of("moment").between(0, 1_500)).await;
+            let written = self.ledger.write(&self.client, pick(self.seed.of("last"), &KINDS)).await;
+            for disk in victims {
+                self.set_mount(*disk, Mount::Unplugged);
+            }
+            if loses_power {
+                self.servers.all.iter().for_each(|server| server.crash());
+            }
+            self.set_mount(survivor, Mount::Healthy);
+            is_over.set(true);
+            written
+        };
+        join(failure, join_all(KINDS.map(writer))).await.0
+    }
+
+    /// Writes bodies as the previous release does, and waits until the status counts none of them.
+    async fn write_before_upgrade(&self) -> anyhow::Result<()> {
+        let node = self.servers.all[0].gateway_nodes().pop().context("the server has no node")?;
+        let announce =
+            |revision: u32| node.membership.gossip().publish(facts::REVISION, revision.to_string());
+        announce(Feature::ServerProtection.revision() - 1);
+        self.sleep(10_000).await;
+        ensure!(self.summary().await?.protection.is_none(), "a held upgrade makes the promise");
+        for _ in 0..3 {
+            self.ledger.write_each_kind(&self.client).await?;
+        }
+        announce(facts::CURRENT_REVISION);
+        for _ in 0..300 {
+            self.sleep(1_000).await;
+            if self.summary().await?.protection.is_some_and(|it| it.weaker_objects == Some(0)) {
+                return Ok(());
+            }
+        }
+        bail!("older objects stay unprotected: {:?}", self.summary().await?)
+    }
+
+    async fn restart(&self, survivors: &[usize]) -> anyhow::Result<()> {
+        for server in &self.servers.all {
+            server.crash();
+            server.start()?;
+        }
+        for (index, server) in self.servers.all.iter().enumerate() {
+            let own =
+                survivors.iter().filter(|disk| *disk / usize::from(self.shape.disks) == index);
+            server.await_gateways(own.count(), Duration::from_secs(60)).await?;
+        }
+        Ok(())
+    }
+
+    async fn summary(&self) -> anyhow::Result<StorageSummary> {
+        let response = self.client.admin((Method::GET, "/v1/storage"), "").await?;
+        let report: StorageReport = serde_json::from_slice(&response.body)?;
+        report.summary.context("the status has no summary")
+    }
+
+    /// Changes a disk, which is numbered from 0 across all servers.
+    fn set_mount(&self, disk: usize, mount: Mount) {
+        let disks = usize::from(self.shape.disks);
+        self.servers.all[disk / disks].set_mount(disk % disks + 1, mount);
+    }
+
+    async fn sleep(&self, millis: u64) {
+        self.servers.cluster.world().time().sleep(Duration::from_millis(millis)).await;
+    }
+}
