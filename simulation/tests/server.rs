@@ -285,6 +285,26 @@ fn bucket_is_created_although_the_change_coordinator_is_frozen() {
     create_buckets_without(1);
 }
 
+/// No commit has revealed the hang, and some of the names lead to the frozen node.
+#[test]
+fn buckets_are_created_although_an_idle_disk_has_frozen() {
+    for disk in [1, 2] {
+        run(SOLE, async |servers, workload| {
+            workload.during(sleep(servers, 2_000)).await;
+            sleep(servers, 5_000).await;
+            servers.all[0].set_mount(disk, Mount::Frozen);
+            let client = servers.all[0].client();
+            let create = async |number: u8| {
+                client
+                    .s3_ok(&format!("new-{number}"), S3Request::bucket(Method::PUT))
+                    .await
+                    .unwrap();
+            };
+            join_all((0..12).map(create)).await;
+        });
+    }
+}
+
 #[test]
 fn crash_of_the_server_loses_no_acknowledged_write() {
     run(SOLE, async |servers, workload| {

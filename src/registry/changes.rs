@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::timeout_at;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::LayoutVersion;
 use quorate_base::types::{BucketId, NodeId};
@@ -245,12 +246,12 @@ impl Registry {
         let clock = &*self.coordinator.context().clock;
         let duplicate = request.applies_at_most_once().then(|| request.clone());
         let repeat_until = deadline_in(clock, RESET_DELAY_MAX);
-        match (Box::pin(self.route_change(request)).await, duplicate) {
+        match (self.route_unless_hung(request).await, duplicate) {
             (
                 Err(error @ RegistryError::Unavailable { outcome: Outcome::Unknown, .. }),
                 Some(again),
             ) if clock.monotonic() < repeat_until => {
-                Box::pin(self.route_change(again)).await.or(Err(error))
+                self.route_unless_hung(again).await.or(Err(error))
             }
             (result, _) => result,
         }
@@ -425,6 +426,35 @@ impl Registry {
         Ok(RegistryReply::Done)
     }
 
+    /// Returns whether the local disk would delay a change. The disks of a server may rest for hours, so
+    /// only a probe can tell.
+    async fn cannot_store_change(&self) -> bool {
+        match self.coordinator.transport().is_local(self.coordinator.context().node) {
+            true => !self.coordinator.does_disk_commit().await,
+            false => self.coordinator.is_disk_stalled().await,
+        }
+    }
+
+    /// Works like [`Self::route_change`], but ends once the local disk is declared hung. The change needs
+    /// that disk for its response.
+    async fn route_unless_hung(
+        &self,
+        request: RegistryRequest,
+    ) -> Result<RegistryReply, RegistryError> {
+        let (context, mut change) =
+            (self.coordinator.context(), Box::pin(self.route_change(request)));
+        loop {
+            let until = deadline_in(&*context.clock, RESPONSE_TIMEOUT / 2);
+            if let Some(result) = timeout_at(&*context.clock, until, &mut change).await {
+                return result;
+            }
+            if self.is_writable() && self.coordinator.has_failed(context.node) {
+                let reason = "the disk of this node does not respond; retry the request".to_owned();
+                return Err(RegistryError::Unavailable { outcome: Outcome::Unknown, reason });
+            }
+        }
+    }
+
     /// Handles a request from a peer.
     ///
     /// # Errors
@@ -435,7 +465,7 @@ impl Registry {
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
         // A change that this node cannot store would end with an unknown outcome. The sender takes
         // over a change that has not begun.
-        let reply = if !request.is_query() && self.coordinator.is_disk_stalled().await {
+        let reply = if !request.is_query() && self.cannot_store_change().await {
             let reason = "the disk of the change coordinator does not respond".to_owned();
             let error = RegistryError::Unavailable { outcome: Outcome::None, reason };
             RegistryReply::Failed { error }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use axum::body::Body;
 use futures_util::future::Either;
-use http::{Request, Response, header};
+use http::{Method, Request, Response, header};
 
 use quorate_admin::console::Api;
 use quorate_base::env::{Activity, Clock, deadline_in, timeout_at};
@@ -25,6 +25,8 @@ use crate::ports::listeners::{STARTUP_WAIT_MAX, Service, starting_response};
 
 /// The start of every path of the key-value API.
 const KV_PREFIX: &str = "/kv/v1";
+/// The number of failed probes after which the whole server is taken to be slow.
+const PROBED_GATEWAYS_MAX: usize = 3;
 
 /// The front of a server, which all of its listeners call.
 pub struct Router {
@@ -89,8 +91,10 @@ impl Router {
     pub fn handler(self: &Arc<Self>, service: Service) -> Api {
         let router = Arc::clone(self);
         Api::new(move |request| match router.choose(service, &request) {
-            Some(gateway) => Either::Left(gateway.call(service, request)),
-            None => Either::Right(Box::pin(Arc::clone(&router).await_gateway(service, request))),
+            Some(gateway) if !changes_bucket(service, &request, &gateway) => {
+                Either::Left(gateway.call(service, request))
+            }
+            _ => Either::Right(Box::pin(Arc::clone(&router).await_gateway(service, request))),
         })
     }
 
@@ -103,7 +107,10 @@ impl Router {
         let deadline = deadline_in(&*self.clock, STARTUP_WAIT_MAX);
         loop {
             let seen = self.changes.count();
-            if let Some(gateway) = self.choose(service, &request) {
+            if let Some(mut gateway) = self.choose(service, &request) {
+                if changes_bucket(service, &request, &gateway) {
+                    gateway = self.with_working_disk(gateway).await;
+                }
                 return gateway.call(service, request).await;
             }
             let changed = self.changes.exceeds(seen);
@@ -111,6 +118,20 @@ impl Router {
                 return starting_response(check);
             }
         }
+    }
+
+    /// Returns `preferred`, unless its disk fails a probe that the disk of another gateway passes.
+    async fn with_working_disk(&self, preferred: Arc<Gateway>) -> Arc<Gateway> {
+        let mut candidates = self.prompt.load().to_vec();
+        candidates.retain(|other| !Arc::ptr_eq(other, &preferred));
+        candidates.insert(0, Arc::clone(&preferred));
+        candidates.truncate(PROBED_GATEWAYS_MAX);
+        for gateway in candidates {
+            if gateway.node().coordinator.does_disk_commit().await {
+                return gateway;
+            }
+        }
+        preferred
     }
 
     fn choose(&self, service: Service, request: &Request<Body>) -> Option<Arc<Gateway>> {
@@ -132,6 +153,14 @@ impl Router {
         };
         name.and_then(|name| name.first_replica(&gateways)).or_else(by_path).cloned()
     }
+}
+
+/// Returns whether a request creates, configures or deletes a bucket. Unlike a request for a key, it
+/// cannot finish without the disk of its gateway.
+fn changes_bucket(service: Service, request: &Request<Body>, gateway: &Gateway) -> bool {
+    matches!(service, Service::S3)
+        && matches!(*request.method(), Method::PUT | Method::DELETE)
+        && KeyName::of_s3(request, gateway).is_none_or(|name| name.key.is_empty())
 }
 
 /// The bucket and the percent-encoded key that a request appears to address.

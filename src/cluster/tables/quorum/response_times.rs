@@ -13,9 +13,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate_base::consensus::majority;
+use quorate_base::env::timeout_at;
 use quorate_base::env::{Monotonic, deadline_in};
 use quorate_base::types::{NodeId, SortedMap};
 use quorate_macros::boxed;
+use quorate_store::{Batch, Family};
 
 use super::QuorumCoordinator;
 use super::plan::ReplicaPlan;
@@ -34,6 +36,8 @@ const SCAN_HEDGE_FACTOR: u32 = 2;
 const STALLED_AFTER: Duration = Duration::from_millis(500);
 /// The interval at which a caller checks whether that commit has finished.
 const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The key that a probe of the disk deletes. It never has a value.
+const PROBE_KEY: &[u8] = b"commit probe";
 
 /// A class of requests with similar response times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,6 +211,17 @@ impl QuorumCoordinator {
         (node != self.context.node && !is_reachable())
             || !self.peers.takes_writes(node)
             || self.response_times.with(node, RequestKind::Write, |state| state.is_silent(now))
+    }
+
+    /// Returns whether the local disk finishes a new commit in time. Unlike [`Self::is_disk_stalled`],
+    /// this check also finds a disk that began to hang while it was idle, at the cost of an fsync.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn does_disk_commit(&self) -> bool {
+        let (clock, mut batch) = (&*self.context.clock, Batch::new());
+        batch.delete(Family::Local, PROBE_KEY);
+        let commit = self.replica.rows.commit(batch);
+        matches!(timeout_at(clock, deadline_in(clock, STALLED_AFTER), commit).await, Some(Ok(_)))
     }
 
     /// Returns whether the local disk fails to finish its oldest pending commit in time. A disk is
