@@ -240,3 +240,75 @@ pub(super) fn quorum_error(
     }
     plan.write_error(answered, outcome, &failures.render(&peers.names()))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use quorate_base::ring::{Capacity, Layout, Member, Partition, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+
+    use super::{
+        Outcome, PeerView, QuorumFailure, Rejection, Remark, ReplicaPlan, ReplicationError,
+        WriteAnswer, WriteResponse, quorum_error,
+    };
+    use crate::membership::Liveness;
+    use crate::tables::quorum::level::Level;
+
+    struct HealthyPeers;
+
+    impl PeerView for HealthyPeers {
+        fn liveness(&self, _: NodeId) -> Liveness {
+            Liveness::Up
+        }
+        fn takes_writes(&self, _: NodeId) -> bool {
+            true
+        }
+        fn are_idle(&self) -> bool {
+            false
+        }
+        fn names(&self) -> BTreeMap<NodeId, String> {
+            BTreeMap::new()
+        }
+        fn knows_kept(&self, _: NodeId) -> bool {
+            true
+        }
+        fn round_trip_micros(&self, _: NodeId) -> u64 {
+            0
+        }
+    }
+
+    /// Returns the error of a write whose second rejection reports a changed bucket.
+    fn error_after(first: Rejection, outcome: Outcome) -> ReplicationError {
+        let nodes = [1, 2, 3].map(|number| NodeId::from_bytes([number; 16]));
+        let member =
+            |node| Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() };
+        let (cluster, partitions) =
+            (ClusterId::from_bytes([9; 16]), PartitionCount::new(16).unwrap());
+        let layout = Layout::first(cluster, partitions, nodes.map(member).into()).unwrap();
+        let plan = ReplicaPlan::for_partition(&layout, Partition(0), 3, Level::Strict).unwrap();
+        let reject = |node, rejection| WriteResponse {
+            node,
+            answer: WriteAnswer::NotDone,
+            remark: Some(Remark::Rejection(rejection)),
+        };
+        let answers = vec![reject(nodes[0], first), reject(nodes[1], Rejection::StaleBucket)];
+        quorum_error(&plan, &HealthyPeers, QuorumFailure { outcome, answers })
+    }
+
+    #[test]
+    fn changed_bucket_is_reported_before_an_earlier_rejection() {
+        for rejection in [Rejection::Busy, Rejection::Full, Rejection::ClockSkew] {
+            let error = error_after(rejection(String::new()), Outcome::None);
+
+            assert!(matches!(error, ReplicationError::StaleBucket), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn changed_bucket_does_not_hide_an_unknown_outcome() {
+        let error = error_after(Rejection::Busy(String::new()), Outcome::Unknown);
+
+        assert!(matches!(error, ReplicationError::Unavailable { outcome: Outcome::Unknown, .. }));
+    }
+}
