@@ -2,6 +2,7 @@
 //! taken back in when it returns.
 
 mod absence;
+mod hints;
 mod out_members;
 mod reserved_slots;
 mod servers;

@@ -27,7 +27,7 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics, probe};
-use quorate_base::ring::{Epoch, Partition};
+use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_store::{Batch, Family, FamilyVersion, KeyRange, StoreError, Visit, next_prefix};
 
@@ -71,6 +71,14 @@ pub(super) struct HintDelivery {
     pub(super) hint: HintRow,
     pub(super) record: Bytes,
     pub(super) inline: Bytes,
+}
+
+impl HintDelivery {
+    /// Returns whether the target of the hint is a replica of its row in `layout`.
+    fn is_target_a_replica(&self, layout: &Layout) -> bool {
+        let partition = self.hint_key.row.partition_near(layout, self.hint_key.partition);
+        ReplicaSet::of(layout, partition).is_owner(self.hint_key.target, usize::from(self.hint.n))
+    }
 }
 
 /// The part of a page of hints that fits in one message.
@@ -227,11 +235,12 @@ impl Hints {
             let Some(last) = hint_page.last().map(|(hint_key, _)| hint_key.key()) else { break };
             let HintBatch { deliveries, full_at, corrupt } = self.build_batch(hint_page).await?;
             let up = self.coordinator.peers().liveness(target) == Liveness::Up;
+            let layout = self.coordinator.layout()?;
             // If the target is down or is no longer a replica, its hints go to the other replicas.
             let (own, others): (Vec<_>, Vec<_>) = deliveries
                 .into_iter()
-                .partition(|delivery| up && self.is_target_a_replica(delivery));
-            let (mut all_accepted, pause) = self.deliver_to_target(target, own).await?;
+                .partition(|delivery| up && delivery.is_target_a_replica(&layout));
+            let (mut all_accepted, pause) = self.deliver_to_target(&layout, target, own).await?;
             all_accepted &= self.deliver_to_other_replicas(others).await?;
             if !all_accepted {
                 pass = PassOutcome::Incomplete;
@@ -262,16 +271,6 @@ impl Hints {
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         let layout = self.coordinator.layout();
         layout.is_ok_and(|layout| layout.member(node).is_some() && !layout.rebalance().is_out(node))
-    }
-
-    /// Returns whether the target of a hint is still a replica of its row.
-    fn is_target_a_replica(&self, delivery: &HintDelivery) -> bool {
-        let (partition, n) = (delivery.hint_key.partition, usize::from(delivery.hint.n));
-        let layout = self.coordinator.layout();
-        layout.is_ok_and(|layout| {
-            let partition = delivery.hint_key.row.partition_near(&layout, partition);
-            ReplicaSet::of(&layout, partition).is_owner(delivery.hint_key.target, n)
-        })
     }
 
     /// Returns the next page of hints for `target`, and whether more follow.
@@ -376,6 +375,7 @@ impl Hints {
     /// Delivers rows to their target. Returns whether all were accepted, and the next pause.
     async fn deliver_to_target(
         &self,
+        layout: &Layout,
         target: NodeId,
         deliveries: Vec<HintDelivery>,
     ) -> Result<(bool, Duration), ReplicationError> {
@@ -389,7 +389,7 @@ impl Hints {
                 }
             }
         }
-        let (durable, pause) = match self.send(target, &ready).await {
+        let (durable, pause) = match self.send(layout, target, &ready).await {
             Err(_) if has_bug("hint-struck-early") => (vec![true; ready.len()], PAUSE_MIN),
             sent => sent?,
         };
@@ -439,17 +439,18 @@ impl Hints {
         self.pusher.push(target, row.clone(), record.clone()).await
     }
 
+    /// Sends rows to a replica. `layout` must be the layout in which `to` was chosen, because a
+    /// former replica would accept the rows under a newer epoch as a fallback node.
     async fn send(
         &self,
+        layout: &Layout,
         to: NodeId,
         deliveries: &[HintDelivery],
     ) -> Result<(Vec<bool>, Duration), ReplicationError> {
         if deliveries.is_empty() {
             return Ok((Vec::new(), PAUSE_MIN));
         }
-        let layout = self.coordinator.layout()?;
-        let epoch =
-            |delivery: &HintDelivery| layout.epoch(delivery.hint_key.row.partition(&layout));
+        let epoch = |delivery: &HintDelivery| layout.epoch(delivery.hint_key.row.partition(layout));
         let (mut durable, mut pause) = (Vec::with_capacity(deliveries.len()), PAUSE_MIN);
         for same_epoch in deliveries.chunk_by(|one, other| epoch(one) == epoch(other)) {
             let (batch_durable, requested_pause) =
@@ -494,9 +495,9 @@ impl Hints {
         &self,
         deliveries: Vec<HintDelivery>,
     ) -> Result<bool, ReplicationError> {
-        let layout = self.coordinator.layout()?;
         let mut all = true;
         for delivery in deliveries {
+            let layout = self.coordinator.layout()?;
             let (partition, n) =
                 (delivery.hint_key.row.partition(&layout), usize::from(delivery.hint.n));
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
@@ -510,7 +511,7 @@ impl Hints {
                 if self.push_bytes(target, &delivery).await.is_err() {
                     continue;
                 }
-                let sent = self.send(target, std::slice::from_ref(&delivery)).await;
+                let sent = self.send(&layout, target, std::slice::from_ref(&delivery)).await;
                 holding += usize::from(sent.is_ok_and(|(durable, _)| durable == [true]));
             }
             // Require all other replicas, because the write's original quorum size is unknown.

@@ -15,6 +15,8 @@
 //!   merges are idempotent.
 //! - *The row is written again during delivery.* The hint is deleted only if the row still holds
 //!   the delivered record. Otherwise the row is delivered again.
+//! - *The partition is reassigned during delivery.* The rows carry the epoch in which their receiver
+//!   was chosen, so a former replica rejects them. The next pass sends them to the current replicas.
 //! - *Two replicas of a row are down.* Each has its own hint, and the row is removed with the last
 //!   hint.
 //! - *A target that serves clients has a backlog of several days.* Batches are sent one at a time,
