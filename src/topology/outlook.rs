@@ -127,7 +127,7 @@ impl Topology {
             scheme: scheme(&protection),
             has_servers: layout.has_servers(),
             raw: self.actual_space(layout, protection.raw),
-            usable: self.actual_space(layout, protection.usable),
+            usable: self.usable_and_free(layout, &protection).0,
             large_objects: protection.data.into(),
             small_objects: protection.replicated.into(),
             requests: Self::requests_survive(layout, &protection).into(),

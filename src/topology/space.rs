@@ -1,12 +1,26 @@
 //! The relation between the members' capacities, which are weights, and the sizes of their disks.
+//!
+//! The space for objects ends when the first member is full. It excludes each disk's reserve, and
+//! everything on the file system other than segments and tables, such as logs and foreign files.
 
+use quorate_base::reconfiguration::Protection;
 use quorate_base::ring::{Capacity, Layout, Member};
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, NodeId, SortedMap};
 use quorate_cluster::membership::{DiskSize, PeerState, new_member, usable_space};
 
 use super::service::Topology;
 
+const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
+
+/// The raw bytes that clients can fill on one member.
+#[derive(Clone, Copy)]
+struct MemberBytes {
+    /// The bytes in total, including those that the member already stores.
+    usable: u64,
+    /// The bytes that are still unused.
+    free: u64,
+}
 
 /// Returns the member that `peer` becomes. The size of a disk that is smaller than others is rounded
 /// down, because that disk would otherwise fill first and reduce the usable space of the cluster.
@@ -42,19 +56,100 @@ fn sharing_peer<'a>(
     known.iter().find(|it| is_shared(&it.1)).map(|it| it.0)
 }
 
-/// Works like [`usable_space`], but a member that publishes no size keeps its part of a shared file
-/// system.
-fn space_on_disks(nominal: ByteCount, members: &[Member], mut peers: Vec<PeerState>) -> ByteCount {
+/// Returns the peers that publish a size, and a substitute for each other member that presumably
+/// shares a file system with one of them.
+fn sized_peers(members: &[Member], mut peers: Vec<PeerState>) -> Vec<PeerState> {
     peers.retain(|peer| DiskSize::of(peer).is_some());
     let absent = members.iter().filter(|member| peers.iter().all(|it| it.node != member.node));
     let assumed = absent.filter_map(|member| {
         Some(PeerState { node: member.node, ..sharing_peer(member, members, &peers)?.clone() })
     });
-    let all: Vec<PeerState> = assumed.chain(peers.iter().cloned()).collect();
-    usable_space(nominal, members, &all)
+    assumed.chain(peers.iter().cloned()).collect()
+}
+
+/// Works like [`usable_space`], but a member that publishes no size keeps its part of a shared file
+/// system.
+fn space_on_disks(nominal: ByteCount, members: &[Member], peers: Vec<PeerState>) -> ByteCount {
+    usable_space(nominal, members, &sized_peers(members, peers))
+}
+
+/// Returns the bytes that client writes must leave free on a disk of `total` bytes. Nodes do not
+/// publish their reserve, so this function assumes the defaults of `node/storage/sizes.rs`.
+fn reserve(total: u64) -> u64 {
+    let segment = (total / 64).clamp(MIB, 256 * MIB);
+    let write_buffers = (total / 32).clamp(4 * MIB, 32 * MIB);
+    (2 * (segment + write_buffers)).min(total / 8)
+}
+
+fn published_bytes(peer: &PeerState, fact: &str) -> Option<u64> {
+    peer.facts.get(fact)?.parse().ok()
+}
+
+/// Returns the bytes of each storage member whose size is known. The members of a server divide a
+/// file system that they share, and a configured capacity is an upper limit.
+fn member_bytes(layout: &Layout, peers: &[PeerState]) -> Vec<(NodeId, MemberBytes)> {
+    let mut disks: Vec<(&Member, &PeerState, DiskSize)> = Vec::new();
+    for peer in peers {
+        let member = layout.member(peer.node).filter(|it| it.capacity.owns());
+        disks.extend(member.zip(DiskSize::of(peer)).map(|(member, size)| (member, peer, size)));
+    }
+    let used_by = |peer: &PeerState| published_bytes(peer, "used").unwrap_or(0);
+    let mut found = Vec::new();
+    for (member, peer, size) in &disks {
+        let (mut parts, mut used) = (0_u64, 0_u64);
+        for other in &disks {
+            if other.2.file_system == size.file_system && other.0.machine() == member.machine() {
+                (parts, used) = (parts + 1, used.saturating_add(used_by(other.1)));
+            }
+        }
+        let part = |bytes: u64| bytes.min(size.bytes).saturating_sub(reserve(size.bytes)) / parts;
+        let free = published_bytes(peer, "free").unwrap_or(size.bytes.saturating_sub(used));
+        let limit = if size.is_capacity { u64::MAX } else { u64::from(member.capacity.0) * GIB };
+        let usable = part(used.saturating_add(free)).min(limit);
+        let free = part(free).min(limit.saturating_sub(used_by(peer)));
+        found.push((member.node, MemberBytes { usable, free }));
+    }
+    found
+}
+
+/// Returns the usable and the free space for objects. Members of unknown size limit neither.
+fn object_space(
+    layout: &Layout,
+    protection: &Protection,
+    peers: Vec<PeerState>,
+) -> (ByteCount, ByteCount) {
+    let (data, width) =
+        protection.code.map_or((1, protection.replicas), |code| (code.data(), code.fragments()));
+    let mut loads: SortedMap<NodeId, u64> = SortedMap::new();
+    for partition in layout.ring_size().iter() {
+        for node in layout.preference_list(partition).owners(width) {
+            *loads.entry(*node).or_default() += 1;
+        }
+    }
+    let members = member_bytes(layout, &sized_peers(layout.members(), peers));
+    let data_fragments = f64::from(layout.ring_size().get()) * data as f64;
+    let until_full = |select: fn(MemberBytes) -> u64| {
+        let fits = members.iter().filter_map(|(node, bytes)| {
+            Some((select(*bytes) as f64 * data_fragments / *loads.get(node)? as f64) as u64)
+        });
+        fits.min().map_or(protection.usable, ByteCount)
+    };
+    (until_full(|it| it.usable), until_full(|it| it.free))
 }
 
 impl Topology {
+    /// Returns the total size of the large objects that fit with `protection`, and the size of those
+    /// that can be added now. Only the latter reflects older codes, replicas and uncollected garbage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn usable_and_free(
+        &self,
+        layout: &Layout,
+        protection: &Protection,
+    ) -> (ByteCount, ByteCount) {
+        object_space(layout, protection, self.membership.gossip().peers())
+    }
+
     /// Converts space according to the capacities in `layout` into the space that the disks provide.
     #[doc(hidden)]
     #[must_use]
@@ -65,10 +160,14 @@ impl Topology {
 
 #[cfg(test)]
 mod tests {
-    use quorate_base::types::NodeId;
+    use quorate_base::ring::PartitionCount;
+    use quorate_base::types::{ClusterId, Code, NodeId};
     use quorate_cluster::membership::{Liveness, facts};
 
-    use super::{ByteCount, DiskSize, GIB, Member, PeerState, joining_member, space_on_disks};
+    use super::{
+        ByteCount, DiskSize, GIB, Layout, MIB, Member, PeerState, Protection, joining_member,
+        object_space, reserve, space_on_disks,
+    };
 
     fn peer(number: u8, device: u8, bytes: u64) -> PeerState {
         let size = format!(r#"{{"bytes":{bytes},"file_system":{device},"is_capacity":true}}"#);
@@ -84,6 +183,77 @@ mod tests {
 
     fn members(peers: &[PeerState]) -> Vec<Member> {
         peers.iter().map(|peer| joining_member(peer, &[], peers)).collect()
+    }
+
+    /// Returns four disks, each given as its device and its total, used and free MiB.
+    fn measured(disks: [(u8, u64, u64, u64); 4]) -> Vec<PeerState> {
+        let mut peers = Vec::new();
+        for (number, (device, total, used, free)) in (1..).zip(disks) {
+            let mut disk = peer(number, device, total * MIB);
+            disk.facts.insert("used".to_owned(), (used * MIB).to_string());
+            disk.facts.insert("free".to_owned(), (free * MIB).to_string());
+            peers.push(disk);
+        }
+        peers
+    }
+
+    /// Returns the usable and the free MiB with the code 2+2.
+    fn coded_mib(members: Vec<Member>, peers: &[PeerState]) -> (u64, u64) {
+        let partitions = PartitionCount::new(64).unwrap();
+        let layout = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members).unwrap();
+        let protection = Protection::of(&layout, Code::new(2, 2), 3);
+        let (usable, free) = object_space(&layout, &protection, peers.to_vec());
+        (usable.0 / MIB, free.0 / MIB)
+    }
+
+    #[test]
+    fn reserve_matches_that_of_the_store() {
+        let reserves = [64, 256, 1 << 10, 10 << 10, 10 << 20].map(|mib| reserve(mib * MIB) / MIB);
+
+        assert_eq!(reserves, [8, 24, 96, 384, 576]);
+    }
+
+    #[test]
+    fn reserves_and_other_files_are_not_usable() {
+        let peers = measured([1, 2, 3, 4].map(|device| (device, 256, 100, 144)));
+
+        assert_eq!(coded_mib(members(&peers), &peers), (440, 240));
+        assert_eq!(coded_mib(members(&peers), &peers[1..]), (440, 240));
+    }
+
+    #[test]
+    fn smallest_disk_limits_the_usable_space_and_fullest_disk_the_free_space() {
+        let peers =
+            measured([(1, 256, 0, 256), (2, 512, 500, 12), (3, 512, 0, 512), (4, 512, 0, 512)]);
+
+        assert_eq!(coded_mib(members(&peers), &peers), (464, 0));
+    }
+
+    #[test]
+    fn rounded_capacity_of_a_larger_disk_does_not_reduce_the_space() {
+        let peers =
+            measured([(1, 1024), (2, 1024), (3, 1024), (4, 1100)].map(|(n, it)| (n, it, 0, it)));
+
+        assert_eq!(coded_mib(members(&peers), &peers), (1856, 1856));
+    }
+
+    #[test]
+    fn shared_file_system_and_its_reserve_count_once() {
+        let peers = measured([(1, 1024, 100, 496); 4]);
+
+        assert_eq!(coded_mib(members(&peers), &peers), (400, 200));
+        assert_eq!(coded_mib(members(&peers), &peers[1..]), (400, 200));
+    }
+
+    #[test]
+    fn configured_capacity_limits_the_space() {
+        let members = members(&measured([1, 2, 3, 4].map(|device| (device, 1024, 0, 1024))));
+        let mut peers = measured([1, 2, 3, 4].map(|device| (device, 8192, 24, 8000)));
+        for size in peers.iter_mut().filter_map(|it| it.facts.get_mut(DiskSize::FACT)) {
+            *size = size.replace("true", "false");
+        }
+
+        assert_eq!(coded_mib(members, &peers), (2048, 2000));
     }
 
     #[test]

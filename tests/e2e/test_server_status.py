@@ -44,7 +44,9 @@ def test_a_disk_that_is_missing_since_startup_is_named_by_its_path(tmp_path: pat
         space, report = shutil.disk_usage(tmp_path), status(server)
         size = pytest.approx(space.used + space.free, rel=0.1)
         assert sum(node["capacity"] for node in report["nodes"]) == size
-        assert report["storage"]["summary"]["usable"] * 2 == size
+        # Neither other files nor the reserve of at most 576 MiB count as usable.
+        usable = pytest.approx(space.free / 2, rel=0.1, abs=576 << 20)
+        assert report["storage"]["summary"]["usable"] == usable
         assert sum(it["total"] for it in json.loads(server.admin("/v1/usage"))["media"]) == size
 
         info = server.cli("bucket", "info", "photos").stdout
@@ -56,7 +58,7 @@ def test_a_disk_that_is_missing_since_startup_is_named_by_its_path(tmp_path: pat
         server.start()
         degraded = screen(server, "3/4 disks up")
         assert degraded.count(f"DISK_DOWN: disk {lost} of server s1 is missing") == 1
-        assert status(server)["storage"]["summary"]["usable"] * 2 == size
+        assert status(server)["storage"]["summary"]["usable"] == usable
         assert "NODE_DOWN" not in degraded and "--rebuild" not in degraded
         for text in (degraded, server.cli("disk", "list").stdout):
             assert f"quorate disk replace {lost}" in text
@@ -153,5 +155,5 @@ def test_disks_of_unequal_sizes_are_filled_in_proportion(tmp_path: pathlib.Path)
         report = status(server)
         assert [node["capacity"] >> 30 for node in report["nodes"]] == sizes and report["storage"]["notices"] == []
         assert [node["owns"] for node in report["nodes"]] == pytest.approx([it / sum(sizes) for it in sizes], rel=0.1)
-        # With 4+2, every disk would hold the same amount, and only 8 GiB would fit.
-        assert 8 << 30 < report["storage"]["summary"]["usable"] <= 9 << 30
+        # With 4+2, every disk would hold the same amount, and only 7.2 GiB would fit beside the reserves.
+        assert 7.3 < report["storage"]["summary"]["usable"] / (1 << 30) <= 8.5
