@@ -27,7 +27,6 @@ from servers import KV_PORT, Server
 from storage_servers import running
 from test_hung_disk import mounted
 from test_hung_disk import run as shell
-from test_server_changes import WAIT
 from test_server_faults import EXT4_IOC_SHUTDOWN
 from test_server_process import needs_root
 
@@ -303,7 +302,7 @@ def quorate_outcomes(directory: pathlib.Path, disks: Disks) -> dict[str, Outcome
         for disk in disks.failing:
             server.wait_state(disk, "empty")
         # No acknowledged write exists only on the failed disks, so the command must not require --force.
-        command = ["disk", "replace", *disks.failing, *WAIT]
+        command = ["disk", "replace", *disks.failing, "--wait", "--timeout", "190s"]
         unforced = server.cli(*command, check=False)
         print(unforced.stderr, unforced.stdout)
         if unforced.returncode == 1:
