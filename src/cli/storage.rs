@@ -87,9 +87,10 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
         Some(code) => format!("erasure code {code}"),
         None => counted(summary.replicas.into(), "replica"),
     };
+    let free = summary.free.map(|free| format!(", of which {free} is free")).unwrap_or_default();
     if let Some(protection) = &summary.protection {
         return format!(
-            "Usable space: {} with {scheme}\n{}",
+            "Usable space: {} with {scheme}{free}\n{}",
             summary.usable,
             render_protection(protection, summary.requests)
         );
@@ -99,7 +100,7 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
         false => format!(" (unpacked small objects: {})", failures(summary.small_objects)),
     };
     format!(
-        "Usable space: {} with {scheme}\nWhen healthy: requests survive the failure of {}, and so \
+        "Usable space: {} with {scheme}{free}\nWhen healthy: requests survive the failure of {}, and so \
          does every acknowledged write\nOnce completely written, the data of large objects survives \
          the loss of {}{small}\n{}",
         summary.usable,

@@ -49,7 +49,7 @@ pub(super) struct UnavailableNodes<'a> {
     pub(super) abandoned: &'a BTreeSet<NodeId>,
     /// Nodes that lost their data directory earlier and are still being rebuilt.
     pub(super) rebuilding: &'a BTreeSet<NodeId>,
-    /// The number of disks whose loss all bodies of a sole server survive once repaired, or else zero.
+    /// The number of disks whose loss all bodies of a sole server survive, or else zero.
     pub(super) protected_disks: usize,
 }
 
@@ -133,6 +133,19 @@ impl UnavailableNodes<'_> {
         current.max(is_at_risk.then_some(Severity::RecentWrites))
     }
 
+    /// Returns whether a sole server has promised that these bodies survive the unavailable disks.
+    fn spares(&self, layout: &Layout, bucket: &BucketRecord, scheme: Scheme) -> bool {
+        let (gone, n) = (self.abandoned.union(self.rebuilding).count(), usize::from(bucket.n));
+        gone <= self.protected_disks
+            && n >= DEFAULT_REPLICATION_FACTOR
+            && bucket.level.writes(n) > 1
+            && match scheme {
+                Scheme::Erasure(code) => gone <= code.parity(),
+                // Records in ranges are assessed separately.
+                _ => shards(bucket).iter().all(|it| layout.ranges_of_shard(it).is_some()),
+            }
+    }
+
     /// Returns the worst loss for this scheme, and the number of ring partitions that would suffer it.
     fn worst(&self, layout: &Layout, scheme: Scheme) -> Option<(Severity, usize)> {
         self.worst_among(layout, layout.ring_partitions(), scheme)
@@ -183,12 +196,9 @@ impl UnavailableNodes<'_> {
                 buckets.push(bucket.name.as_str());
                 *ranges += count;
             }
-            for mut scheme in Scheme::of(bucket) {
-                if let Scheme::Replicas { n: n @ DEFAULT_REPLICATION_FACTOR.., .. } = &mut scheme
-                    && shards(bucket).iter().all(|it| layout.ranges_of_shard(it).is_some())
-                {
-                    *n = (self.protected_disks + 1).max(*n);
-                }
+            for scheme in
+                Scheme::of(bucket).into_iter().filter(|it| !self.spares(layout, bucket, *it))
+            {
                 by_scheme.entry(scheme).or_default().push(bucket.name.as_str());
             }
         }

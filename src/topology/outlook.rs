@@ -84,11 +84,14 @@ fn overhead(protection: &Protection) -> f64 {
 }
 
 impl Topology {
-    /// Returns the failures during which requests are served. However wide the code is, small
+    /// Returns the failures during which requests are served. Except on a sole server, small
     /// objects need a majority of their ordinary replicas.
     #[doc(hidden)]
     #[must_use]
     pub fn requests_survive(layout: &Layout, protection: &Protection) -> FailuresSurvived {
+        if protection.is_uniform {
+            return protection.metadata.weaker(protection.data);
+        }
         let ordinary = Protection::of(layout, None, protection.replicas).metadata;
         protection.metadata.weaker(protection.data).weaker(ordinary)
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Code, NodeId, ReencodingProgress, SortedMap};
+use quorate_cluster::membership::PeerState;
 use quorate_cluster::membership::{Feature, facts};
 
 use super::service::{MemberProgress, Topology};
@@ -20,7 +21,18 @@ use super::service::{MemberProgress, Topology};
 impl Topology {
     /// Returns the number of disks whose loss all bodies of a sole server survive, or else zero.
     pub(super) fn protected_disks(&self) -> usize {
-        self.reencoder.get().map_or(0, |reencoder| reencoder.protected_disks())
+        // A disk that has not made up for an earlier failure does not hold its part of the data.
+        let is_behind = |peer: &PeerState| {
+            let is_set = |fact| peer.facts.get(fact).is_some_and(|it: &String| !it.is_empty());
+            !self.coordinator.has_failed(peer.node)
+                && !is_set(facts::REBUILDING)
+                && (is_set(facts::FETCH_BACKLOG) || is_set(facts::UNFETCHABLE))
+        };
+        let reencoder = self
+            .reencoder
+            .get()
+            .filter(|_| !self.membership.gossip().peers().iter().any(is_behind));
+        reencoder.map_or(0, |reencoder| reencoder.protected_disks())
     }
 
     /// Makes plans wait for `reencoder`. Only the first call has an effect.

@@ -240,15 +240,13 @@ impl dyn LocalNode {
     fn storage_summary(&self, layout: &Layout) -> StorageSummary {
         let protection =
             self.catalog.protection(layout, StorageClass::Standard, DEFAULT_REPLICATION_FACTOR);
+        let (usable, free) = self.topology.usable_and_free(layout, &protection);
         StorageSummary {
             code: protection.code.map(|code| code.to_string()),
             replicas: protection.replicas as u32,
-            usable: self.topology.actual_space(layout, protection.usable),
-            requests: if protection.is_uniform {
-                protection.metadata.into()
-            } else {
-                Topology::requests_survive(layout, &protection).into()
-            },
+            usable,
+            free: Some(free),
+            requests: Topology::requests_survive(layout, &protection).into(),
             large_objects: protection.data.into(),
             small_objects: protection.replicated.into(),
             protection: self.server_protection(layout),

@@ -53,13 +53,6 @@ static SUSPECT_SHARDS: PerNode<IntGauge> = PerNode::new(|| {
     )
 });
 
-/// The gossip key whose value is non-empty while a node fails to fetch extents that objects refer
-/// to.
-const UNFETCHABLE_FACT: &str = "unfetchable";
-
-/// The gossip key whose value is non-empty while a node lacks more extents than it reports.
-const BACKLOG_FACT: &str = "fetch_backlog";
-
 /// The gossip key of the [`KnownDamage`] that a node has counted, as JSON.
 const DAMAGE_FACT: &str = "damaged_buckets";
 
@@ -352,7 +345,7 @@ impl Scanner {
             Box::pin(self.report_queue(assignment)).await;
         }
         let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
-        self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
+        self.publish(facts::UNFETCHABLE, if has_unfetchable { "yes" } else { "" });
         let (mut peers, rebalance) = (monitor.gossip.peers(), layout.rebalance());
         self.observe_damage(&peers);
         // A returned member stores fragments in its reserved slots even while it is out.
@@ -368,8 +361,9 @@ impl Scanner {
         let down = assignment.down().clone();
         // The data that a plan moves is still on its former replicas.
         let is_only_moving = rebalance.goal.is_some() && down.is_empty();
-        let behind = peers.iter().filter(|peer| is_set(peer, BACKLOG_FACT) && !is_only_moving);
-        let flags = [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT];
+        let behind =
+            peers.iter().filter(|peer| is_set(peer, facts::FETCH_BACKLOG) && !is_only_moving);
+        let flags = [facts::ZONE, facts::REBUILDING, facts::UNFETCHABLE];
         let causes = Arc::new(Causes {
             plan: (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some()),
             nodes: peers
@@ -384,7 +378,7 @@ impl Scanner {
             self.sloppy.expedite();
         }
         let is_search_owed = self.durable.duties.is_search_owed()
-            || peers.iter().any(|peer| is_set(peer, UNFETCHABLE_FACT));
+            || peers.iter().any(|peer| is_set(peer, facts::UNFETCHABLE));
         self.conditions = Conditions { causes, layout: Some(layout.version()), is_search_owed };
     }
 
@@ -400,7 +394,7 @@ impl Scanner {
         let factor = if objects.is_empty() { ROUTINE_PAUSE_FACTOR } else { 1 };
         let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
         self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
-        self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
+        self.publish(facts::FETCH_BACKLOG, if is_complete { "" } else { "yes" });
         objects.extend(self.sloppy.unreadable());
         objects.extend(monitor.catalog.corrupt_objects().take(REPORTED_MAX));
         self.complete_at = (is_complete && objects.is_empty()).then_some(activity);

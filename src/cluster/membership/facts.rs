@@ -109,3 +109,8 @@ pub const REENCODING_STUCK: &str = "stuck";
 pub const BACKLOGS: &str = "backlogs";
 /// The names of the node's backlogs of background work that keep growing, or an empty value.
 pub const GROWING_BACKLOGS: &str = "growing";
+/// The gossip key whose value is non-empty while a node fails to fetch extents that objects refer
+/// to.
+pub const UNFETCHABLE: &str = "unfetchable";
+/// The gossip key whose value is non-empty while a node lacks more extents than it reports.
+pub const FETCH_BACKLOG: &str = "fetch_backlog";

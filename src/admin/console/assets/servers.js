@@ -11,7 +11,7 @@ import { actions, advice, badge, bar, button, card, facts, note, problem, senten
  * @typedef {{ path: ?string, node: string, is_up: boolean, state: string, reason: ?string, next: ?string, total: ?number,
  *   used: ?number, free: ?number }} Disk
  * @typedef {{ disks: number, servers: number, zones: number }} Failures
- * @typedef {{ code: ?string, replicas: number, usable: number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection }} Summary
+ * @typedef {{ code: ?string, replicas: number, usable: number, free: ?number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection }} Summary
  * @typedef {{ server: ?string, servers: { name: string, disks: Disk[] }[], summary: ?Summary,
  *   notices: { code: string, summary: string, next: string }[] }} Storage
  */
@@ -48,6 +48,7 @@ const lessProtected = ({ weaker_objects: objects, weaker_buckets: buckets, weake
  */
 const protectionCard = (summary, protection) => card('Redundancy', {}, facts({
   'Usable space': bytes(summary.usable),
+  'Free space': bytes(summary.free),
   Protection: `erasure code ${summary.code}`,
   'Everything stays readable without': counted(protection.disks, 'disk'),
   'Writes continue without': survived(summary.requests),
@@ -57,6 +58,7 @@ const protectionCard = (summary, protection) => card('Redundancy', {}, facts({
 /** @param {Summary} summary */
 const summaryCard = (summary) => card('Redundancy', {}, facts({
   'Usable space': bytes(summary.usable),
+  'Free space': bytes(summary.free),
   Protection: summary.code ? `erasure code ${summary.code}` : counted(summary.replicas, 'replica'),
   'Requests and new writes survive': survived(summary.requests),
   'Data of large objects survives': survived(summary.large_objects),
