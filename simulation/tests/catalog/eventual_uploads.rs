@@ -12,10 +12,10 @@ use quorate_simulation::network::LinkQuality;
 
 use super::{TestCluster, assert_object_size, with_cluster};
 
-const PART_BYTES: usize = 30_000;
+pub(super) const PART_BYTES: usize = 30_000;
 
 /// Writes an upload and its part through `writer`, and uses each of them at once through `reader`.
-async fn upload(writer: &Node, reader: &Node, bucket: &BucketRecord, name: &str) -> Key {
+pub(super) async fn upload(writer: &Node, reader: &Node, bucket: &BucketRecord, name: &str) -> Key {
     let key = Key::new(name.as_bytes().to_vec()).unwrap();
     let created = writer.catalog.uploads().create(bucket, key.clone(), NewObject::default()).await;
     let id = created.unwrap().0;

@@ -3,6 +3,7 @@
 
 mod cluster_time;
 mod eventual_uploads;
+mod forwarding;
 mod identities;
 mod ranges;
 mod request_costs;

@@ -1,5 +1,9 @@
 //! Quorum writes. One replica assigns the version under the row lock, and the record is then sent
 //! to all replicas concurrently.
+//!
+//! A row of an upload has no siblings and no history of conflicts, so its version need not build on a
+//! local copy. With a strict quorum, any gateway assigns that version itself. A multipart upload then
+//! depends on no single replica, just like a Paxos write.
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -138,8 +142,8 @@ impl QuorumCoordinator {
         result
     }
 
-    /// Tries each candidate in turn until one coordinates the write. Only a node that stores the
-    /// row, as a replica or as a fallback node, may assign a dot.
+    /// Tries each candidate in turn until one coordinates the write. Except for uploads, only a node
+    /// that stores the row, as a replica or as a fallback node, may assign a dot.
     async fn write_via_candidates(
         &self,
         plan: &ReplicaPlan,
@@ -147,6 +151,9 @@ impl QuorumCoordinator {
         write: &NewWrite,
     ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         self.context.check_clock()?;
+        if self.versions_without_copy(plan, row) && self.context.check_own_timestamps().is_ok() {
+            return Box::pin(self.coordinate_write(plan, row, write)).await;
+        }
         let mut failures = ReplicaFailures::default();
         let mut last = None;
         let mut candidates = self.ranked_candidates(plan, RequestKind::Write);
@@ -269,14 +276,21 @@ impl QuorumCoordinator {
         write: &NewWrite,
         above: Option<&Version>,
     ) -> Result<ReplicatedWrite, ReplicationError> {
-        let purpose = self.local_purpose(plan, write.begun);
-        let own_write = self
-            .assign_version_locally(LocalWriteRequest { plan, row, write, purpose, above })
-            .await;
-        let (record, answer) = own_write.map_err(|error| self.with_own_name(error))?;
-        let instead_of = match purpose {
-            WritePurpose::Hinted { owner: replica, .. } => Some(replica),
-            _ => None,
+        let (record, local_write) = match self.versions_without_copy(plan, row) {
+            true => (self.version_without_copy(row, write, above)?, None),
+            false => {
+                let purpose = self.local_purpose(plan, write.begun);
+                let request = LocalWriteRequest { plan, row, write, purpose, above };
+                let (record, answer) = self
+                    .assign_version_locally(request)
+                    .await
+                    .map_err(|error| self.with_own_name(error))?;
+                let instead_of = match purpose {
+                    WritePurpose::Hinted { owner: replica, .. } => Some(replica),
+                    _ => None,
+                };
+                (record, Some(LocalWrite { answer, instead_of }))
+            }
         };
         let versioned = NewWrite { record: record.clone(), ..write.clone() };
         let payload = |plan: &ReplicaPlan| VersionedRow {
@@ -285,7 +299,6 @@ impl QuorumCoordinator {
             row: row.clone(),
             write: versioned.clone(),
         };
-        let local_write = Some(LocalWrite { answer, instead_of });
         let (fallback_delay, mut retry) = (self.timeouts.silent, self.new_retry_state());
         let mut may_be_stored = false;
         let mut fanout =
@@ -330,6 +343,28 @@ impl QuorumCoordinator {
         }
         probe::crash_point("write reached its quorum, response not sent");
         Ok(ReplicatedWrite { record, served, newer, exact })
+    }
+
+    /// Returns whether this node assigns the version of a row that it does not store.
+    fn versions_without_copy(&self, plan: &ReplicaPlan, row: &RowKey) -> bool {
+        row.table == TableId::Uploads
+            && !plan.level.is_sloppy()
+            && !plan.is_owner(self.context.node)
+    }
+
+    /// Returns the record with a version above `above`. Without a local copy, the version gets a new
+    /// actor, so its dot is unique although this node stores nothing.
+    fn version_without_copy(
+        &self,
+        row: &RowKey,
+        write: &NewWrite,
+        above: Option<&Version>,
+    ) -> Result<Bytes, ReplicationError> {
+        let schema = self.replica.schema(row.table)?;
+        let era = schema.record_info(&write.record)?.ballot.era;
+        let mut assign =
+            |_: Option<&Version>| self.context.assign_version((row.table, 0), None, above, era).0;
+        Ok(schema.mint(None, &write.record, &mut assign)?.record)
     }
 
     /// Returns the role in which this node stores a write that it coordinates: replica or fallback
