@@ -4,19 +4,21 @@ import json
 import pathlib
 import tarfile
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 import data_40a4383 as stored
 import former
-from cluster import BINARY, Cluster
+from cluster import BINARY, Cluster, until
+from content import KIB, MIB, data
 from load import Load
 from prerequisites import former_binary
+from servers import Server
 from test_upgrade_e010cb8 import Release, check_fixture, upgrade_and_roll_back
 from test_upgrade_e5f7cb7 import wait_for_requests
 
-# No later format exists, so an upgraded cluster has nothing to finalize.
-RELEASE = Release(stored, former_binary("40a4383"), revision=12, held_stage="current")
+RELEASE = Release(stored, former_binary("40a4383"), revision=12, held_stage="awaiting_finalization")
 
 
 def test_the_fixture_opens_completely_replicates_and_survives_the_loss_of_a_node(tmp_path: pathlib.Path) -> None:
@@ -61,3 +63,42 @@ def test_a_server_is_upgraded_rolled_back_and_upgraded_again(tmp_path: pathlib.P
 
             stored.check_server(server, facts)
             assert [it.wrong + it.audit([server.s3()]) for it in loads] == [[]] * len(loads)
+
+
+@pytest.mark.upgrade("40a4383")
+def test_existing_objects_survive_four_of_twelve_disks_after_the_upgrade(tmp_path: pathlib.Path) -> None:
+    sizes = [KIB, 8 * KIB, 100 * KIB] * 40 + [3 * MIB // 2]
+    bodies = {f"{number:03}": data(number, size) for number, size in enumerate(sizes)}
+    server = Server(tmp_path, disks=12)
+    server.binary = RELEASE.binary
+
+    def protection() -> Any:
+        return json.loads(server.admin("/v1/storage"))["summary"]["protection"] or {}
+
+    with server:
+        s3 = server.s3(attempts=5)
+        s3.create_bucket(Bucket="old")
+        for key, body in bodies.items():
+            s3.put_object(Bucket="old", Key=key, Body=body)
+        server.cli("upgrade", "hold")
+        assert server.stop() == 0
+        server.binary = BINARY
+        server.start()
+        assert protection() == {}
+
+        server.cli("repair", "pause")
+        until(lambda: server.cli("upgrade", "finalize", check=False).returncode == 0, 60, server.tail)
+        until(lambda: (protection().get("weaker_objects") or 0) > 40, 60, lambda: str(protection()))
+        shown = server.cli("status", check=False).stdout
+        assert "Less protected: " in shown and "OBJECTS_UNDERPROTECTED" in shown
+        server.cli("repair", "resume")
+        complete = {"weaker_objects": 0, "weaker_buckets": 0, "weaker_classes": [], "is_registry_weaker": False}
+        until(lambda: protection() == {"disks": 4, **complete}, 300, lambda: str(protection()))
+
+        server.kill()
+        for disk in server.disks[:4]:
+            server.erase(disk)
+        server.launch()
+        server.wait_ready()
+        assert [it["Key"] for it in s3.list_objects_v2(Bucket="old")["Contents"]] == list(bodies)
+        assert [key for key, body in bodies.items() if s3.get_object(Bucket="old", Key=key)["Body"].read() != body] == []
