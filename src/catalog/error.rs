@@ -10,10 +10,10 @@ use quorate_registry::settings::Quota;
 use quorate_registry::{LevelNotAllowed, RegistryError};
 
 use super::body::BodyError;
-use super::body::checksum::ChecksumAlgorithm;
 use super::classes::ClassFault;
 use super::encryption::error::EncryptionError;
 use super::model::version_name::VersionId;
+use quorate_base::codec::object_checksum::ChecksumAlgorithm;
 
 /// An error from a catalog operation. Each variant calls for a different reaction from the client.
 #[derive(Debug, thiserror::Error)]

@@ -45,7 +45,6 @@ mod values;
 mod versions;
 mod write_hook;
 
-pub use body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 pub use body::limiter::{STREAMED_BODY_KIB, SharedBodies};
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
 pub use changes::delivery_state::{DeliveryState, ReplicationStatus};
@@ -86,6 +85,9 @@ pub use origin::{
 };
 pub use outbox::{
     BacklogLimit, BacklogReport, Delivery, DeliveryError, DeliveryRequest, PendingKey,
+};
+pub use quorate_base::codec::object_checksum::{
+    Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,
 };
 pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
 pub use rows::{ChangeSummary, PendingChange};

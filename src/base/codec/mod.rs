@@ -15,6 +15,7 @@ mod md5;
 mod message;
 mod msgpack_scan;
 mod murmur;
+pub mod object_checksum;
 mod reader;
 mod text_checksum;
 

@@ -1,13 +1,12 @@
 //! Request bodies: the interface through which the frontends stream and verify uploaded data.
 
-pub(crate) mod checksum;
 pub(crate) mod limiter;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::body::checksum::Checksum;
 use quorate_base::codec::SharedMd5;
+use quorate_base::codec::object_checksum::Checksum;
 
 /// An error in receiving a request body.
 #[derive(Debug, thiserror::Error)]

@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use crate::body::checksum::{Checksum, ChecksumAlgorithm};
 use crate::encryption::MasterKeyRef;
 use crate::model::locks::ObjectLock;
 use crate::rows::{Stamps, VersionName};
 use quorate_base::causality::HybridTime;
+use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;

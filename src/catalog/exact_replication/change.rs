@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::body::checksum::Checksum;
 use crate::changes::stamper::settled_term;
 use crate::encryption::Encryption;
 use crate::encryption::kms_attributes::KmsAttributes;
@@ -12,6 +11,7 @@ use crate::model::records::{ObjectSettings, PartMetadata};
 use crate::rows::{ChangeSummary, Stamps, VersionId, VersionName, Withdrawal};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::stored_length;
+use quorate_base::codec::object_checksum::Checksum;
 use quorate_base::types::Key;
 use quorate_registry::settings::{EventKind, StorageClass};
 use quorate_registry::{BucketRecord, KeyName};

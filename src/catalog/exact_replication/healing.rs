@@ -18,7 +18,6 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 
 use crate::body::BodySource;
-use crate::body::checksum::{ChecksumAlgorithm, ChecksumHasher};
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
@@ -28,6 +27,7 @@ use crate::objects::{ObjectReader, SmallBodies, VersionTarget};
 use crate::rows::{BodyLocation, StoredObject};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::encrypt_body;
+use quorate_base::codec::object_checksum::{ChecksumAlgorithm, ChecksumHasher};
 use quorate_base::codec::{Md5, encode_message};
 use quorate_base::env::UnixMillis;
 use quorate_blob::Availability;

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use crate::body::checksum::split_by_compatibility;
 use crate::change_recorder::Relay;
 use crate::error::CatalogError;
 use crate::model::locks::Bypass;
@@ -14,6 +13,7 @@ use crate::rows::{
     VersionName, VersionRow, VersionState,
 };
 use quorate_base::causality::HybridTime;
+use quorate_base::codec::object_checksum::split_by_compatibility;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Version;

@@ -11,8 +11,10 @@ use quorate_registry::settings::{Acl, StorageClass, Tags};
 
 use super::locks::ObjectLock;
 use super::version_name::VersionId;
-use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
 use crate::encryption::Encryption;
+use quorate_base::codec::object_checksum::{
+    Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility,
+};
 
 /// The mutable settings of an object, other than its headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::body::checksum::Checksum;
 use crate::body::{BodySource, VerifiedBody};
 use crate::classes::encoding_policy::manifest_code;
 use crate::encryption::{BodyKey, Encryption, MasterKeyRef};
@@ -15,6 +14,7 @@ use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Encryptor;
+use quorate_base::codec::object_checksum::Checksum;
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::compression::{Compression, Compressor, compress_body};
 use quorate_base::ring::Layout;

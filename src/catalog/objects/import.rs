@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::changes::write_context::WriteContext;
 use crate::encryption::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
 use crate::encryption::{Encryption, NewEncryption};
@@ -24,6 +23,7 @@ use crate::origin::{OriginObject, OriginQuery, import_of, is_vacant};
 use crate::rows::{ObjectRow, StoredObject};
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
+use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::compression::Compression;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{Key, SortSmall};

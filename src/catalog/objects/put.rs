@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::body::checksum::split_by_compatibility;
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::model::records::NewObject;
@@ -19,6 +18,7 @@ use crate::site_access::check_client_write;
 use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
+use quorate_base::codec::object_checksum::split_by_compatibility;
 use quorate_base::env::probe;
 use quorate_base::types::{Key, UploadId, boxed_future};
 use quorate_cluster::tables::Level;

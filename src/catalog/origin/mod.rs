@@ -24,12 +24,12 @@ use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageClass, Subscription, SubscriptionId, Tags};
 
-use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
 use crate::model::records::{ObjectSettings, PartMetadata};
 use crate::rows::{BodyLocation, ObjectRow, StoredObject};
 use crate::service::Catalog;
+use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 
 /// The description of an object in the origin.
 #[derive(Clone, Debug, PartialEq, Eq)]

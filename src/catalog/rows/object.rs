@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::body::checksum::Checksum;
 use crate::encryption::Encryption;
 use crate::model::locks::ObjectLock;
 use crate::model::records::{ObjectRecord, ObjectSettings, PartMetadata};
 use crate::model::version_name::{VersionId, VersionName};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::stored_length;
+use quorate_base::codec::object_checksum::Checksum;
 use quorate_base::codec::{
     Crc32c, Format, FormatError, MapField, decode_format, decode_message, map_fields, payload_of,
 };
@@ -76,7 +76,7 @@ pub struct StoredObject {
     #[serde(rename = "c")]
     pub(crate) checksums: Vec<Checksum>,
     /// Checksums of algorithms that older releases cannot decode. See
-    /// `checksum::split_by_compatibility`.
+    /// `object_checksum::split_by_compatibility`.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) later_checksums: Vec<Checksum>,
     #[serde(rename = "p")]

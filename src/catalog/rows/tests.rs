@@ -6,11 +6,13 @@ use super::{
     AttemptProgress, BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState,
     VersionState,
 };
-use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
 use crate::encryption::Encryption;
 use crate::model::locks::ObjectLock;
 use crate::model::records::{NewObject, ObjectSettings, PartMetadata};
 use quorate_base::causality::{Actor, HybridTime, Stamp};
+use quorate_base::codec::object_checksum::{
+    Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility,
+};
 use quorate_base::codec::{
     Crc32c, Field, decode_format, decode_message, encode_format, encode_message,
 };

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::body::checksum::Checksum;
 use crate::encryption::Encryption;
 use crate::model::records::{NewObject, PartSummary, UploadSummary};
 use quorate_base::cipher::Salt;
 use quorate_base::codec::Format;
+use quorate_base::codec::object_checksum::Checksum;
 use quorate_base::compression::Compression;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{BucketId, Key, OperationId, SortedMap, UploadId};
@@ -82,7 +82,7 @@ pub(crate) enum UploadKind {
         etag: String,
         checksums: Vec<Checksum>,
         /// Checksums of algorithms that older releases cannot decode. See
-        /// `checksum::split_by_compatibility`.
+        /// `object_checksum::split_by_compatibility`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         later_checksums: Vec<Checksum>,
         body: BodyLocation,

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::model::records::{NewObject, PartMetadata, PartSummary, UploadSummary};
 use crate::rows::{BodyLocation, StoredObject};
 use quorate_base::cipher::{Salt, WrappingKey};
+use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::types::Key;
 use quorate_blob::ExtentRef;
 use quorate_registry::BucketRecord;

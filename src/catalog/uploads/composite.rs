@@ -5,9 +5,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::{checksum, checksum_combine};
 
-use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 use crate::model::records::PartMetadata;
 use quorate_base::codec::Md5;
+use quorate_base::codec::object_checksum::{
+    Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,
+};
 
 /// An error in combining the ETags or checksums of parts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::body::checksum::Checksum;
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use crate::error::CatalogError;
 use crate::model::records::NewObject;
 use crate::object_record::RecordUpdate;
 use crate::objects::adopt_checksums;
 use crate::origin::{OriginObject, import_of};
+use quorate_base::codec::object_checksum::Checksum;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log};
 use quorate_base::types::{Key, UploadId};
 use quorate_macros::boxed;

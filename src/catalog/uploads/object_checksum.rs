@@ -4,9 +4,9 @@
 //!
 //! A checksum in a completion request is always verified or rejected, and never ignored.
 
-use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::error::CatalogError;
 use crate::model::records::PartMetadata;
+use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 
 use super::composite::{CompositeError, combined_checksum, matches_expected};
 
@@ -136,9 +136,9 @@ fn check_kind(
 #[cfg(test)]
 mod tests {
     use super::{ExpectedChecksum, check_same_checksum, object_checksum};
-    use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
     use crate::error::CatalogError;
     use crate::model::records::PartMetadata;
+    use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 
     const CRC32: ChecksumAlgorithm = ChecksumAlgorithm::Crc32;
     const SHA256: ChecksumAlgorithm = ChecksumAlgorithm::Sha256;

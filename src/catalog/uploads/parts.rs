@@ -17,7 +17,6 @@
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::encryption::Encryption;
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
@@ -33,6 +32,7 @@ use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::{Salt, WrappingKey};
 use quorate_base::codec::decode_format;
+use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::compression::Compression;
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{RowKey, ServiceLevel, VersionOrder};

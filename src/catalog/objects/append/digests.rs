@@ -6,12 +6,14 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum, checksum_combine};
 
-use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 use crate::body::{BodyError, BodySource, VerifiedBody};
 use crate::error::CatalogError;
 use crate::model::records::PartMetadata;
 use crate::rows::StoredObject;
 use quorate_base::codec::Md5;
+use quorate_base::codec::object_checksum::{
+    Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,
+};
 use quorate_macros::boxed;
 
 /// Returns the number of parts of an object, which is the suffix of its ETag. An empty object has no
@@ -133,8 +135,10 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::{chained_etag, extend, object_crc};
-    use crate::body::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
     use crate::model::records::PartMetadata;
+    use quorate_base::codec::object_checksum::{
+        Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,
+    };
 
     fn sum_of(algorithm: ChecksumAlgorithm, data: &[u8]) -> Checksum {
         let value = STANDARD.encode(ChecksumHasher::of(algorithm, data));

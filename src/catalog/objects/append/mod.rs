@@ -34,7 +34,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::body::BodySource;
-use crate::body::checksum::{Checksum, split_by_compatibility};
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::model::records::{ObjectRecord, PartMetadata};
@@ -46,6 +45,7 @@ use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Salt;
 use quorate_base::codec::encode_format;
+use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, invariant};

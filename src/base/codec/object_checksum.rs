@@ -8,7 +8,7 @@ use ring::digest;
 use serde::{Deserialize, Serialize};
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
 
-use quorate_base::codec::Md5;
+use super::Md5;
 
 /// A checksum algorithm of the S3 API (`x-amz-checksum-*`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,7 +74,9 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the CRC variant, or `None` if the algorithm is not a CRC.
-    pub(crate) const fn crc(self) -> Option<CrcAlgorithm> {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn crc(self) -> Option<CrcAlgorithm> {
         match self {
             Self::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
             Self::Crc32c => Some(CrcAlgorithm::Crc32Iscsi),
@@ -95,7 +97,9 @@ impl ChecksumAlgorithm {
 
     /// Returns whether this is one of the five original algorithms, which older releases can
     /// decode.
-    pub(crate) const fn is_original(self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_original(self) -> bool {
         matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256)
     }
 }
@@ -127,7 +131,8 @@ pub struct Checksum {
 ///
 /// An older release treats a record as corrupt if a checksum list contains an unknown algorithm,
 /// but it ignores unknown fields.
-pub(crate) fn split_by_compatibility(checksums: Vec<Checksum>) -> (Vec<Checksum>, Vec<Checksum>) {
+#[must_use]
+pub fn split_by_compatibility(checksums: Vec<Checksum>) -> (Vec<Checksum>, Vec<Checksum>) {
     checksums.into_iter().partition(|sum| sum.algorithm.is_original())
 }
 
@@ -164,7 +169,9 @@ impl ChecksumHasher {
     }
 
     /// Returns the raw checksum of `bytes`.
-    pub(crate) fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
         let mut sum = Self::new(algorithm);
         sum.update(bytes);
         sum.finish()
