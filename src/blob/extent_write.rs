@@ -125,7 +125,9 @@ impl ExtentWrite {
                 let quorum = placement.plan.writes();
                 let pacing = quorum.max(majority(placement.plan.owners.len()));
                 let wanted = quorum.max(placement.protective_quorum(context, params, 1));
-                (placement, LaneCounts { needed: quorum, quorum, wanted, pacing }, None)
+                // One replica is enough as the source of a rewrite.
+                let needed = if params.awaits_protection() { 1 } else { quorum };
+                (placement, LaneCounts { needed, quorum, wanted, pacing }, None)
             }
         };
         invariant!(counts.needed <= counts.quorum, "an extent needs more lanes than its quorum");

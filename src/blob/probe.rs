@@ -241,8 +241,7 @@ impl ExtentProber {
         others.push(self.context.local_node());
         others.extend(reassignment.iter().flat_map(|reassignment| &reassignment.leaving));
         // Only a sloppy quorum and a sole server write to fallback nodes, and never fragments.
-        if (level.is_sloppy() || layout.server_replicas().is_some()) && routed.extent.code.is_none()
-        {
+        if (level.is_sloppy() || layout.may_have_wide_extents()) && routed.extent.code.is_none() {
             others.extend(plan.keepers.fallbacks(width));
         }
         others.retain(|node| !plan.is_owner(*node));

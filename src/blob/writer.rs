@@ -24,6 +24,7 @@
 //!   are freed immediately.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::StreamExt;
@@ -45,7 +46,10 @@ use super::release::discard_extents;
 /// Maximum number of extents that are waiting for their seals while the next extent is written.
 const SEALING_MAX: usize = 2;
 /// Maximum number of times that one extent is rewritten. Only the first rewrite leaves slow nodes behind.
-const REWRITES_MAX: usize = 3;
+const REWRITES_MAX: u32 = 4;
+/// The pause before the second rewrite, which grows with each further one. A disk that has just failed
+/// is wanted until it is reported as failed.
+const REWRITE_PAUSE: Duration = Duration::from_millis(400);
 
 /// A writer that stores a body as extents. Dropping it before `finish` abandons the unsealed
 /// extents and frees the sealed ones.
@@ -66,7 +70,7 @@ pub struct BlobWriter {
     /// The written extents that have too few durable fragments or replicas, each with the reason.
     incomplete: SortedMap<ExtentId, BlobError>,
     /// The number of earlier attempts to write the same data.
-    rewrites: usize,
+    rewrites: u32,
 }
 
 impl BlobWriter {
@@ -129,6 +133,9 @@ impl BlobWriter {
                 && let Some(error) = self.incomplete.remove(&weak.id)
             {
                 return Err(error);
+            }
+            if self.rewrites > 0 {
+                self.context.clock().sleep(REWRITE_PAUSE * self.rewrites).await;
             }
             self.written[at] = Box::pin(self.copy_to_replicas(weak)).await?;
             discard_extents(&self.context, vec![weak], &self.params);

@@ -227,8 +227,7 @@ async fn info(admin: &AdminClient, name: &str, output: OutputFormat) -> anyhow::
     let report = Report::formatted(output, &overview, |BucketOverview { report, values }| {
         let BucketReport { details, rate_limits, logging, website } = report;
         let BucketDetails { bucket, redundancy } = details;
-        let survival =
-            redundancy.as_ref().map(|it| super::redundancy::render(it, &servers, bucket.n));
+        let survival = redundancy.as_ref().map(|it| super::redundancy::render(it, &servers));
         let logging = logging.as_ref().map(render_logging).unwrap_or_default();
         let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
         let settings = logging + &website.unwrap_or_default();
@@ -323,7 +322,7 @@ fn render_details(
                 "survive the simultaneous loss of {}, because a write is acknowledged only after it \
                  is durable on at least {}",
                 counted(bucket.survives.into(), unit),
-                counted(bucket.w.into(), unit)
+                counted(u64::from(bucket.survives) + 1, unit)
             ),
         ),
         ("Class", format!("{}, stored as {}", bucket.class, bucket.kept_as)),

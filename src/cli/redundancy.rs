@@ -30,7 +30,7 @@ pub(super) fn replica_unit(servers: &BucketSurvival) -> &'static str {
 }
 
 /// Renders the redundancy of a bucket whose replication factor is `n`.
-pub(super) fn render(redundancy: &BucketRedundancy, servers: &BucketSurvival, n: u8) -> String {
+pub(super) fn render(redundancy: &BucketRedundancy, servers: &BucketSurvival) -> String {
     let BucketRedundancy {
         ranges, metadata_replicas: now, metadata_replicas_wanted: wanted, ..
     } = redundancy;
@@ -53,7 +53,7 @@ pub(super) fn render(redundancy: &BucketRedundancy, servers: &BucketSurvival, n:
     format!(
         "\nRanges: {ranges} · metadata replicas: {now}{state}\n\
          Failures that the bucket survives now{down}:\n{}Limited by: {}\n\
-         Small bodies that are not packed yet are replicated bodies in every storage class (n={n}).\n",
+         Small bodies that are not packed yet are replicated bodies in every storage class.\n",
         table.render(),
         redundancy.limited_by.join(", ")
     )

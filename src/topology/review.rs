@@ -61,7 +61,14 @@ impl Topology {
             rebuilding: &absent,
             protected_disks: self.protected_disks(),
         };
-        unavailable.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name(node))
+        let mut losses =
+            unavailable.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name(node));
+        let promised = self.reencoder.get().map_or(0, |it| it.promised_disks());
+        if !losses.is_empty() && unavailable.protected_disks < promised {
+            losses.push(format!("this is the worst case, because not all objects are known to survive the loss of {promised} \
+                 disks; if 'quorate status' shows that they are being counted or repaired, retry afterward"));
+        }
+        losses
     }
 
     /// Rejects a new member whose release may be unable to read the cluster's layout or data.

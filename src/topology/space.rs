@@ -7,6 +7,7 @@ use quorate_base::reconfiguration::Protection;
 use quorate_base::ring::{Capacity, Layout, Member};
 use quorate_base::types::{ByteCount, NodeId, SortedMap};
 use quorate_cluster::membership::{DiskSize, PeerState, new_member, usable_space};
+use quorate_cluster::tables::ReplicaSet;
 
 use super::service::Topology;
 
@@ -121,8 +122,8 @@ fn object_space(
     let (data, width) =
         protection.code.map_or((1, protection.replicas), |code| (code.data(), code.fragments()));
     let mut loads: SortedMap<NodeId, u64> = SortedMap::new();
-    for partition in layout.ring_size().iter() {
-        for node in layout.preference_list(partition).owners(width) {
+    for partition in layout.ring_partitions() {
+        for node in ReplicaSet::of(layout, partition).owners(width) {
             *loads.entry(*node).or_default() += 1;
         }
     }

@@ -53,18 +53,18 @@ async fn cost_of_small_puts(servers: &Servers) -> Vec<[u64; 2]> {
 }
 
 #[test]
-fn small_puts_cost_the_same_on_four_and_twelve_disks() {
-    let [four, twelve] = [4, 12].map(|disks| on_server(disks, cost_of_small_puts));
+fn small_put_reaches_only_the_disks_that_its_protection_needs() {
+    let [three, four, twelve] = [3, 4, 12].map(|disks| on_server(disks, cost_of_small_puts));
 
-    // The gateway is one of the three replicas of the row.
-    assert_eq!([four[0], twelve[0]], [[2, 3]; 2]);
-    // An extent has its own three replicas, which usually include the gateway only on four disks.
-    assert_eq!([four[1], twelve[1]], [[4, 6], [5, 6]]);
+    // The gateway is one of the 3, 4 or 9 replicas of the row.
+    assert_eq!([three[0], four[0], twelve[0]], [[2, 3], [3, 4], [8, 9]]);
+    // An extent has 3, 3 or 5 replicas of its own, which on twelve disks usually exclude the gateway.
+    assert_eq!([three[1], four[1], twelve[1]], [[4, 6], [5, 7], [13, 14]]);
 }
 
 #[test]
-fn every_conditional_write_uses_an_offer() {
-    on_server(12, async |servers| {
+fn every_conditional_write_to_three_replicas_uses_an_offer() {
+    on_server(3, async |servers| {
         let client = servers.all[0].client();
         let offers =
             || servers.cluster.coverage().passed().get("an offer decides a write").copied();

@@ -237,7 +237,11 @@ fn server_replaces_each_disk_grows_to_three_servers_and_loses_one() {
         servers.until_coded(&packed, "8+4").await;
         harness.until("nine members vote", || harness.layout().voters().nodes.len() == 9).await;
         servers.until_healthy("the re-encoding").await;
-        assert!(harness.layout().splits().ranges().all(|it| it.replica_nodes().len() == 9));
+        let layout = harness.layout();
+        for shard in quorate_registry::shards(&servers.node().registry().bucket(BUCKET).unwrap()) {
+            let ranges = &layout.ranges_of_shard(&shard).unwrap().ranges;
+            assert!(ranges.iter().all(|it| it.replica_nodes().len() == 9));
+        }
 
         servers.gateway.set(6);
         (1..=5).for_each(|number| harness.cluster.crash(id(number)));
@@ -390,6 +394,6 @@ fn plan_compares_the_stored_bytes_with_the_sizes_of_the_disks() {
         }
 
         assert!(!overflows(4 * used), "{:?}", preview());
-        assert_eq!(preview().outlook.unwrap().before.requests.nodes, 1);
+        assert_eq!(preview().outlook.unwrap().before.requests.nodes, 2);
     });
 }

@@ -90,8 +90,15 @@ impl AdminBackend {
     }
 
     pub(super) fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
-        let nodes = self.node.membership.holder().current().map_or(0, |l| l.slots());
-        let replicas = usize::from(bucket.n).min(nodes.max(1));
+        let layout = self.node.membership.holder().current();
+        let mut replicas =
+            usize::from(bucket.n).min(layout.as_ref().map_or(1, |it| it.slots().max(1)));
+        let mut write_acks = bucket.level.writes(replicas);
+        let disks = self.node.catalog.disks_survived(bucket.n.into());
+        if let Some(layout) = layout.filter(|_| disks > 0) {
+            replicas = super::health::ranges::metadata_replicas(&layout, bucket);
+            write_acks = bucket.level.writes(replicas).min(write_acks.max(disks + 1));
+        }
         BucketInfo {
             name: bucket.name.to_string(),
             id: bucket.id,
@@ -104,8 +111,8 @@ impl AdminBackend {
             r: saturating_u8(bucket.level.reads(replicas)),
             w: saturating_u8(bucket.level.writes(replicas)),
             label: super::levels::describe_guarantee(bucket, replicas),
-            survives: saturating_u8(bucket.level.writes(replicas).saturating_sub(1)),
-            write_acks: saturating_u8(bucket.level.writes(replicas)),
+            survives: saturating_u8(write_acks.saturating_sub(1)),
+            write_acks: saturating_u8(write_acks),
             index_shards: bucket.index_shards,
             class: bucket.settings.class,
             kept_as: match self.node.catalog.code_of(bucket.settings.class, bucket) {

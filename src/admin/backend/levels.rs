@@ -32,6 +32,9 @@ fn describe_level(level: Level, replicas: usize, n: u8) -> String {
     };
     match replicas == usize::from(n) {
         true => format!("r={r},w={w} of n={n}: {guarantee}"),
+        false if replicas > usize::from(n) => {
+            format!("r={r},w={w} of n={n} (widened to {replicas}): {guarantee}")
+        }
         false => {
             format!("r={r},w={w} of n={n} (limited to {replicas} by the cluster size): {guarantee}")
         }

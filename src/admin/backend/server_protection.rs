@@ -5,7 +5,7 @@ use quorate_base::consensus::majority;
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::counted;
-use quorate_cluster::tables::Level;
+
 use quorate_registry::BucketRecord;
 
 use super::health::codes::HealthCode;
@@ -15,13 +15,9 @@ use crate::admin_api::{Finding, ServerProtection};
 /// Returns whether every acknowledged row of `bucket` can be read from `replicas` without `disks`.
 fn survives(layout: &Layout, bucket: &BucketRecord, replicas: usize, disks: usize) -> bool {
     let level = bucket.level.widened(bucket.n.into(), replicas);
-    let readers = match level {
-        Level::Quorum | Level::Strict | Level::Strong => layout.read_quorum(replicas),
-        _ => level.reads(replicas),
-    };
     usize::from(bucket.n) >= DEFAULT_REPLICATION_FACTOR
         && level.writes(replicas) > disks
-        && readers + disks <= replicas
+        && level.reads_in(layout, replicas) + disks <= replicas
 }
 
 impl dyn LocalNode {

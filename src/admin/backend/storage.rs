@@ -41,7 +41,7 @@ static DISKS_SURVIVED: PerNode<prometheus::IntGauge> = PerNode::new(|| {
 });
 static WEAKER_BUCKETS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
     let help = "Number of buckets of a sole server that survive fewer disks than its erasure code.";
-    gauge("quorate_underprotected_buckets", help)
+    gauge("quorate_disk_underprotected_buckets", help)
 });
 static TOLERATED: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(

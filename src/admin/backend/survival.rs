@@ -239,7 +239,11 @@ impl ClusterView<'_> {
 impl dyn LocalNode {
     fn cluster_view<'a>(&self, layout: &'a Layout) -> ClusterView<'a> {
         let (peers, members) = (self.peers(), layout.members().iter().map(|member| member.node));
-        let down = members.filter(|node| ability(&peers, *node) == NodeAbility::Down).collect();
+        // A server keeps the nodes of failed disks running once half of them have failed.
+        let has_failed = |node| layout.has_servers() && self.coordinator.has_failed(node);
+        let down = members
+            .filter(|it| ability(&peers, *it) == NodeAbility::Down || has_failed(*it))
+            .collect();
         ClusterView {
             layout,
             down,

@@ -15,7 +15,6 @@ use super::{
     Layout, LayoutError, METADATA_VOTERS_MAX, Member, RANGES_MAX, Rebalance, ShardRange,
     SharedPool, SplitShard, Splits, VoterSet,
 };
-use crate::consensus::majority;
 
 #[doc(hidden)]
 impl Layout {
@@ -30,7 +29,7 @@ impl Layout {
     /// only a sole server knows that the other half has failed.
     #[must_use]
     pub fn read_quorum(&self, replicas: usize) -> usize {
-        if self.is_sole_server() { replicas.div_ceil(2) } else { majority(replicas) }
+        if self.is_sole_server() { replicas.div_ceil(2) } else { replicas / 2 + 1 }
     }
 
     /// Returns the number of metadata replicas that the automatic code of a sole server calls for, or

@@ -303,7 +303,7 @@ impl EncodingPolicy {
 mod tests {
     use super::{ClassSettings, EncodingPolicy, ExtentForm, Mismatch, default_code};
     use quorate_base::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
-    use quorate_base::types::{ClusterId, Medium, NodeId, Zone};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
     use quorate_registry::settings::StorageClass::{Standard, StandardIa};
 
     /// Returns the placement of an initial layout whose zones have these numbers of nodes.

@@ -174,7 +174,7 @@ impl RowForm {
 
 #[cfg(test)]
 mod tests {
-    use super::{Code, ExtentForm, Medium, RowForm, RowKind, StorageClass};
+    use super::{Code, ExtentForm, RowForm, RowKind, StorageClass};
 
     #[test]
     fn forms_keep_their_stored_encoding() {

@@ -125,7 +125,7 @@ impl Catalog {
         let code =
             self.classes.agreement_in(layout).code(class, &layout.fragment_placement(), replicas);
         let protection = Protection::of(layout, code, replicas);
-        let is_uniform = layout.server_replicas_needed().is_some()
+        let is_uniform = layout.server_replicas().is_some()
             && self.coordinator.supports(Feature::ServerProtection);
         if is_uniform { protection.made_uniform() } else { protection }
     }

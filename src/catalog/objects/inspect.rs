@@ -406,7 +406,7 @@ impl Catalog {
         let (available, wanted) = (count_up(&plan.owners), plan.owners.len());
         let availability = if available == wanted {
             Availability::Complete
-        } else if available + count_up(&plan.fallbacks) >= plan.reads() {
+        } else if available + count_up(&plan.fallbacks) >= plan.level.reads_in(&layout, wanted) {
             Availability::Degraded
         } else {
             Availability::Unreadable

@@ -1,26 +1,49 @@
 //! The count of the objects that survive fewer disks than their sole server promises (I21).
 //!
 //! Each node counts its own shards, and gossips `DISKS:OBJECTS`. A count is valid only for the number
-//! of disks that it names, and the total is unknown until every working disk has such a count (I14).
+//! of disks that it names, and the total is zero only if every running disk has reported zero (I14).
 
 use quorate_base::reconfiguration::Reencoder;
-use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
+use quorate_base::ring::{DEFAULT_REPLICATION_FACTOR, ScanRange};
 use quorate_registry::settings::StorageClass;
 
 use crate::Catalog;
-use crate::classes::encoding_policy::Mismatch;
+use crate::classes::encoding_policy::{EncodingPolicy, Mismatch};
+use crate::classes::reencode_backlog::MismatchCounts;
+use crate::jobs::{RowForm, RowKind};
 
 /// The gossip key of a node's count.
 pub(super) const UNDERPROTECTED: &str = "underprotected";
 
+/// Adds up counts, some of which may be unknown. A sum above zero is still a lower bound.
+pub(super) fn sum_counts(counts: &[Option<u64>]) -> Option<u64> {
+    let sum = counts.iter().flatten().fold(0_u64, |sum, count| sum.saturating_add(*count));
+    (sum > 0 || !counts.contains(&None)).then_some(sum)
+}
+
 #[doc(hidden)]
 impl Catalog {
-    /// Returns the value of [`UNDERPROTECTED`], given that the shards were assigned for `disks`.
-    pub(super) fn underprotected_fact(&self, disks: usize) -> String {
-        let is_counted = self.jobs.is_complete()
-            && self.backlog.shards.lock().values().all(|shard| shard.census.is_some());
-        let objects = self.backlog.census(None).of(Mismatch::Underprotected).objects;
-        if is_counted { format!("{disks}:{objects}") } else { String::new() }
+    /// Returns the number of underprotected objects in a scan range whose suspects have `forms`. Until
+    /// its `census` exists, the totals give a lower bound, and zero proves nothing.
+    pub(super) async fn count_underprotected(
+        &self,
+        scan_range: &ScanRange,
+        policy: &EncodingPolicy,
+        forms: &[RowForm],
+        census: Option<&MismatchCounts>,
+    ) -> Option<u64> {
+        if let Some(census) = census {
+            return Some(census.of(Mismatch::Underprotected).objects);
+        }
+        let is_weak = |form: RowForm| {
+            forms.contains(&form)
+                && policy.classify(form.class, form.extent) == Some(Mismatch::Underprotected)
+        };
+        if !forms.iter().any(|form| is_weak(*form) || form.kind == RowKind::MixedManifest) {
+            return Some(0);
+        }
+        Some(self.totals_of(scan_range).await.ok()?.of(is_weak).objects)
+            .filter(|objects| *objects > 0)
     }
 
     /// Returns the number of objects that lack the promised protection, or `None` if it is unknown.
@@ -29,12 +52,12 @@ impl Catalog {
         let disks = Some(self.promised_disks()).filter(|disks| *disks > 0)?;
         let (layout, prefix) = (self.coordinator.layout().ok()?, format!("{disks}:"));
         let peers = self.classes.peers().into_iter();
-        peers
+        let counts = peers
             .filter(|peer| {
                 layout.member(peer.node).is_some() && self.coordinator.is_live(peer.node)
             })
-            .map(|peer| peer.facts.get(UNDERPROTECTED)?.strip_prefix(&prefix)?.parse::<u64>().ok())
-            .try_fold(0_u64, |sum, count| Some(sum.saturating_add(count?)))
+            .map(|peer| peer.facts.get(UNDERPROTECTED)?.strip_prefix(&prefix)?.parse::<u64>().ok());
+        sum_counts(&counts.collect::<Vec<_>>())
     }
 
     /// Returns the storage classes whose codes survive fewer than `disks`.

@@ -24,7 +24,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
 
 use super::progress::{may_be_too_wide, shrinking_plan};
-use super::protection::UNDERPROTECTED;
+use super::protection::{UNDERPROTECTED, sum_counts};
 use super::rewrite::RewritePermit;
 use super::scan::{BodyRecord, Cursor, ScannedBody, Shard};
 use super::schedule::{Pass, PassKind, Schedule};
@@ -111,7 +111,7 @@ impl Conditions {
         } else if self.width < needed {
             (Some(Mismatch::TooWide), Some("nodes are down: start or replace them"))
         } else if self.has_plan {
-            (Some(Mismatch::ZoneUnsafe), Some("objects that are not in danger wait for the plan"))
+            (Some(Mismatch::ZoneUnsafe), Some("less urgent objects wait for the plan"))
         } else {
             (Some(Mismatch::Outdated), None)
         }
@@ -260,7 +260,8 @@ impl Reencoder {
             .lock()
             .retain(|scan_range, _| self.tasks.contains_key(scan_range));
         self.tasks.iter().for_each(|(scan_range, task)| self.publish_status(scan_range, task));
-        self.report(promised_disks);
+        self.report();
+        self.report_protection(promised_disks).await;
         Ok(())
     }
 
@@ -384,7 +385,7 @@ impl Reencoder {
     }
 
     /// Updates the metrics and the gossip facts behind the health warnings.
-    fn report(&mut self, promised_disks: usize) {
+    fn report(&mut self) {
         let census = self.catalog.backlog.census(None);
         let gauge = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         for (reason, mismatch) in [
@@ -398,14 +399,27 @@ impl Reencoder {
         PENDING_BYTES.set(gauge(census.pending().bytes));
         let zone_unsafe = census.zone_unsafe();
         ZONE_UNSAFE.set(gauge(zone_unsafe));
-        let state = self.state_for_plan().to_owned();
-        let common = [(facts::ZONE_UNSAFE, zone_unsafe.to_string()), (facts::REENCODING, state)];
-        let is_needed = promised_disks > 0 || self.published.contains_key(&UNDERPROTECTED);
-        let count = || (UNDERPROTECTED, self.catalog.underprotected_fact(promised_disks));
-        for (fact, value) in common.into_iter().chain(is_needed.then(count)) {
-            if self.published.insert(fact, value.clone()).as_ref() != Some(&value) {
-                self.catalog.classes.publish(fact, value);
-            }
+        self.publish(facts::ZONE_UNSAFE, zone_unsafe.to_string());
+        self.publish(facts::REENCODING, self.state_for_plan().to_owned());
+    }
+
+    /// Publishes the number of objects that survive fewer than `disks`.
+    async fn report_protection(&mut self, disks: usize) {
+        if disks == 0 && !self.published.contains_key(&UNDERPROTECTED) {
+            return;
+        }
+        let mut counts = vec![self.catalog.jobs.is_complete().then_some(0)];
+        for (range, ShardTask { policy, forms, schedule, .. }) in &self.tasks {
+            let census = schedule.status.census.as_ref();
+            counts.push(self.catalog.count_underprotected(range, policy, forms, census).await);
+        }
+        let value = sum_counts(&counts).map(|objects| format!("{disks}:{objects}"));
+        self.publish(UNDERPROTECTED, value.unwrap_or_default());
+    }
+
+    fn publish(&mut self, fact: &'static str, value: String) {
+        if self.published.insert(fact, value.clone()).as_ref() != Some(&value) {
+            self.catalog.classes.publish(fact, value);
         }
     }
 

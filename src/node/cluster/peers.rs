@@ -98,7 +98,7 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 is_connected: micros.is_some(),
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
-                has_vote: peer.facts.get(facts::VOTES).is_none_or(|it| it != "no"),
+                has_vote: peer.facts.get(facts::VOTES).is_some_and(|it| it == "yes"),
                 is_idle: is_idle(&peer),
                 is_draining: is_draining(&peer),
                 has_corrupt_rows: quorate_admin::backend::has_corrupt_rows(&peer),

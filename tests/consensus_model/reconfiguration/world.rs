@@ -452,6 +452,10 @@ impl Plan {
         let agree =
             voted || self.has_fault(Fault::MergeOverPromise) || at.vote().agrees(source.vote());
         if !agree || !self.exchange(at, &source) {
+            // A replica that misses every rewrite would cause them without end.
+            if self.misses_rewrites & bit(pair.from) != 0 && state.renewals > 0 {
+                return None;
+            }
             let previous = assignments.previous_voters(at.replica.node()).filter(|_| !voted);
             if let Some(voters) = previous.filter(|_| self.joiner_rewrites) {
                 at.replica.restart_merges();

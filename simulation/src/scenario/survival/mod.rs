@@ -119,9 +119,9 @@ impl Run {
             (0..usize::from(self.shape.servers * self.shape.disks)).collect();
         disks.sort_by_key(|disk| self.seed.of("order").with(*disk as u64).between(0, 1 << 32));
         let (victims, survivors) = disks.split_at(promised as usize);
-        let loses_power = self.seed.of("power").happens(500);
-        self.fail_after_acknowledgement(victims, survivors[0], loses_power).await?;
-        for restarts in [loses_power, true] {
+
+        self.fail_after_acknowledgement(victims, survivors[0]).await?;
+        for restarts in [self.loses_power(), true] {
             if restarts {
                 self.restart(survivors).await?;
             }
@@ -132,7 +132,31 @@ impl Run {
                 self.ledger.write_each_kind(&self.client).await.context(moment)?;
             }
         }
+        if summary.protection.is_some() {
+            self.check_health().await?;
+        }
         Ok(())
+    }
+
+    /// Checks that the status counts the degraded objects, and calls nothing unreadable (I11).
+    async fn check_health(&self) -> anyhow::Result<()> {
+        for _ in 0..120 {
+            self.sleep(1_000).await;
+            let response = self.client.admin((Method::GET, "/v1/status"), "").await?;
+            let status = String::from_utf8_lossy(&response.body);
+            let alarm = ["OBJECTS_UNREADABLE", "OBJECTS_LOST", "PARTITION_UNAVAILABLE"]
+                .into_iter()
+                .find(|code| status.contains(code));
+            ensure!(alarm.is_none(), "everything is readable, but the status reports {alarm:?}");
+            if status.contains("OBJECTS_DEGRADED") {
+                return Ok(());
+            }
+        }
+        bail!("the status reports no degraded objects")
+    }
+
+    fn loses_power(&self) -> bool {
+        self.seed.of("power").happens(500)
     }
 
     /// Writes all kinds of data at once, and unplugs `victims` as one of the writes returns.
@@ -140,7 +164,6 @@ impl Run {
         &self,
         victims: &[usize],
         survivor: usize,
-        loses_power: bool,
     ) -> anyhow::Result<()> {
         let is_over = &Cell::new(false);
         let writer = |kind| async move {
@@ -158,7 +181,7 @@ impl Run {
             for disk in victims {
                 self.set_mount(*disk, Mount::Unplugged);
             }
-            if loses_power {
+            if self.loses_power() {
                 self.servers.all.iter().for_each(|server| server.crash());
             }
             self.set_mount(survivor, Mount::Healthy);

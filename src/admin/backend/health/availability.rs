@@ -109,8 +109,6 @@ pub struct QuorumAvailability {
     under_replicated: usize,
     /// Highest number of replicas that are down in one partition.
     replicas_down_max: usize,
-    /// Whether half of the replicas serve the reads that otherwise need a majority, as on a sole server.
-    reads_from_half: bool,
 }
 
 /// The quorums that the buckets need.
@@ -153,13 +151,6 @@ fn blocked_bodies(
     ability_of: &dyn Fn(&NodeId) -> NodeAbility,
 ) -> QuorumRequirements {
     let is_blocked = |&(n, level): &(usize, Level)| {
-        // A sole server finds disks for a body as long as its ranges have their majorities.
-        if layout.server_replicas().is_some()
-            && n >= DEFAULT_REPLICATION_FACTOR
-            && level != Level::All
-        {
-            return false;
-        }
         let unwritable = layout.ring_partitions().filter(|partition| {
             let set = ReplicaSet::of(layout, *partition);
             let serving = if level.is_sloppy() { set.all() } else { set.owners(n) };
@@ -168,7 +159,16 @@ fn blocked_bodies(
         });
         2 * unwritable.count() >= layout.ring_partitions().count()
     };
-    let levels = requirements.bodies.iter().copied().filter(is_blocked).collect();
+    // A sole server finds disks for a body as long as a set as wide as its ranges has a majority.
+    let widen = |&(n, level): &(usize, Level)| match (layout.server_replicas(), level) {
+        (Some(replicas), Level::Quorum | Level::Strict | Level::Strong)
+            if n >= DEFAULT_REPLICATION_FACTOR =>
+        {
+            (n.max(replicas.into()), level)
+        }
+        _ => (n, level),
+    };
+    let levels = requirements.bodies.iter().map(widen).filter(is_blocked).collect();
     QuorumRequirements { levels, ..QuorumRequirements::default() }
 }
 
@@ -182,8 +182,7 @@ pub fn availability(
     let members = layout.members().iter();
     let members: SortedMap<NodeId, NodeAbility> =
         members.map(|member| (member.node, ability_of(member.node))).collect();
-    let mut availability =
-        QuorumAvailability { reads_from_half: layout.is_sole_server(), ..<_>::default() };
+    let mut availability = QuorumAvailability::default();
 
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
     let largest_factor =
@@ -197,13 +196,13 @@ pub fn availability(
         };
         let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
         if !partition.is_range() {
-            availability.evaluate(partition, &nodes, requirements);
+            availability.evaluate(layout, partition, &nodes, requirements);
 
-            availability.evaluate(partition, &nodes, &bodies);
+            availability.evaluate(layout, partition, &nodes, &bodies);
         }
         let quorums = requirements.ranges.get(&partition).map_or(&[][..], Vec::as_slice);
         for range in quorums {
-            availability.evaluate(partition, &nodes, &range.requirements());
+            availability.evaluate(layout, partition, &nodes, &range.requirements());
         }
         let has_single_replicas = match partition.is_range() {
             true => !quorums.is_empty(),
@@ -211,7 +210,12 @@ pub fn availability(
         };
         for holder in layout.absences().sole_holders_of(partition).filter(|_| has_single_replicas) {
             let only = RangeQuorum { replicas: 1, level: Level::Strict, needs_majority: true };
-            availability.evaluate(partition, &[(holder, NodeAbility::Down)], &only.requirements());
+            availability.evaluate(
+                layout,
+                partition,
+                &[(holder, NodeAbility::Down)],
+                &only.requirements(),
+            );
         }
         let replicas = replica_set.owners(largest_factor).iter();
         let down = replicas.filter(|it| of_member(it) == NodeAbility::Down).count();
@@ -231,22 +235,16 @@ impl QuorumAvailability {
     /// fallback nodes.
     fn evaluate(
         &mut self,
+        layout: &Layout,
         partition: Partition,
         nodes: &[(NodeId, NodeAbility)],
         requirements: &QuorumRequirements,
     ) {
         let replicas_for = |n: usize| &nodes[..n.min(nodes.len())];
-        let reads_from_half = self.reads_from_half;
-        let reads = |level: Level, replicas: usize| match level {
-            Level::Quorum | Level::Strict | Level::Strong if reads_from_half => {
-                replicas.div_ceil(2)
-            }
-            _ => level.reads(replicas),
-        };
         for &n in &requirements.majorities {
             let replicas = replicas_for(n);
             let majority = Level::Strict.writes(replicas.len());
-            let readers = reads(Level::Strict, replicas.len());
+            let readers = layout.read_quorum(replicas.len());
             self.unreadable.evaluate(partition, replicas, NodeAbility::ReadOnly, readers);
             self.unwritable.evaluate(partition, replicas, NodeAbility::NonVoting, majority);
             self.without_paxos_majority.evaluate(partition, replicas, NodeAbility::Up, majority);
@@ -264,7 +262,7 @@ impl QuorumAvailability {
                     partition,
                     serving,
                     NodeAbility::ReadOnly,
-                    reads(level, replicas.len()),
+                    level.reads_in(layout, replicas.len()),
                 );
             }
             for shortfall in [&mut self.unwritable, &mut self.without_paxos_majority] {

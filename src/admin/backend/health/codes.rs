@@ -318,17 +318,17 @@ health_codes! {
         meaning: "Too few replicas or fragments remain to read some objects, even if every node \
             returns. GET requests for them return 503.",
         action: "Run `quorate object list --lost`, then upload each object again or delete it.";
-    ObjectsUnreadable = "OBJECTS_UNREADABLE", Critical,
-        meaning: "Some objects cannot be read because nodes or disks are down, or because \
-            their only copy is on a disk that was replaced or retired.",
-        action: "Bring back those nodes and disks. `quorate object list --unreadable` lists the \
-            objects.";
     ObjectsUnderprotected = "OBJECTS_UNDERPROTECTED", Warning,
         meaning: "Some objects of a sole server survive the loss of fewer disks than its erasure code, \
             usually after an upgrade or after disks were added.",
         action: "Keep all disks running, and leave free space. The objects are rewritten automatically; \
             `quorate transfers` shows the progress.";
-    ObjectsZoneUnsafe =  "OBJECTS_ZONE_UNSAFE", Warning,
+    ObjectsUnreadable = "OBJECTS_UNREADABLE", Critical,
+        meaning: "Some objects cannot be read because nodes or disks are down, or because \
+            their only copy is on a disk that was replaced or retired.",
+        action: "Bring back those nodes and disks. `quorate object list --unreadable` lists the \
+            objects.";
+    ObjectsZoneUnsafe = "OBJECTS_ZONE_UNSAFE", Warning,
         meaning: "Some stored objects use an erasure code that would not survive the loss of a zone.",
         action: "Resolve `NODE_OUT`, `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if \
             they are reported. The objects are then re-encoded automatically; `quorate transfers` \

@@ -33,10 +33,12 @@ impl QuorumCoordinator {
     ) -> Option<ReplicaPlan> {
         let needs_majority = matches!(plan.level, Level::Quorum | Level::Strict | Level::Strong);
         let is_absent = |node| self.has_failed(node) || !self.peers.has_vote(node);
-        if !(plan.owners.len().is_multiple_of(2) && needs_majority && table.is_index())
-            || !plan.owners.iter().any(|node| is_absent(*node))
-            || !plan.owners.iter().all(|node| is_absent(*node) || self.transport().is_local(*node))
-        {
+        let may_apply = needs_majority
+            && table.is_index()
+            && plan.owners.len().is_multiple_of(2)
+            && plan.owners.iter().any(|node| is_absent(*node))
+            && plan.owners.iter().all(|node| is_absent(*node) || self.transport().is_local(*node));
+        if !may_apply {
             return None;
         }
         let layout = self.layout.for_requests().filter(|layout| layout.is_sole_server())?;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::consensus::majority;
+use quorate_base::ring::Layout;
 
 /// A consistency level (Dynamo §4.5: R and W; §4.6: sloppy quorums).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -52,6 +53,16 @@ impl Level {
             Self::Quorum | Self::Strict | Self::Strong => majority(replicas),
             Self::All => replicas,
             Self::Numbers { r, .. } => usize::from(r).clamp(1, replicas.max(1)),
+        }
+    }
+
+    /// Returns how many of `replicas` must survive for reads in `layout`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reads_in(self, layout: &Layout, replicas: usize) -> usize {
+        match self {
+            Self::Quorum | Self::Strict | Self::Strong => layout.read_quorum(replicas),
+            _ => self.reads(replicas),
         }
     }
 

@@ -216,7 +216,7 @@ pub trait PeerView: Send + Sync {
         false
     }
 
-    /// Returns false if the node reports that it has lost its Paxos state, and has not recovered yet.
+    /// Returns false if the node is still starting, or has yet to recover its lost Paxos state.
     #[doc(hidden)]
     fn has_vote(&self, _node: NodeId) -> bool {
         true
