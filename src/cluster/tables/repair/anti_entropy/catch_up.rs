@@ -12,6 +12,7 @@ use quorate_macros::boxed;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
+use crate::tables::replica::votes::promise_transfer::PromiseUse;
 use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
@@ -92,8 +93,12 @@ impl Repair {
         partition: Partition,
         source: NodeId,
     ) -> Result<bool, ReplicationError> {
-        let exchange = self.meet(partition, source).await?;
-        let counts = exchange.is_some_and(|exchange| exchange.standing == QuorumStatus::Counted);
+        let Some(exchange) = self.meet(partition, source).await? else {
+            // A promise of the source may have rejected a value, which this node must then rewrite.
+            self.read_promises(partition, source, PromiseUse::FindConflicts).await?;
+            return Ok(false);
+        };
+        let counts = exchange.standing == QuorumStatus::Counted;
         // A bucket change may have reached only a majority of the previous replicas. Without the
         // new bucket epoch, this node would accept writes that the change has fenced.
         if let Some(buckets) = self.buckets.get().filter(|_| counts)
@@ -116,6 +121,15 @@ impl Repair {
         partition: Partition,
         peer: NodeId,
     ) -> Result<bool, ReplicationError> {
+        self.read_promises(partition, peer, PromiseUse::Adopt).await
+    }
+
+    async fn read_promises(
+        &self,
+        partition: Partition,
+        peer: NodeId,
+        purpose: PromiseUse,
+    ) -> Result<bool, ReplicationError> {
         let scope = self.scope(partition)?;
         let replica = self.coordinator.replica();
         let (mut from, mut are_compatible) = (Some(Bytes::new()), true);
@@ -129,7 +143,7 @@ impl Repair {
                 return Ok(false);
             }
             for vote in &promises.votes {
-                are_compatible &= replica.adopt_promise(partition, vote).await?;
+                are_compatible &= replica.receive_promise(partition, vote, purpose).await?;
             }
             from = promises.next;
         }

@@ -47,6 +47,14 @@ pub(crate) struct PromisePage {
     pub(crate) next: Option<Bytes>,
 }
 
+/// The reason for which a replica reads the promises of another one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::tables) enum PromiseUse {
+    Adopt,
+    /// The values are not merged yet, and an adopted promise would block them.
+    FindConflicts,
+}
+
 /// A promise read from [`Family::Votes`].
 struct Promise {
     table: TableId,
@@ -118,15 +126,16 @@ impl Replica {
         Ok(PromisePage { votes, next })
     }
 
-    /// Adopts another replica's promise. Returns false if the two acceptor states cannot be
+    /// Handles another replica's promise. Returns false if the two acceptor states cannot be
     /// combined into one vote. The caught-up replicas must then rewrite the row first.
     ///
     /// # Errors
     /// Returns an error if storage fails or a record is corrupt.
-    pub(in crate::tables) async fn adopt_promise(
+    pub(in crate::tables) async fn receive_promise(
         &self,
         scope: Partition,
         promise: &TransferredPromise,
+        purpose: PromiseUse,
     ) -> Result<bool, ReplicationError> {
         let partition = storage_partition(scope);
         let Some(row) = RowKey::parse(promise.table, &promise.key) else { return Ok(true) };
@@ -150,6 +159,9 @@ impl Replica {
                     self.contested_rows.enqueue(&row, ContestedRow { partition, n, tombstone });
                 }
                 return Ok(RowUpdate { batch, outcome: false });
+            }
+            if purpose == PromiseUse::FindConflicts {
+                return Ok(RowUpdate { batch, outcome: true });
             }
             if promise.promised > own.promised && value.is_none() {
                 index_promise(&mut batch, &votes, promise.promised.time);
