@@ -55,6 +55,8 @@ def test_a_replacement_that_is_needless_or_may_lose_data_is_refused(tmp_path: pa
     with Server(tmp_path) as server:
         first, second = server.disks[:2]
         fill(server.s3())
+        # Unlike a default bucket, this one does not survive two disks.
+        run(server, "bucket", "create", "scratch", "--level", "eventual")
         settle(server)
         assert "the disk is healthy" in run(server, "disk", "replace", first, "--force", code=1)
         assert "uses no disk" in run(server, "disk", "replace", tmp_path, code=1)
@@ -66,7 +68,7 @@ def test_a_replacement_that_is_needless_or_may_lose_data_is_refused(tmp_path: pa
         server.erase(second)
         server.wait_state(second, "empty")
         refusal = run(server, "disk", "replace", first, code=1)
-        assert "DANGER" in refusal and "photos" in refusal
+        assert "DANGER" in refusal and "scratch" in refusal and "photos" not in refusal
         assert not (first / "server.json").exists()
 
         assert "started or replaced: s1-d2" in run(server, "disk", "replace", first, "--force", *WAIT, code=3)
