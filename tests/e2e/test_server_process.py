@@ -305,6 +305,7 @@ def test_three_servers_are_upgraded_and_rolled_back_one_at_a_time(tmp_path: path
         for server in servers:
             server.start()
         begin_downloads(servers[0], 1)()
+        servers[0].cli("upgrade", "hold")
         for server in servers:
             restart(server, BINARY)
         restart(servers[1], former_binary("40a4383"))

@@ -101,4 +101,5 @@ def test_existing_objects_survive_four_of_twelve_disks_after_the_upgrade(tmp_pat
         server.launch()
         server.wait_ready()
         assert [it["Key"] for it in s3.list_objects_v2(Bucket="old")["Contents"]] == list(bodies)
-        assert [key for key, body in bodies.items() if s3.get_object(Bucket="old", Key=key)["Body"].read() != body] == []
+        for key, body in bodies.items():
+            assert s3.get_object(Bucket="old", Key=key)["Body"].read() == body, key
