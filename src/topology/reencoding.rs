@@ -18,20 +18,22 @@ use quorate_cluster::membership::{Feature, facts};
 
 use super::service::{MemberProgress, Topology};
 
+/// Returns whether a disk may not have made up for an earlier failure (I14). A disk that is being rebuilt
+/// counts as lost anyway.
+fn may_lack_extents(peer: &PeerState) -> bool {
+    let is_set = |fact| peer.facts.get(fact).is_some_and(|it: &String| !it.is_empty());
+    !is_set(facts::REBUILDING) && !is_set(facts::HAS_ALL_EXTENTS)
+}
+
 impl Topology {
     /// Returns the number of disks whose loss all bodies of a sole server survive, or else zero.
     pub(super) fn protected_disks(&self) -> usize {
-        // A disk that has not made up for an earlier failure does not hold its part of the data.
-        let is_behind = |peer: &PeerState| {
-            let is_set = |fact| peer.facts.get(fact).is_some_and(|it: &String| !it.is_empty());
-            !self.coordinator.has_failed(peer.node)
-                && !is_set(facts::REBUILDING)
-                && (is_set(facts::FETCH_BACKLOG) || is_set(facts::UNFETCHABLE))
-        };
-        let reencoder = self
-            .reencoder
-            .get()
-            .filter(|_| !self.membership.gossip().peers().iter().any(is_behind));
+        let Some(layout) = self.membership.holder().current() else { return 0 };
+        let peers = self.membership.gossip().peers();
+        let mut working = peers
+            .iter()
+            .filter(|it| layout.member(it.node).is_some() && !self.coordinator.has_failed(it.node));
+        let reencoder = self.reencoder.get().filter(|_| !working.any(may_lack_extents));
         reencoder.map_or(0, |reencoder| reencoder.protected_disks())
     }
 

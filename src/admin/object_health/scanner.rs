@@ -395,6 +395,8 @@ impl Scanner {
         let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
         self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
         self.publish(facts::FETCH_BACKLOG, if is_complete { "" } else { "yes" });
+        let has_all = is_complete && objects.is_empty() && assignment.layout().is_sole_server();
+        self.publish(facts::HAS_ALL_EXTENTS, if has_all { "yes" } else { "" });
         objects.extend(self.sloppy.unreadable());
         objects.extend(monitor.catalog.corrupt_objects().take(REPORTED_MAX));
         self.complete_at = (is_complete && objects.is_empty()).then_some(activity);

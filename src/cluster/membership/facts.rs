@@ -114,3 +114,5 @@ pub const GROWING_BACKLOGS: &str = "growing";
 pub const UNFETCHABLE: &str = "unfetchable";
 /// The gossip key whose value is non-empty while a node lacks more extents than it reports.
 pub const FETCH_BACKLOG: &str = "fetch_backlog";
+/// The gossip key whose value is non-empty while a disk of a sole server is known to lack no extent.
+pub const HAS_ALL_EXTENTS: &str = "has_all";
