@@ -247,11 +247,17 @@ impl EncodingPolicy {
         manifest: &ExtentRef,
         extents: &[ExtentRef],
     ) -> Option<Mismatch> {
+        let wanted = manifest_code(extents, |it| self.fits(it));
+        let replicas =
+            self.replicas.max(ExtentForm::in_body(manifest, usize::MAX).wide_replicas.into());
+        let survived = manifest.code.map_or(replicas.saturating_sub(1), Code::parity);
         match manifest.code {
             Some(code) if !self.fits(code) => Some(Mismatch::TooWide),
-            code => {
-                (code != manifest_code(extents, |it| self.fits(it))).then_some(Mismatch::Outdated)
+            code if code == wanted => None,
+            _ if survived < self.disks_survived.min(wanted.map_or(0, Code::parity)) => {
+                Some(Mismatch::Underprotected)
             }
+            _ => Some(Mismatch::Outdated),
         }
     }
 

@@ -9,7 +9,6 @@ use quorate_registry::settings::StorageClass;
 
 use crate::Catalog;
 use crate::classes::encoding_policy::{EncodingPolicy, Mismatch};
-use crate::classes::reencode_backlog::MismatchCounts;
 use crate::jobs::{RowForm, RowKind};
 
 /// The gossip key of a node's count.
@@ -23,18 +22,14 @@ pub(super) fn sum_counts(counts: &[Option<u64>]) -> Option<u64> {
 
 #[doc(hidden)]
 impl Catalog {
-    /// Returns the number of underprotected objects in a scan range whose suspects have `forms`. Until
-    /// its `census` exists, the totals give a lower bound, and zero proves nothing.
-    pub(super) async fn count_underprotected(
+    /// Returns a lower bound of the underprotected objects in a scan range whose suspects have `forms`.
+    /// A total of zero proves nothing.
+    pub(super) async fn estimate_underprotected(
         &self,
         scan_range: &ScanRange,
         policy: &EncodingPolicy,
         forms: &[RowForm],
-        census: Option<&MismatchCounts>,
     ) -> Option<u64> {
-        if let Some(census) = census {
-            return Some(census.of(Mismatch::Underprotected).objects);
-        }
         let is_weak = |form: RowForm| {
             forms.contains(&form)
                 && policy.classify(form.class, form.extent) == Some(Mismatch::Underprotected)

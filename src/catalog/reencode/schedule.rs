@@ -68,6 +68,8 @@ pub(super) struct Schedule {
     is_dirty: bool,
     /// Whether the last pass was a count, so that a rewrite may follow.
     is_counted: bool,
+    /// The number of underprotected objects, if a count has established it.
+    pub(super) underprotected: Option<u64>,
     /// The number of failed attempts since the last success.
     pub(super) failures: u32,
 }
@@ -85,6 +87,7 @@ impl Schedule {
             retry_at: now,
             is_dirty: false,
             is_counted: false,
+            underprotected: None,
             failures: 0,
         }
     }
@@ -92,6 +95,8 @@ impl Schedule {
     /// Records the arrival of a record with `mismatch`.
     pub(super) fn record_write(&mut self, mismatch: Mismatch, now: Monotonic) {
         self.is_dirty = true;
+        self.underprotected
+            .take_if(|objects| *objects == 0 && mismatch == Mismatch::Underprotected);
         if mismatch == Mismatch::TooWide {
             self.status.cleared_for = None;
             self.settled_at = self.settled_at.max(now);
@@ -194,6 +199,11 @@ impl Schedule {
             // objects.
             _ => self.pause_ends_at,
         };
+        // The body that could not be read may be the last underprotected one.
+        let underprotected = pass.found.of(Mismatch::Underprotected).objects;
+        if is_complete || underprotected > 0 {
+            self.underprotected = Some(underprotected);
+        }
         self.status.census = Some(pass.found.clone());
         pass.found.pending().objects == 0
     }
@@ -233,6 +243,19 @@ mod tests {
         assert_eq!((schedule.status.cleared_for, schedule.due(later, ANY)), (None, None));
         count(&mut schedule, later + SETTLE, None);
         assert_eq!(schedule.status.cleared_for, PLAN);
+    }
+
+    #[test]
+    fn a_failed_count_does_not_clear_the_underprotected_objects() {
+        let now = OsClock::new().monotonic();
+        let mut schedule = Schedule::new(None, now, SETTLE);
+        count(&mut schedule, now, Some(Mismatch::Underprotected));
+
+        let mut pass = schedule.take_pass(PassKind::Count, now);
+        pass.failure = Some("a manifest is unreadable".to_owned());
+        schedule.end(pass, now);
+
+        assert_eq!(schedule.underprotected, Some(1));
     }
 
     #[test]

@@ -410,8 +410,10 @@ impl Reencoder {
         }
         let mut counts = vec![self.catalog.jobs.is_complete().then_some(0)];
         for (range, ShardTask { policy, forms, schedule, .. }) in &self.tasks {
-            let census = schedule.status.census.as_ref();
-            counts.push(self.catalog.count_underprotected(range, policy, forms, census).await);
+            counts.push(match schedule.underprotected {
+                None => self.catalog.estimate_underprotected(range, policy, forms).await,
+                counted => counted,
+            });
         }
         let value = sum_counts(&counts).map(|objects| format!("{disks}:{objects}"));
         self.publish(UNDERPROTECTED, value.unwrap_or_default());
