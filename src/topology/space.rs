@@ -113,7 +113,8 @@ fn member_bytes(layout: &Layout, peers: &[PeerState]) -> Vec<(NodeId, MemberByte
     found
 }
 
-/// Returns the usable and the free space for objects. Members of unknown size limit neither.
+/// Returns the usable and the free space for objects. A member of unknown size is taken to have its
+/// capacity, and to hold its share of the stored data.
 fn object_space(
     layout: &Layout,
     protection: &Protection,
@@ -129,13 +130,19 @@ fn object_space(
     }
     let members = member_bytes(layout, &sized_peers(layout.members(), peers));
     let data_fragments = f64::from(layout.ring_size().get()) * data as f64;
-    let until_full = |select: fn(MemberBytes) -> u64| {
-        let fits = members.iter().filter_map(|(node, bytes)| {
-            Some((select(*bytes) as f64 * data_fragments / *loads.get(node)? as f64) as u64)
-        });
-        fits.min().map_or(protection.usable, ByteCount)
+    let fills = |node: &NodeId, bytes: u64| {
+        Some((bytes as f64 * data_fragments / *loads.get(node)? as f64) as u64)
     };
-    (until_full(|it| it.usable), until_full(|it| it.free))
+    let until_full = |select: fn(MemberBytes) -> u64| {
+        let fits = members.iter().filter_map(|(node, bytes)| fills(node, select(*bytes)));
+        fits.min().unwrap_or(protection.usable.0)
+    };
+    let (usable, free) = (until_full(|it| it.usable), until_full(|it| it.free));
+    let unknown =
+        layout.members().iter().filter(|it| members.iter().all(|known| known.0 != it.node));
+    let limits = unknown.filter_map(|it| fills(&it.node, u64::from(it.capacity.0) * GIB));
+    let excess = limits.min().map_or(0, |limit| usable.saturating_sub(limit));
+    (ByteCount(usable - excess), ByteCount(free.saturating_sub(excess)))
 }
 
 impl Topology {
@@ -228,6 +235,16 @@ mod tests {
             measured([(1, 256, 0, 256), (2, 512, 500, 12), (3, 512, 0, 512), (4, 512, 0, 512)]);
 
         assert_eq!(coded_mib(members(&peers), &peers), (464, 0));
+    }
+
+    #[test]
+    fn missing_smallest_disk_still_limits_the_space() {
+        let peers = measured(
+            [(1, 1024), (2, 4096), (3, 4096), (4, 4096)].map(|(n, it)| (n, it, 100, it - 100)),
+        );
+
+        assert_eq!(coded_mib(members(&peers), &peers), (1856, 1656));
+        assert_eq!(coded_mib(members(&peers), &peers[1..]), (2048, 1848));
     }
 
     #[test]
