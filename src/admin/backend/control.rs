@@ -96,6 +96,8 @@ impl AdminBackend {
         let mut write_acks = bucket.level.writes(replicas);
         let disks = self.node.catalog.disks_survived(bucket.n.into());
         if let Some(layout) = layout.filter(|_| disks > 0) {
+            let code = self.node.catalog.code_of(bucket.settings.class, bucket);
+            let disks = code.ok().flatten().map_or(disks, |code| code.parity().min(disks));
             replicas = super::health::ranges::metadata_replicas(&layout, bucket);
             write_acks = bucket.level.writes(replicas).min(write_acks.max(disks + 1));
         }

@@ -311,7 +311,13 @@ impl dyn LocalNode {
     fn export_redundancy(&self, risk: RedundancyRisk) -> Option<()> {
         let (layout, peers) = (self.membership.holder().current()?, self.peers());
         let StorageSummary { usable, requests, protection, .. } = self.storage_summary(&layout);
-        let readable = protection.as_ref().map_or(requests.disks, |it| it.disks);
+        // The promise describes the target layout.
+        let is_settled = layout.rebalance().goal.is_none() && layout.rebalance().shifts.is_empty();
+        let readable = match &protection {
+            Some(promise) if is_settled && !promise.is_registry_weaker => promise.disks,
+            Some(_) => requests.disks.min(1),
+            None => requests.disks,
+        };
         DISKS_SURVIVED.set(readable.into());
         WEAKER_BUCKETS.set(protection.map_or(0, |it| it.weaker_buckets.cast_signed()));
         set(&USABLE, &["STANDARD"], usable.0);
