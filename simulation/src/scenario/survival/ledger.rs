@@ -18,6 +18,10 @@ pub(super) enum Kind {
     /// An object of about this many bytes.
     Object(usize),
     Multipart,
+    Appended,
+    Encrypted,
+    /// An object that was deleted after its write.
+    Deleted,
     Version,
     Entry,
     /// A new bucket with its first object.
@@ -25,12 +29,15 @@ pub(super) enum Kind {
 }
 
 /// The objects are inline, small, shorter than a stripe of 8+4, and erasure-coded.
-pub(super) const KINDS: [Kind; 8] = [
+pub(super) const KINDS: [Kind; 11] = [
     Kind::Object(100),
     Kind::Object(20_000),
     Kind::Object(1_100_000),
     Kind::Object(2_200_000),
     Kind::Multipart,
+    Kind::Appended,
+    Kind::Encrypted,
+    Kind::Deleted,
     Kind::Version,
     Kind::Entry,
     Kind::Bucket,
@@ -69,12 +76,28 @@ impl Write {
         if matches!(self.kind, Kind::Bucket) {
             client.s3_ok(&bucket, S3Request::bucket(Method::PUT)).await?;
         }
+        let put = |body: &str| S3Request::new(Method::PUT, &key).bytes(body.to_owned());
         let response = match self.kind {
+            Kind::Appended => {
+                let (start, rest) = body.split_at(body.len() / 2);
+                client.s3_ok(&bucket, put(start)).await?;
+                let append = put(rest).header("x-amz-write-offset-bytes", start.len().to_string());
+                client.s3(&bucket, append).await?
+            }
+            Kind::Encrypted => {
+                client
+                    .s3(&bucket, put(&body).header("x-amz-server-side-encryption", "AES256"))
+                    .await?
+            }
+            Kind::Deleted => {
+                client.s3_ok(&bucket, put(&body)).await?;
+                client.s3(&bucket, S3Request::new(Method::DELETE, &key)).await?
+            }
             Kind::Entry => client.kv((Method::PUT, &format!("{bucket}/{key}")), &[], &body).await?,
             Kind::Multipart => {
                 upload(client, (&bucket, &key), S3Request::new(Method::POST, &key), body).await?
             }
-            _ => client.s3(&bucket, S3Request::new(Method::PUT, &key).bytes(body)).await?,
+            _ => client.s3(&bucket, put(&body)).await?,
         };
         ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
         self.version = response.header("x-amz-version-id").map(|id| id.to_string());
@@ -96,6 +119,16 @@ impl Write {
         } else {
             (client.s3(&bucket, get).await?, client.s3(&bucket, list).await?)
         };
+        if matches!(self.kind, Kind::Deleted) {
+            ensure!(
+                read.kind() == "404 NoSuchKey",
+                "it is deleted, but a read got {}",
+                read.kind()
+            );
+            let is_omitted = listing.status.is_success() && !listing.elements("Key").contains(&key);
+            ensure!(is_omitted, "it is deleted, but a listing got {:?}", listing.body);
+            return Ok(());
+        }
         for response in [&read, &listing] {
             ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
         }

@@ -2,7 +2,8 @@
 //!
 //! A surviving disk may lag until then, and the power may fail at the same moment. Every acknowledged
 //! write must be readable and listed afterwards, and again after a restart. Writes must continue if the
-//! status says so. Some runs start with bodies that were written during a held upgrade.
+//! status says so. Some runs start with bodies that were written during a held upgrade. Three servers also
+//! lose a whole server, or as many disks as their large objects survive.
 
 mod ledger;
 
@@ -21,7 +22,7 @@ use crate::entropy::Seed;
 use crate::faults::pick;
 use crate::sites::Client;
 use crate::world::{World, WorldOptions, simulate};
-use ledger::{KINDS, Ledger};
+use ledger::{KINDS, Kind, Ledger};
 
 /// The size of a cluster, and the number of disks that its status must promise.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +58,10 @@ pub const SHAPES: [Shape; 16] = [
 
 /// The time within which a server must notice a disk that is gone.
 const DETECTION_MILLIS: u64 = 2_000;
+
+/// The number of small bodies from before an upgrade. Four random disks of twelve include all three
+/// replicas of a body in one of 55 cases.
+const OLD_BODIES: usize = 150;
 
 fn shape_of(seed: Seed) -> Shape {
     SHAPES[(seed.0 % SHAPES.len() as u64) as usize]
@@ -113,13 +118,27 @@ impl Run {
         if summary.protection.is_some() && self.seed.of("upgrade").happens(500) {
             self.write_before_upgrade().await?;
         }
-        self.ledger.write_each_kind(&self.client).await?;
 
         let mut disks: Vec<usize> =
             (0..usize::from(self.shape.servers * self.shape.disks)).collect();
         disks.sort_by_key(|disk| self.seed.of("order").with(*disk as u64).between(0, 1 << 32));
-        let (victims, survivors) = disks.split_at(promised as usize);
+        let mut lost = promised as usize;
+        match self.seed.of("loss").between(0, 3) {
+            0 if summary.requests.servers > 0 => {
+                // The client's server is the first one.
+                lost = usize::from(self.shape.disks);
+                disks.sort_by_key(|disk| disk / lost != 1);
+            }
+            1 if self.shape.servers > 2 => {
+                return self
+                    .lose_disks_of_large_objects(&disks[..summary.large_objects.disks as usize])
+                    .await;
+            }
+            _ => {}
+        }
+        let (victims, survivors) = disks.split_at(lost);
 
+        self.ledger.write_each_kind(&self.client).await?;
         self.fail_after_acknowledgement(victims, survivors[0]).await?;
         for restarts in [self.loses_power(), true] {
             if restarts {
@@ -136,6 +155,17 @@ impl Run {
             self.check_health().await?;
         }
         Ok(())
+    }
+
+    /// Unplugs `victims` once large objects are completely written, and their bucket is widened.
+    async fn lose_disks_of_large_objects(&self, victims: &[usize]) -> anyhow::Result<()> {
+        for _ in 0..6 {
+            self.ledger.write(&self.client, Kind::Object(2_200_000)).await?;
+        }
+        self.sleep(120_000).await;
+        victims.iter().for_each(|disk| self.set_mount(*disk, Mount::Unplugged));
+        self.sleep(DETECTION_MILLIS).await;
+        self.ledger.audit(&self.client).await
     }
 
     /// Checks that the status counts the degraded objects, and calls nothing unreadable (I11).
@@ -202,6 +232,9 @@ impl Run {
         for _ in 0..3 {
             self.ledger.write_each_kind(&self.client).await?;
         }
+        for _ in 0..OLD_BODIES {
+            self.ledger.write(&self.client, Kind::Object(20_000)).await?;
+        }
         announce(facts::CURRENT_REVISION);
         for _ in 0..300 {
             self.sleep(1_000).await;
@@ -213,14 +246,15 @@ impl Run {
     }
 
     async fn restart(&self, survivors: &[usize]) -> anyhow::Result<()> {
-        for server in &self.servers.all {
+        let disks = usize::from(self.shape.disks);
+        let count = |index| survivors.iter().filter(|disk| *disk / disks == index).count();
+        let servers = || self.servers.all.iter().enumerate().filter(|(index, _)| count(*index) > 0);
+        for (_, server) in servers() {
             server.crash();
             server.start()?;
         }
-        for (index, server) in self.servers.all.iter().enumerate() {
-            let own =
-                survivors.iter().filter(|disk| *disk / usize::from(self.shape.disks) == index);
-            server.await_gateways(own.count(), Duration::from_secs(60)).await?;
+        for (index, server) in servers() {
+            server.await_gateways(count(index), Duration::from_secs(60)).await?;
         }
         Ok(())
     }
