@@ -164,6 +164,8 @@ def test_one_command_replaces_four_of_twelve_disks(tmp_path: pathlib.Path) -> No
 
         recoveries = [line for line in server.log().splitlines() if "regained the vote" in line]
         assert len(recoveries) == 4 and len({line.rpartition("electorate=")[2] for line in recoveries}) == 1
+        wait_for(server, "HEALTH_OK", "status")
+        assert "purging is blocked" not in run(server, "repair", "status")
         for disk in server.disks[4:8]:
             server.erase(disk)
         server.wait_state(server.disks[7], "empty")

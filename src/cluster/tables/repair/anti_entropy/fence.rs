@@ -84,7 +84,7 @@ struct BlockedPurge {
     reason: String,
     /// Reports expire because another node may take over the partition.
     expiry: Monotonic,
-    /// The members that were down. The report lapses when all of them have returned, because the
+    /// The members that were down or being rebuilt. The report lapses when all of them have returned, because the
     /// partition's next round may be a whole repair interval away.
     down: Vec<NodeId>,
 }
@@ -200,7 +200,7 @@ impl Repair {
         let report = obstacle.map(|obstacle| BlockedPurge {
             reason: format!("partition {}: {obstacle}", partition.as_u32()),
             expiry: deadline_in(clock, self.settings.fresh()),
-            down: members.filter(|node| !self.is_up(*node)).collect(),
+            down: members.filter(|node| !self.is_in_service(*node)).collect(),
         });
         let mut state = self.fence_state.lock();
         state.blocked.remove(&partition);
@@ -213,7 +213,12 @@ impl Repair {
     /// Returns the reason why tombstone purging is blocked, if it is.
     pub(super) fn purge_obstacle(&self) -> Option<String> {
         let now = self.context().clock.monotonic();
-        self.fence_state.lock().blocked(now, &|node| self.is_up(node))
+        self.fence_state.lock().blocked(now, &|node| self.is_in_service(node))
+    }
+
+    /// Returns whether `node` is up, and has finished any rebuild.
+    fn is_in_service(&self, node: NodeId) -> bool {
+        self.is_up(node) && self.coordinator.peers().has_vote(node)
     }
 
     pub(super) fn update_purge_gauge(&self) {

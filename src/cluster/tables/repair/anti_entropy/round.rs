@@ -81,7 +81,9 @@ impl Repair {
         if let (true, Some(watermarks)) = (may_purge || by_age, watermarks) {
             self.purge_all(&scope, &replicas, watermarks).await;
         }
-        let outcome = if agreed && !exchanges.failed {
+        // A rebuilt node learns the replication factors of the buckets only after its first rounds began.
+        let is_current = self.replicas(&scope).len() == replicas.len();
+        let outcome = if agreed && !exchanges.failed && is_current {
             RoundOutcome::Verified
         } else {
             RoundOutcome::Incomplete
