@@ -101,7 +101,7 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
     };
     format!(
         "Usable space: {} with {scheme}{free}\nWhen healthy: requests survive the failure of {}, and so \
-         does every acknowledged write\nOnce completely written, the data of large objects survives \
+         does every write that a majority acknowledged\nOnce completely written, the data of large objects survives \
          the loss of {}{small}\n{}",
         summary.usable,
         failures(summary.requests),

@@ -95,10 +95,10 @@ impl AdminBackend {
             usize::from(bucket.n).min(layout.as_ref().map_or(1, |it| it.slots().max(1)));
         let mut write_acks = bucket.level.writes(replicas);
         let disks = self.node.catalog.disks_survived(bucket.n.into());
-        if let Some(layout) = layout.filter(|_| disks > 0) {
+        if let Some(layout) = layout {
             let code = self.node.catalog.code_of(bucket.settings.class, bucket);
             let disks = code.ok().flatten().map_or(disks, |code| code.parity().min(disks));
-            replicas = super::health::ranges::metadata_replicas(&layout, bucket);
+            replicas = replicas.max(super::health::ranges::metadata_replicas(&layout, bucket));
             write_acks = bucket.level.writes(replicas).min(write_acks.max(disks + 1));
         }
         BucketInfo {

@@ -33,7 +33,7 @@ fn describe_level(level: Level, replicas: usize, n: u8) -> String {
     match replicas == usize::from(n) {
         true => format!("r={r},w={w} of n={n}: {guarantee}"),
         false if replicas > usize::from(n) => {
-            format!("r={r},w={w} of n={n} (widened to {replicas}): {guarantee}")
+            format!("r={r},w={w} of {replicas} metadata replicas (widened from n={n}): {guarantee}")
         }
         false => {
             format!("r={r},w={w} of n={n} (limited to {replicas} by the cluster size): {guarantee}")

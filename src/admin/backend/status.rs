@@ -393,6 +393,10 @@ fn health(
             let partitions = layout.partition_count();
             let served = partitions.saturating_sub(availability.without_paxos_majority.count());
             parts.push(format!("{served}/{partitions} partitions readable and writable (quorum)"));
+            let readable = partitions.saturating_sub(availability.unreadable.count());
+            if layout.is_sole_server() && readable > served {
+                parts.push(format!("{readable} readable"));
+            }
             if layout.range_count() > 0 {
                 let failing = match availability.without_paxos_majority.range_count() {
                     0 => String::new(),

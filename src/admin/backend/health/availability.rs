@@ -398,8 +398,7 @@ impl QuorumAvailability {
                 counted(self.unwritable.count() as u64, "partition"),
                 describe_partitions(writes)
             );
-            let next =
-                "free space on the disks that are full, and repair the disks that have stopped";
+            let next = "bring back or replace the disks that have failed, and free space on any that are full";
             findings.push(HealthCode::PartitionReadOnly.finding(summary, next));
         }
         if self.without_paxos_majority.count() > self.unwritable.count() {
