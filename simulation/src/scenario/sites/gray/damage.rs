@@ -10,7 +10,9 @@ use http::{Method, StatusCode};
 use quorate_base::env::deadline_in;
 use quorate_base::types::{Key, NodeId};
 use quorate_cluster::membership::find_original;
+use quorate_cluster::tables::{ReplicaSet, RowKey, TableId};
 use quorate_network::client::s3::S3Request;
+use quorate_registry::routing_of;
 
 use super::requests::{STRONG, require};
 use super::status::RECOVERY_TIMEOUT;
@@ -123,6 +125,23 @@ impl GrayRound<'_> {
         Ok(body.extents.iter().any(|it| it.extent.code.is_some()))
     }
 
+    /// Returns keys of which the victim is a replica. Otherwise its rollback might lose nothing.
+    fn locks_on_victim(&self, via: NodeId) -> anyhow::Result<Vec<String>> {
+        let node = self.cluster.node(via).context("the witness is down")?;
+        let bucket = node.registry().bucket(&self.bucket(STRONG)).context("no such bucket")?;
+        let layout = node.coordinator.layout()?;
+        let is_on_victim = |name: &String| {
+            Key::new(name.clone()).is_ok_and(|key| {
+                let (routing, sort) = (routing_of(&bucket, &key), name.clone().into());
+                let partition =
+                    RowKey { table: TableId::Objects, routing, sort }.partition(&layout);
+                ReplicaSet::of(&layout, partition).is_owner(self.victim, REPLICAS)
+            })
+        };
+        let names = (0..1_000).map(|it| self.key(&format!("lock-{it}")));
+        Ok(names.filter(is_on_victim).take(8).collect())
+    }
+
     /// Takes locks, makes the victim forget them, and tries to take them again.
     pub(super) async fn roll_back(&self) -> anyhow::Result<()> {
         let [witness, absent] = self.healthy;
@@ -133,7 +152,8 @@ impl GrayRound<'_> {
             self.sleep(3).await;
         }
         let snapshot = self.cluster.snapshot(self.victim).context("no such machine")?;
-        let locks: Vec<String> = (0..8).map(|it| self.key(&format!("lock-{it}"))).collect();
+        let locks = self.locks_on_victim(witness)?;
+        self.run.note(&format!("the locks are {}", locks.join(", ")));
         let take = |key: &str, owner: &'static str| {
             S3Request::new(Method::PUT, key).header("if-none-match", "*").bytes(owner)
         };
