@@ -18,7 +18,7 @@ use quorate_cluster::tables::{
     Coordinator, Level, Outcome, StoredValues, TableId, max_registry_staleness,
 };
 use quorate_macros::boxed;
-use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
+use quorate_network::net::{HandlerError, Message, PeerError, ServiceId, call_large};
 
 use super::buckets::CreateBucket;
 use super::error::RegistryError;
@@ -35,6 +35,8 @@ pub const REGISTRY_SERVICE: ServiceId = ServiceId(5);
 
 /// Timeout for a response from a peer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a node coordinates a change itself, because the change coordinator is silent.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time within which a restarted peer resets a connection to its previous process.
 const RESET_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of attempts for a change that conflicts with concurrent changes.
@@ -236,8 +238,8 @@ async fn send_request(
 }
 
 impl Registry {
-    /// Applies a change. The first request to a restarted coordinator fails at once with an unknown
-    /// outcome, so it is repeated if that is safe. Only a success then settles the outcome.
+    /// Applies a change. If the coordinator restarts during the request, the change is repeated if that
+    /// is safe. Only a success then settles the outcome.
     #[boxed]
     pub(super) async fn change(
         &self,
@@ -261,7 +263,8 @@ impl Registry {
     /// to the coordinator.
     async fn route_change(&self, request: RegistryRequest) -> Result<RegistryReply, RegistryError> {
         let change_coordinator = self.change_coordinator()?;
-        let forwarded = if change_coordinator == self.coordinator.context().node {
+        let is_local = change_coordinator == self.coordinator.context().node;
+        let forwarded = if is_local || !self.responds(change_coordinator).await {
             None
         } else {
             Some(self.forward_change(change_coordinator, &request).await)
@@ -295,6 +298,17 @@ impl Registry {
             RegistryReply::Failed { error } => Err(error),
             reply => Ok(reply),
         }
+    }
+
+    /// Returns whether `peer` responds to a query. A change that is sent to a peer which has just
+    /// restarted, frozen or died would end with an unknown outcome.
+    async fn responds(&self, peer: NodeId) -> bool {
+        let Ok(query) = encode_message(&RegistryRequest::LayoutVersion) else { return false };
+        let deadline = deadline_in(&*self.coordinator.context().clock, PROBE_TIMEOUT);
+        let call =
+            self.coordinator.transport().call(peer, REGISTRY_SERVICE, query.into(), deadline);
+        // The earliest releases reject this query.
+        matches!(call.await, Ok(_) | Err(PeerError::Refused { .. }))
     }
 
     async fn forward_change(

@@ -139,6 +139,25 @@ fn bucket_is_created_although_the_change_coordinator_has_just_restarted() {
 }
 
 #[test]
+fn credential_is_created_although_the_change_coordinator_has_just_restarted_or_died() {
+    for (seed, restarts) in (62..66).flat_map(|seed| [(seed, true), (seed, false)]) {
+        with_cluster(seed, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            let registry = harness.node(2).registry().clone();
+            if restarts {
+                harness.cluster.start(id(1))
+            } else {
+                harness.isolate(1)
+            }
+
+            let created = registry.create_credential("new", None).await;
+
+            assert_eq!(created.err(), None, "seed {seed}, restart: {restarts}");
+        });
+    }
+}
+
+#[test]
 fn restarted_node_without_peers_becomes_ready() {
     with_cluster(54, Level::Strong, |harness| async move {
         harness.sleep(5).await;
