@@ -21,6 +21,7 @@ MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
 KV_ARGS ?=
+YCSB_ARGS ?=
 REPORT_ARGS ?=
 SERVER_ARGS ?=
 SUSTAINED_ARGS ?=
@@ -49,7 +50,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
+	benchmark-cassandra benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
 	benchmark-compression benchmark-server e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package package-test image-test release-test advisories
 
@@ -193,6 +194,9 @@ benchmark-events: release ## Compare the CPU time of a PUT with and without a no
 benchmark-kv: export QUORATE_BIN := $(RELEASE)/release/quorate
 benchmark-kv: release ## Compare the key-value API with etcd on three local nodes each; needs Go (KV_ARGS="--concurrency 128")
 	benchmarks/kv.py $(KV_ARGS)
+
+benchmark-cassandra: $(if $(PROGRAM),,release) ## Compare the key-value API with Cassandra, also while a node fails; needs Go, Maven and JDK 17
+	benchmarks/ycsb.py --program "$(MEASURED)" $(YCSB_ARGS)
 
 benchmark-large-node: build ## Measure a node with 12 disks and 10 million extents; needs 5 GB (LARGE_NODE_ARGS="--previous BINARY")
 	@$(BUILD) build --release --locked --workspace --example node-benchmark $(FEATURES)

@@ -1,20 +1,19 @@
-// Command kvload is the load generator of benchmarks/kv.py. It drives Quorate through its HTTP API and etcd through
-// its official gRPC client, with the same workers, keys, values and measurements.
+// Command kvload is the load generator of benchmarks/kv.py and benchmarks/ycsb.py. It drives Quorate through its HTTP
+// API, etcd through its official gRPC client and Cassandra through gocql, with the same workers and measurements.
 package main
 
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,12 +39,12 @@ type store interface {
 }
 
 type quorateStore struct {
-	client             *http.Client
-	url, authorization string
+	client                    *http.Client
+	url, query, authorization string
 }
 
 func (s quorateStore) send(ctx context.Context, method, key string, value []byte, expected string) (string, []byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, s.url+"/"+key, bytes.NewReader(value))
+	request, err := http.NewRequestWithContext(ctx, method, s.url+"/"+key+"?"+s.query, bytes.NewReader(value))
 	if err != nil {
 		return "", nil, err
 	}
@@ -67,7 +66,7 @@ func (s quorateStore) send(ctx context.Context, method, key string, value []byte
 
 func (s quorateStore) put(ctx context.Context, key string, value []byte, expected string) (string, error) {
 	version, _, err := s.send(ctx, http.MethodPut, key, value, expected)
-	if err == nil && version == "" {
+	if err == nil && version == "" && s.query == "" {
 		err = errors.New("the response has no ETag")
 	}
 	return version, err
@@ -111,11 +110,14 @@ func (s etcdStore) get(ctx context.Context, key string) ([]byte, error) {
 	return response.Kvs[0].Value, nil
 }
 
-func connect(kind, endpoint string, workers int) store {
+func connect(kind, endpoint, query string, workers int) store {
+	if kind == "cassandra" {
+		return connectCassandra(endpoint)
+	}
 	if kind == "quorate" {
 		transport := &http.Transport{MaxIdleConnsPerHost: workers, DisableCompression: true}
 		bearer := "Bearer " + os.Getenv("AWS_ACCESS_KEY_ID") + ":" + os.Getenv("AWS_SECRET_ACCESS_KEY")
-		return quorateStore{&http.Client{Transport: transport}, endpoint, bearer}
+		return quorateStore{&http.Client{Transport: transport}, endpoint, query, bearer}
 	}
 	client, err := etcd.New(etcd.Config{Endpoints: []string{endpoint}, DialTimeout: requestTimeout})
 	if err != nil {
@@ -197,26 +199,44 @@ func inParallel(workers []*worker, work func(*worker)) {
 	group.Wait()
 }
 
-// cpuTime returns the user and system time of the processes (fields 14 and 15 in proc(5)).
+// taskTime returns the name and the user and system time of a process or thread (fields 2, 14 and 15 in proc(5)).
+func taskTime(directory string) (name string, total time.Duration, err error) {
+	stat, err := os.ReadFile(directory + "/stat")
+	if err != nil {
+		return "", 0, err
+	}
+	end := bytes.LastIndexByte(stat, ')')
+	for _, field := range strings.Fields(string(stat[end+1:]))[11:13] {
+		ticks, _ := strconv.Atoi(field)
+		total += time.Duration(ticks) * tick
+	}
+	return string(stat[bytes.IndexByte(stat, '(')+1 : end]), total, nil
+}
+
+// cpuTime returns the CPU time of the processes, without that of a JVM's just-in-time compiler.
 func cpuTime(pids ...string) (total time.Duration) {
 	for _, pid := range pids {
-		stat, err := os.ReadFile("/proc/" + pid + "/stat")
+		_, own, err := taskTime("/proc/" + pid)
 		if err != nil {
 			log.Fatal(err)
 		}
-		for _, field := range strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))[11:13] {
-			ticks, _ := strconv.Atoi(field)
-			total += time.Duration(ticks) * tick
+		total += own
+		threads, _ := filepath.Glob("/proc/" + pid + "/task/*")
+		for _, thread := range threads {
+			if name, own, err := taskTime(thread); err == nil && strings.Contains(name, " CompilerThre") {
+				total -= own
+			}
 		}
 	}
 	return total
 }
 
-func measure(workers []*worker, operation string, duration time.Duration, pids []string) map[string]any {
+// measure lets every worker call run until a deadline, first to warm up.
+func measure(workers []*worker, operation string, run func(*worker, time.Time), duration time.Duration, pids []string) map[string]any {
 	warmUpEnd := time.Now().Add(duration / 5)
-	inParallel(workers, func(w *worker) { w.run(operation, warmUpEnd) })
+	inParallel(workers, func(w *worker) { run(w, warmUpEnd) })
 	servers, client, start := cpuTime(pids...), cpuTime("self"), time.Now()
-	inParallel(workers, func(w *worker) { w.run(operation, start.Add(duration)) })
+	inParallel(workers, func(w *worker) { run(w, start.Add(duration)) })
 	elapsed := time.Since(start)
 	servers, client = cpuTime(pids...)-servers, cpuTime("self")-client
 	var latencies []time.Duration
@@ -242,31 +262,12 @@ func measure(workers []*worker, operation string, duration time.Duration, pids [
 	}
 }
 
-func main() {
-	kind := flag.String("store", "", "quorate or etcd")
-	endpoints := flag.String("endpoints", "", "comma-separated URLs of etcd members, or of a bucket on Quorate nodes")
-	pids := flag.String("pids", "", "comma-separated process IDs of the servers")
-	count := flag.Int("concurrency", 32, "number of workers")
-	keys := flag.Int("keys", 10000, "total number of keys")
-	size := flag.Int("size", 1024, "size of each value in bytes, at least 8")
-	duration := flag.Duration("duration", 10*time.Second, "duration of each measurement")
-	flag.Parse()
-	if (*kind != "quorate" && *kind != "etcd") || *count < 1 || *keys < *count || *size < 8 {
-		log.Fatal("pass -store quorate or etcd, at least one worker, one key for each worker, and a size of at least 8")
-	}
-	var stores []store
-	for _, endpoint := range strings.Split(*endpoints, ",") {
-		stores = append(stores, connect(*kind, endpoint, *count))
-	}
-	workers := make([]*worker, *count)
-	for index := range workers {
-		workers[index] = &worker{store: stores[index%len(stores)]}
-	}
-	for index := range *keys {
+// compareOperations measures PUT, GET and compare-and-swap on keys that each belong to one worker.
+func compareOperations(workers []*worker, keys, size int, duration time.Duration, pids []string) map[string]any {
+	for index := range keys {
 		// Random values keep compression from favouring either store.
-		e, w := entry{key: fmt.Sprintf("key-%09d", index), value: make([]byte, *size)}, workers[index%*count]
-		rand.Read(e.value)
-		w.entries = append(w.entries, e)
+		w := workers[index%len(workers)]
+		w.entries = append(w.entries, entry{key: keyOf(index), value: randomValue(size)})
 	}
 	inParallel(workers, func(w *worker) {
 		for index := range w.entries {
@@ -275,7 +276,48 @@ func main() {
 	})
 	results := map[string]any{}
 	for _, operation := range []string{"put", "get", "cas"} {
-		results[operation] = measure(workers, operation, *duration, strings.Split(*pids, ","))
+		run := func(w *worker, end time.Time) { w.run(operation, end) }
+		results[operation] = measure(workers, operation, run, duration, pids)
+	}
+	return results
+}
+
+func main() {
+	kind := flag.String("store", "", "quorate, etcd or cassandra")
+	endpoints := flag.String("endpoints", "", "comma-separated addresses of the nodes, or URLs of a bucket on Quorate nodes")
+	query := flag.String("query", "", "query string of each request to Quorate")
+	pids := flag.String("pids", "", "comma-separated process IDs of the servers")
+	count := flag.Int("concurrency", 32, "number of workers")
+	keys := flag.Int("keys", 10000, "total number of keys")
+	size := flag.Int("size", 1024, "size of each value in bytes, at least 8")
+	duration := flag.Duration("duration", 10*time.Second, "duration of each measurement")
+	name := flag.String("workload", "", "load, a, b, c or insert, instead of PUT, GET and compare-and-swap")
+	rate := flag.Int("rate", 0, "requests per second of an open loop, instead of the workers")
+	flag.Parse()
+	if !slices.Contains([]string{"quorate", "etcd", "cassandra"}, *kind) || *count < 1 || *keys < *count || *size < 8 {
+		log.Fatal("pass -store quorate, etcd or cassandra, at least one worker, one key for each worker, and a size of at least 8")
+	}
+	var stores []store
+	for _, endpoint := range strings.Split(*endpoints, ",") {
+		stores = append(stores, connect(*kind, endpoint, *query, *count))
+	}
+	workers := make([]*worker, *count)
+	for index := range workers {
+		workers[index] = &worker{store: stores[index%len(stores)]}
+	}
+	var results any
+	switch servers := strings.Split(*pids, ","); {
+	case *name == "":
+		results = compareOperations(workers, *keys, *size, *duration, servers)
+	case *name == "load":
+		if cassandra, isCassandra := stores[0].(cassandraStore); isCassandra {
+			cassandra.createTable(len(stores))
+		}
+		newWorkload(*name, *keys, *size).load(workers)
+	case *rate > 0:
+		results = newWorkload(*name, *keys, *size).openLoop(stores, *rate, *duration)
+	default:
+		results = measure(workers, *name, newWorkload(*name, *keys, *size).closedLoop, *duration, servers)
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(results); err != nil {
 		log.Fatal(err)
