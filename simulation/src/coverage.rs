@@ -109,6 +109,8 @@ pub const MARKS: &[&str] = &[
     "a replica declines an offer",
     "a replica that is being rebuilt declines a read",
     "a request deletes an expired register",
+    "a reserved version is released",
+    "a reserved version never reaches its replica",
     "a scan continues in the next range",
     "a scan replaces the index of a pack",
     "a seal is replayed",

@@ -205,6 +205,15 @@ fn option_parameter(name: &str) -> (&'static str, Value) {
             "The format of a single value, instead of the one that `Accept` selects.",
             json!({ "type": "string", "enum": ["raw", "json"] }),
         ),
+        "resolve" => (
+            "With `lww`, a read returns only the latest value, and a PUT replaces all earlier values.",
+            json!({ "type": "string", "enum": ["siblings", "lww"], "default": "siblings" }),
+        ),
+        "partial" => (
+            "Whether a page may omit the keys of unreachable replicas. Such a page has the header \
+             `x-quorate-partial: true`.",
+            flag,
+        ),
         "kv" => (
             "The mode of the new bucket. This parameter is required.",
             json!({ "type": "string", "enum": ["siblings", "strong"] }),

@@ -109,6 +109,16 @@ pub(super) const BUGS: &[Bug] = &[
     )
     .taking(5),
     test(
+        ("reserved-dot-reused", "A replica assigns a dot that it has reserved for a gateway."),
+        ("catalog", "forwarding::hot_counter_loses_no_increment_and_keeps_a_short_context"),
+        "I2: increments are lost or repeated",
+    ),
+    test(
+        ("write-needs-one-replica", "A gateway forwards a write to one replica, and waits for it."),
+        ("catalog", "forwarding::writes_apply_once_whenever_a_replica_fails"),
+        "I17: a write failed beside one faulty replica",
+    ),
+    test(
         (
             "stamp-below-seen",
             "A write's timestamp comes only from the clock and can precede the value that it \

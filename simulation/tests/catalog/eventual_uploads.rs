@@ -32,6 +32,13 @@ pub(super) async fn upload(writer: &Node, reader: &Node, bucket: &BucketRecord, 
     key
 }
 
+/// Works like [`upload`] on one node, without listing the parts.
+pub(super) async fn upload_unlisted(node: &Node, bucket: &BucketRecord, name: &str) -> Key {
+    let upload = OpenUpload::create(node, bucket, name).await;
+    upload.complete(node, bucket).await.unwrap();
+    upload.key
+}
+
 #[test]
 fn upload_continues_through_a_lagging_replica() {
     with_cluster(3, 1, |harness| async move {
@@ -130,9 +137,9 @@ struct OpenUpload {
 }
 
 impl OpenUpload {
-    async fn create(node: &Node, bucket: &BucketRecord, number: u32) -> Self {
+    async fn create(node: &Node, bucket: &BucketRecord, name: impl ToString) -> Self {
         let (uploads, mut body) = (node.catalog.uploads(), ReadyBody::new(vec![7; PART_BYTES]));
-        let key = Key::new(number.to_string()).unwrap();
+        let key = Key::new(name.to_string()).unwrap();
         let id = uploads.create(bucket, key.clone(), <_>::default()).await.unwrap().0;
         let etag =
             Box::pin(uploads.put_part(bucket, &key, id, 1, &mut body)).await.unwrap().head.etag;

@@ -5,6 +5,8 @@ mod cluster_time;
 mod eventual_uploads;
 mod forwarding;
 mod identities;
+mod last_node;
+mod overwrites;
 mod ranges;
 mod request_costs;
 mod slow_replicas;

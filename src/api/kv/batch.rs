@@ -287,6 +287,8 @@ impl<'a> Progress<'a> {
         let (kind, own_items) = (change.kind(), usize::from(change != KvChange::Delete));
         let mut write = KvWrite::new(change, call.level);
         (write.base, write.conditions, write.ttl) = (base.into(), conditions, ttl);
+        write.overwrites = matches!(write.change, KvChange::Put { .. })
+            && headers::is_last_write_wins(call.request)?;
         let state = self.observe(call.write(&key, write).await?);
         let KeySummary { siblings, context, etag, expires } =
             KeySummary::of_write((call.bucket, &key), &state, own_items);
@@ -300,7 +302,10 @@ impl<'a> Progress<'a> {
 
     async fn get(&self, key: &Key, conditions: &KvConditions) -> Result<ResultDocument, KvError> {
         let Call { catalog, bucket, level, .. } = self.call;
-        let state = self.observe(catalog.kv().read(bucket, key, level).await?);
+        let mut state = self.observe(catalog.kv().read(bucket, key, level).await?);
+        if headers::is_last_write_wins(self.call.request)? {
+            value::keep_latest(&mut state);
+        }
         value::check_readable((bucket, key), &state)?;
         if value::is_unmodified(conditions, state.tag)? {
             let (etag, context) = (state.tag.map(headers::format_tag), state.context.as_ref());
@@ -337,6 +342,7 @@ impl<'a> Progress<'a> {
 /// # Errors
 /// Returns an error if the body is not a batch, in which case no operation has run.
 pub(super) async fn run(call: Call<'_>, body: &[u8]) -> Result<KvResponse, KvError> {
+    headers::is_last_write_wins(call.request)?;
     let BatchDocument { operations } = serde_json::from_slice(body)
         .map_err(|error| KvError::invalid(format!("cannot parse the batch: {error}")))?;
     if operations.len() > OPERATIONS_MAX {

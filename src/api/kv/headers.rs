@@ -151,18 +151,35 @@ pub(super) struct Accepted {
     pub(super) multipart: bool,
     /// Whether a single value is sent as the JSON document instead of as raw bytes.
     pub(super) document: bool,
+    /// Whether only the latest value is sent.
+    pub(super) latest: bool,
+}
+
+/// Returns whether a request resolves conflicts by last-write-wins.
+///
+/// # Errors
+/// Returns an error if the parameter `resolve` is invalid.
+pub(super) fn is_last_write_wins(parts: &RequestParts) -> Result<bool, KvError> {
+    match parts.query.get("resolve") {
+        None | Some("siblings") => Ok(false),
+        Some("lww") => Ok(true),
+        Some(other) => {
+            Err(KvError::invalid(format!("resolve must be siblings or lww, not '{other}'")))
+        }
+    }
 }
 
 impl Accepted {
-    /// Parses the `Accept` header and the parameter `format`.
+    /// Parses the `Accept` header and the parameters `format` and `resolve`.
     ///
     /// # Errors
-    /// Returns an error if `format` is invalid.
+    /// Returns an error if a parameter is invalid.
     pub(super) fn of(parts: &RequestParts) -> Result<Self, KvError> {
+        let latest = is_last_write_wins(parts)?;
         match parts.query.get("format") {
-            None => Ok(Self::of_headers(&parts.headers)),
-            Some("raw") => Ok(Self::default()),
-            Some("json") => Ok(Self { multipart: false, document: true }),
+            None => Ok(Self { latest, ..Self::of_headers(&parts.headers) }),
+            Some("raw") => Ok(Self { latest, ..Self::default() }),
+            Some("json") => Ok(Self { multipart: false, document: true, latest }),
             Some(other) => {
                 Err(KvError::invalid(format!("format must be raw or json, not '{other}'")))
             }
@@ -183,7 +200,7 @@ impl Accepted {
         let multipart = weight("multipart/mixed").is_some_and(|it| it >= json.unwrap_or(0.0));
         // Libraries such as axios list JSON beside `*/*` by default, which states no preference.
         let prefers_json = json.is_some_and(|json| json > weight("*/*").unwrap_or(0.0));
-        Self { multipart, document: prefers_json && !multipart }
+        Self { multipart, document: prefers_json && !multipart, latest: false }
     }
 }
 

@@ -96,10 +96,11 @@ impl Operation {
     /// Returns the query parameters that the operation accepts.
     pub(super) const fn parameters(self) -> &'static [&'static str] {
         match self {
-            Self::Get | Self::Head => &["level", "r", "wait", "format"],
-            Self::Put => &["level", "w"],
+            Self::Get | Self::Head => &["level", "r", "wait", "format", "resolve"],
+            Self::Put => &["level", "w", "resolve"],
             // These operations can read a key before they write it.
-            Self::Delete | Self::Update | Self::Batch => &["level", "r", "w"],
+            Self::Delete | Self::Update => &["level", "r", "w"],
+            Self::Batch => &["level", "r", "w", "resolve"],
             Self::Scan => &[
                 "level",
                 "r",
@@ -112,6 +113,7 @@ impl Operation {
                 "limit",
                 "token",
                 "values",
+                "partial",
                 "wait",
             ],
             Self::DeletePrefix => &["level", "r", "w", "prefix", "all", "limit", "token"],

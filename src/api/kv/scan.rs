@@ -1,6 +1,8 @@
 //! The scan operation, which lists keys in byte order, one page at a time and optionally with their
 //! values.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use quorate_base::codec::murmur128;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::KEY_BYTES_MAX;
 use quorate_catalog::{KvListed, KvListedPage, KvListing, KvScan, KvTag, KvType, kv_after_prefix};
+use quorate_cluster::tables::ScanGaps;
 use quorate_network::signature::RequestParts;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
@@ -44,6 +47,8 @@ pub(super) struct ScanQuery {
     is_reversed: bool,
     limit: usize,
     values: Values,
+    /// Whether the page may omit the keys of unreachable replicas.
+    allows_gaps: bool,
 }
 
 /// Whether a page includes the values of its keys.
@@ -90,7 +95,11 @@ impl ScanQuery {
             Some(token) => from = from.max(decode_token(token)?),
             None => {}
         }
-        Ok(Self { prefix, delimiter, from, end, is_reversed, limit, values })
+        let allows_gaps = flag("partial")?;
+        if allows_gaps && (is_reversed || parts.query.has("wait")) {
+            return Err(invalid("partial cannot be combined with reverse or wait".into()));
+        }
+        Ok(Self { prefix, delimiter, from, end, is_reversed, limit, values, allows_gaps })
     }
 
     pub(super) fn prefix_text(&self) -> String {
@@ -98,9 +107,11 @@ impl ScanQuery {
     }
 
     pub(super) fn listing(&self) -> KvListing {
-        let Self { prefix, delimiter, from, end, is_reversed, limit, values } = self.clone();
+        let Self { prefix, delimiter, from, end, is_reversed, limit, values, allows_gaps } =
+            self.clone();
         let scan = KvScan { prefix, delimiter, from, max: limit };
-        KvListing { scan, end, is_reversed, has_values: values == Values::Included }
+        let gaps = allows_gaps.then(Arc::<ScanGaps>::default);
+        KvListing { scan, end, is_reversed, has_values: values == Values::Included, gaps }
     }
 }
 
@@ -224,12 +235,23 @@ impl RangeSummary {
 /// Returns an error if a parameter is invalid or too few replicas respond.
 pub(super) async fn scan(call: Call<'_>, parts: &RequestParts) -> Result<KvResponse, KvError> {
     let (query, conditions) = (ScanQuery::parse(parts)?, headers::conditions(&parts.headers)?);
-    let page = call.catalog.kv().list(call.bucket, call.level, query.listing()).await?;
+    if query.allows_gaps && !call.level.is_sloppy() {
+        let message =
+            format!("the level {} allows no partial scan; use a sloppy level", call.level);
+        return Err(KvError::new(Kind::InvalidLevel, message));
+    }
+    let listing = query.listing();
+    let gaps = listing.gaps.clone();
+    let page = call.catalog.kv().list(call.bucket, call.level, listing).await?;
     let mut summary = RangeSummary::default();
     summary.add(&page);
     // An incomplete page must not have the tag of a range that ends with it.
     let tag = KvTag(summary.hash ^ u128::from(page.next.is_some()));
-    let reply = render(call.bucket, &query, &page, tag)?;
+    let mut reply = render(call.bucket, &query, &page, tag)?;
+    if gaps.is_some_and(|gaps| gaps.exist()) {
+        response::set_header(&mut reply, "x-quorate-partial", "true");
+        return Ok(reply);
+    }
     Ok(if is_unmodified(&conditions, Some(tag))? { response::not_modified(&reply) } else { reply })
 }
 

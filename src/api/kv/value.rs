@@ -54,7 +54,11 @@ pub(super) async fn observe(
     key: &Key,
     accepted: &Accepted,
 ) -> Result<Observation, KvError> {
-    let state = catalog.kv().read(bucket, key, level).await?;
+    let mut state = catalog.kv().read(bucket, key, level).await?;
+    let next_expiry = state.items.iter().filter_map(|item| item.expires).min();
+    if accepted.latest {
+        keep_latest(&mut state);
+    }
     let response = check_readable((bucket, key), &state).map(|()| {
         let summary = KeySummary::of_read((bucket, key), &state);
         let mut reply = render(&state, summary.context.as_deref(), accepted);
@@ -62,8 +66,15 @@ pub(super) async fn observe(
         response::set_header(&mut reply, "vary", "accept");
         reply
     });
-    let next_expiry = state.items.iter().filter_map(|item| item.expires).min();
     Ok(Observation { tag: state.tag, exists: state.tag.is_some(), next_expiry, response })
+}
+
+/// Resolves siblings by last-write-wins. A value wins over a deletion, because the removal of an expired
+/// sibling leaves a deletion too. The context still covers all siblings.
+pub(super) fn keep_latest(state: &mut KvState) {
+    let items = std::mem::take(&mut state.items).into_iter();
+    state.items.extend(items.max_by_key(|item| (item.read.stamp, item.read.dot)));
+    state.deletions = 0;
 }
 
 /// Checks that a key has values and that all of them are readable.
@@ -237,6 +248,7 @@ pub(super) fn parse_write(
     write.base = request::base(parts, call.bucket, key)?;
     write.conditions = headers::conditions(&parts.headers)?;
     write.ttl = headers::ttl(&parts.headers)?;
+    write.overwrites = headers::is_last_write_wins(parts)?;
     Ok(write)
 }
 

@@ -247,6 +247,10 @@ impl Operation {
         if !self.uses_level() && request.headers.has(headers::LEVEL_HEADER) {
             return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
+        let lists_objects = matches!(self, Self::ListObjects(_) | Self::ListObjectsV2(_));
+        if !lists_objects && request.headers.has(headers::PARTIAL_HEADER) {
+            return Err(S3Error::unsupported_header(headers::PARTIAL_HEADER));
+        }
         let creates_bucket = matches!(self, Self::CreateBucket(_));
         for name in [headers::REPLICATION_FACTOR_HEADER, headers::KV_MODE_HEADER] {
             if !creates_bucket && request.headers.has(name) {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use quorate_cluster::tables::{Coordinator, ScanEntry, ScanPage, ScanQuery};
+use quorate_cluster::tables::{Coordinator, ReadDetail, ScanEntry, ScanGaps, ScanPage, ScanQuery};
 use quorate_store::next_prefix;
 
 use crate::error::CatalogError;
@@ -44,13 +44,14 @@ pub(crate) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Byte
 pub(crate) async fn scan_nonempty_page(
     coordinator: &Coordinator,
     mut query: ScanQuery,
+    gaps: Option<&ScanGaps>,
 ) -> Result<ScanPage, CatalogError> {
     let layout = coordinator.layout()?;
     let is_divided =
         |slice: &Bytes| layout.splits().shard(slice).is_some_and(|shard| shard.ranges.len() > 1);
     let mut refills = if query.slices.iter().any(is_divided) { REFILLS_MAX } else { 0 };
     let max = query.max;
-    let mut page = coordinator.scan(&query).await?;
+    let mut page = coordinator.scan_range(&query, (None, ReadDetail::Record), gaps).await?;
     while let Some(next) = page.next.clone() {
         if !page.entries.is_empty() {
             if refills == 0 || page.entries.len() >= max || is_large(&page) {
@@ -59,7 +60,7 @@ pub(crate) async fn scan_nonempty_page(
             refills -= 1;
         }
         (query.from, query.max) = (next, max - page.entries.len());
-        let more = coordinator.scan(&query).await?;
+        let more = coordinator.scan_range(&query, (None, ReadDetail::Record), gaps).await?;
         page.entries.extend(more.entries);
         page.next = more.next;
         page.served.degraded |= more.served.degraded;

@@ -208,7 +208,7 @@ impl Catalog {
             // After a run of deleted keys, small pages would need too many requests.
             let query = OriginQuery { prefix, delimiter, after, max: max.max(skipped * 500) };
             let origin = self.unimported_entries(bucket, &query).await?;
-            let mut page = self.list_own_objects(bucket, &request).await?;
+            let mut page = self.list_own_objects(bucket, &request, None).await?;
             page.entries.extend(origin.entries.iter().filter_map(|entry| match entry.object {
                 Some(_) => entry.to_record(bucket).map(ListEntry::Object),
                 None => Some(ListEntry::CommonPrefix(entry.position.clone())),

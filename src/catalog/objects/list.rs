@@ -11,7 +11,7 @@ use crate::rows::{ObjectRow, VersionId};
 use crate::service::Catalog;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{
-    ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
+    ScanEntry, ScanGaps, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
 use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, shards};
@@ -65,14 +65,20 @@ impl Catalog {
         if import_of(bucket).is_some() {
             return Box::pin(self.list_with_origin(bucket, request)).await;
         }
-        self.list_own_objects(bucket, request).await
+        self.list_own_objects(bucket, request, None).await
     }
 
     /// Lists one page of the keys that the bucket itself stores.
-    pub(super) async fn list_own_objects(
+    ///
+    /// # Errors
+    /// Without `gaps`, returns [`CatalogError::Unavailable`] if an index shard has no quorum.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn list_own_objects(
         &self,
         bucket: &BucketRecord,
         request: &ListObjects,
+        gaps: Option<&ScanGaps>,
     ) -> Result<ListPage, CatalogError> {
         let query = || ScanQuery {
             table: TableId::Objects,
@@ -85,14 +91,14 @@ impl Catalog {
             level: bucket.level,
             shown: ScanVisibility::Ordinary,
         };
-        let scanned = scan_nonempty_page(&self.coordinator, query()).await?;
+        let scanned = scan_nonempty_page(&self.coordinator, query(), gaps).await?;
         let page = ListPage::decode(&scanned)?;
         if bucket.is_versioned()
             && page.entries.iter().any(ListEntry::is_null_version)
             && Box::pin(self.fence_scanned(bucket, &scanned.entries)).await?
         {
             return ListPage::decode(
-                &Box::pin(scan_nonempty_page(&self.coordinator, query())).await?,
+                &Box::pin(scan_nonempty_page(&self.coordinator, query(), gaps)).await?,
             );
         }
         Ok(page)

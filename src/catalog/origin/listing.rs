@@ -197,7 +197,7 @@ impl Catalog {
         let (mut local, mut end, mut epoch) = (BTreeMap::new(), page.end, 0);
         if let (Some(first), Some(last)) = (page.entries.first(), page.entries.last()) {
             let query = scan_query(bucket, query, &first.position);
-            let rows = scan_nonempty_page(&self.coordinator, query).await?;
+            let rows = scan_nonempty_page(&self.coordinator, query, None).await?;
             let scanned = rows.next.and(rows.entries.last().map(|it| it.position().clone()));
             end = earlier_end(end, scanned.filter(|scanned| *scanned < last.position));
             for entry in rows.entries {

@@ -317,7 +317,7 @@ impl<'a> Uploads<'a> {
         let current = match bucket.level {
             // The Paxos round reads the record itself.
             Level::Strong => None,
-            _ => self.current_record(read_bucket, key).await?,
+            _ => self.replaced_record(read_bucket, key).await?,
         };
         let receipt = match current {
             _ if bucket.level == Level::Strong => {

@@ -45,6 +45,19 @@ impl Uploads<'_> {
         }))
     }
 
+    /// Works like [`Self::current_record`] for a completion. A sloppy read may miss any record, so a key
+    /// without a reachable replica counts as empty.
+    pub(super) async fn replaced_record(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<CurrentRecord>, CatalogError> {
+        match self.current_record(bucket, key).await {
+            Err(CatalogError::Unavailable { .. }) if bucket.level.is_sloppy() => Ok(None),
+            read => read,
+        }
+    }
+
     /// Reads the current record of a key, and retries briefly until a quorum holds it. A record on
     /// a single replica could be lost with that replica, and the key would then appear to have been
     /// overwritten.
@@ -53,7 +66,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<Option<CurrentRecord>, CatalogError> {
-        let mut current = self.current_record(bucket, key).await?;
+        let mut current = self.replaced_record(bucket, key).await?;
         for _ in 0..REREADS_MAX {
             let is_settled = |record: &CurrentRecord| record.held_by == HeldBy::Quorum;
             if bucket.level.is_sloppy() || current.as_ref().is_none_or(is_settled) {

@@ -25,7 +25,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
-    HeldBy, Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage,
+    HeldBy, Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanGaps, ScanPage,
     ScanQuery, ScanVisibility, ServiceLevel, TableId, VersionOrder,
 };
 use quorate_macros::boxed;
@@ -197,14 +197,16 @@ impl Uploads<'_> {
         Ok(coordinator.search(&row, deletion, &is_later).await?.is_some())
     }
 
-    /// Scans all parts of an upload.
+    /// Scans the parts of an upload for its completion, which searches for any listed part that a sloppy
+    /// scan omits.
     pub(super) async fn scan_all_parts(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
     ) -> Result<ScannedParts, CatalogError> {
-        Box::pin(self.scan_part_range(bucket, key, upload, 0, usize::from(u16::MAX))).await
+        let gaps = bucket.level.is_sloppy().then(ScanGaps::default);
+        Box::pin(self.scan_part_range(bucket, (key, upload), 0, u16::MAX.into(), gaps)).await
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
@@ -216,16 +218,16 @@ impl Uploads<'_> {
         after: u16,
         max: usize,
     ) -> Result<Vec<StoredPart>, CatalogError> {
-        Ok(self.scan_part_range(bucket, key, upload, after, max).await?.parts)
+        Ok(self.scan_part_range(bucket, (key, upload), after, max, None).await?.parts)
     }
 
     async fn scan_part_range(
         &self,
         bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
+        (key, upload): (&Key, UploadId),
         after: u16,
         max: usize,
+        gaps: Option<ScanGaps>,
     ) -> Result<ScannedParts, CatalogError> {
         let (mut parts, mut may_be_stale) = (Vec::new(), false);
         let mut from = after_part(key, upload, after);
@@ -242,7 +244,7 @@ impl Uploads<'_> {
                 level: bucket.level,
                 shown: ScanVisibility::Ordinary,
             };
-            let page = self.scan_widely(&query, &mut wider).await?;
+            let page = self.scan_widely(&query, &mut wider, gaps.as_ref()).await?;
             let ServiceLevel { level, degraded } = page.served;
             may_be_stale |=
                 level.is_sloppy() && (degraded || level.reads(query.n) < majority(query.n));
@@ -289,6 +291,7 @@ impl Uploads<'_> {
         &self,
         query: &ScanQuery,
         wider: &mut Vec<Level>,
+        gaps: Option<&ScanGaps>,
     ) -> Result<ScanPage, CatalogError> {
         let coordinator = &self.catalog.coordinator;
         let clock = &*coordinator.context().clock;
@@ -300,7 +303,7 @@ impl Uploads<'_> {
             }
             wider.pop();
         }
-        Ok(coordinator.scan(query).await?)
+        Ok(coordinator.scan_range(query, (None, ReadDetail::Record), gaps).await?)
     }
 }
 

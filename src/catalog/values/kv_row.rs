@@ -126,6 +126,9 @@ pub struct KvRow {
     /// Whether this is a request to merge the row as it is, without adding a write.
     #[serde(rename = "j", default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_merge: bool,
+    /// Whether this is a request whose context includes all that the versioning replica has seen.
+    #[serde(rename = "o", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) overwrites: bool,
 }
 
 impl Format for KvRow {
@@ -169,6 +172,7 @@ impl KvRow {
             foreign,
             deferred,
             is_merge: false,
+            overwrites: false,
         }
     }
 
@@ -313,6 +317,9 @@ impl Record for KvRow {
         assign_version: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Self {
         let update = self.update.take();
+        if let (true, Some(current)) = (std::mem::take(&mut self.overwrites), current) {
+            self.version.seen.merge(&current.version.seen);
+        }
         if let Some(current) = current.filter(|_| !self.is_merge) {
             self.inherit(current);
         }

@@ -4,6 +4,7 @@
 //! only if its values are large, or if it has expired and must be deleted before it is omitted.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -14,7 +15,8 @@ use crate::versions::ListVersions;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
-    Level, ReadDetail, ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
+    Level, ReadDetail, ScanEntry, ScanGaps, ScanPage, ScanQuery, ScanVisibility, ServiceLevel,
+    TableId,
 };
 use quorate_macros::boxed;
 use quorate_registry::settings::KvMode;
@@ -45,6 +47,8 @@ pub struct KvListing {
     pub is_reversed: bool,
     /// Whether the entries include their values.
     pub has_values: bool,
+    /// The record of omissions, if the client accepts a partial listing.
+    pub gaps: Option<Arc<ScanGaps>>,
 }
 
 /// One entry of a listing.
@@ -117,7 +121,7 @@ impl<'a> KvStore<'a> {
             let query = ScanQuery { table, slices, prefix, delimiter, from, max, n, level, shown };
             let scanned = match listing.is_reversed {
                 true => Box::pin(self.scan_backward(bucket, query, &listing)).await?,
-                false => self.scan_forward(&query, listing.end.as_ref(), listing.detail()).await?,
+                false => self.scan_forward(&query, &listing).await?,
             };
             page.served.degraded |= scanned.served.degraded;
             page.next = scanned.next;
@@ -141,10 +145,10 @@ impl<'a> KvStore<'a> {
     async fn scan_forward(
         self,
         query: &ScanQuery,
-        until: Option<&Bytes>,
-        detail: ReadDetail,
+        listing: &KvListing,
     ) -> Result<ScanPage, CatalogError> {
-        let page = self.coordinator.scan_range(query, until, detail).await;
+        let extent = (listing.end.as_ref(), listing.detail());
+        let page = self.coordinator.scan_range(query, extent, listing.gaps.as_deref()).await;
         page.map_err(|error| CatalogError::from(error).without_condition())
     }
 
@@ -167,7 +171,7 @@ impl<'a> KvStore<'a> {
             ScanEntry::Prefix(_) => 0,
         };
         loop {
-            let page = self.scan_forward(&query, listing.end.as_ref(), listing.detail()).await?;
+            let page = self.scan_forward(&query, listing).await?;
             served.degraded |= page.served.degraded;
             for entry in page.entries {
                 bytes += size(&entry);
@@ -291,7 +295,7 @@ impl<'a> KvStore<'a> {
         let (slices, n, shown) = (shards(bucket), bucket.n.into(), ScanVisibility::Ordinary);
         let query =
             ScanQuery { table, slices, prefix, delimiter: None, from, max, n, level, shown };
-        let page = Box::pin(self.scan_forward(&query, None, ReadDetail::Record)).await?;
+        let page = Box::pin(self.scan_forward(&query, &KvListing::default())).await?;
         let mut records = Vec::new();
         for entry in page.entries {
             let ScanEntry::Row { sort, record } = entry else { continue };

@@ -125,8 +125,8 @@ impl CounterSum {
     }
 }
 
-/// Groups increments by actor, and returns the dots and the total of each node's latest actor. The
-/// earlier actors of a node never write again.
+/// Groups increments by actor, and returns the dots and the total of each actor that is likely to
+/// write again: the latest one of each node, and any that has written since its last sum.
 pub(super) fn totals_by_actor(increments: &[(Dot, i128)]) -> Vec<(Vec<Dot>, i128)> {
     let mut by_actor: SortedMap<_, (Vec<Dot>, i128)> = SortedMap::new();
     for (dot, amount) in increments {
@@ -134,7 +134,7 @@ pub(super) fn totals_by_actor(increments: &[(Dot, i128)]) -> Vec<(Vec<Dot>, i128
         dots.push(*dot);
         *total = total.saturating_add(*amount);
     }
-    let by_node: SortedMap<_, _> =
-        by_actor.into_iter().map(|(actor, total)| (actor.node, total)).collect();
-    by_node.into_values().collect()
+    let latest: SortedMap<_, _> = by_actor.keys().map(|actor| (actor.node, *actor)).collect();
+    by_actor.retain(|actor, (dots, _)| dots.len() > 1 || latest.get(&actor.node) == Some(actor));
+    by_actor.into_values().collect()
 }

@@ -113,6 +113,13 @@ impl KvStore<'_> {
             }
             write.base = write.context().cloned().or(context).into();
         }
+        let mut context = write.context().cloned().unwrap_or_default();
+        let overwrites = write.overwrites && self.coordinator.supports(Feature::Overwrites);
+        // A value that the versioning replica lacks would reappear when the new one expires.
+        if write.overwrites && (!overwrites || write.ttl.is_some()) {
+            let read = Box::pin(self.read_sibling_row(name, level)).await?.0;
+            read.iter().for_each(|row| context.seen.merge(&row.version.seen));
+        }
         let value = match &write.change {
             KvChange::Put { value, .. } => {
                 let key = self.encryption_key().await?;
@@ -120,8 +127,8 @@ impl KvStore<'_> {
             }
             _ => None,
         };
-        let context = write.context().cloned().unwrap_or_default();
         let request = KvRow::from_request((bucket.id, bucket.epoch), context, value.clone());
+        let request = KvRow { overwrites, ..request };
         let written = match self.send(name, request, (level, self.start())).await {
             Err(refusal @ CatalogError::Refused { .. }) => {
                 Box::pin(self.write_without_hidden(name, &write, value)).await?.ok_or(refusal)?
@@ -197,10 +204,12 @@ impl KvStore<'_> {
                 (Some(row), time.map_err(CatalogError::from)?.get())
             }
             Ok((row, _, now)) => (row, now),
-            // A write can succeed on fallback nodes, although a read needs a replica.
-            Err(CatalogError::Unavailable { .. }) if !needs_read => {
-                (None, self.coordinator.context().agreed_time().map_err(CatalogError::from)?)
-            }
+            // A write can succeed on fallback nodes, although a read needs a replica. They have no row
+            // in which anything could have expired, so the write does not need the time.
+            Err(CatalogError::Unavailable { .. }) if !needs_read => (
+                None,
+                self.coordinator.context().agreed_time().unwrap_or(ConfirmedTime::EPOCH.get()),
+            ),
             Err(CatalogError::Unavailable { reason, .. }) => {
                 let outcome = Outcome::None;
                 return Err(CatalogError::Unavailable { outcome, reason }.into());

@@ -109,6 +109,9 @@ pub struct KvWrite {
     pub conditions: KvConditions,
     /// The time after which the value expires. Without it, a counter or a set keeps its expiry time.
     pub ttl: Option<Duration>,
+    /// Whether a value also replaces the siblings that its context does not cover (last-write-wins).
+    #[doc(hidden)]
+    pub overwrites: bool,
 }
 
 impl KvWrite {
@@ -116,7 +119,7 @@ impl KvWrite {
     #[must_use]
     pub fn new(change: KvChange, level: Level) -> Self {
         let (base, conditions) = (KvBase::Anything, KvConditions::default());
-        Self { change, level, base, conditions, ttl: None }
+        Self { change, level, base, conditions, ttl: None, overwrites: false }
     }
 
     pub(super) const fn context(&self) -> Option<&CausalContext> {
@@ -257,6 +260,7 @@ impl<'a> KvStore<'a> {
             record.as_ref().map(|(record, _)| record.live(self.expiry_time())).unwrap_or_default();
         // With both `If-Match` and a context, only the context selects the siblings to replace.
         let replaces_all = bucket.settings.kv == KvMode::Strong
+            || write.overwrites
             || (write.conditions.if_match.is_some() && write.context().is_none());
         let is_replaced = |live: &&LiveValue<'_>| {
             replaces_all || write.context().is_some_and(|context| context.seen.contains(live.dot))

@@ -50,6 +50,9 @@ pub(super) struct Page {
     pub(super) bucket: String,
     pub(super) entries: Vec<Entry>,
     pub(super) next: Option<String>,
+    /// Whether keys may be missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) partial: bool,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -36,6 +36,7 @@ use operations::{BatchArgs, CreateBucketArgs, DeleteArgs, MemberArgs, UpdateArgs
 const PAGE_SIZE: usize = 1_000;
 /// Maximum number of characters shown for each sibling value.
 const PREVIEW_CHARS: usize = 48;
+const PARTIAL_NOTICE: &str = "Keys may be missing, because replicas are unreachable.\n";
 
 /// The query parameters or the headers of a request.
 type Pairs = Vec<(&'static str, String)>;
@@ -50,6 +51,9 @@ pub(super) enum KvCommand {
         reads: ReadArgs,
         #[command(flatten)]
         waits: WaitArgs,
+        /// Print only the latest of several concurrent values (last-write-wins)
+        #[arg(long)]
+        lww: bool,
     },
     /// Write a value to a key
     Put {
@@ -64,6 +68,9 @@ pub(super) enum KvCommand {
         /// Write only if the key does not exist (requires a bucket created with --kv strong)
         #[arg(long, conflicts_with = "context")]
         if_absent: bool,
+        /// Replace all earlier values without a context (last-write-wins)
+        #[arg(long)]
+        lww: bool,
         /// Seconds after which the value expires [default: never]
         #[arg(long, value_name = "SECONDS")]
         ttl: Option<u64>,
@@ -167,6 +174,9 @@ pub(super) struct ListArgs {
     /// List the keys in descending order
     #[arg(long)]
     reverse: bool,
+    /// List the reachable keys even if replicas are down (exit code 3 if keys may be missing)
+    #[arg(long, conflicts_with = "reverse")]
+    partial: bool,
     #[command(flatten)]
     waits: WaitArgs,
     /// Maximum number of entries to list
@@ -182,10 +192,15 @@ pub(super) struct ListArgs {
 #[boxed]
 pub(super) async fn run(command: KvCommand, output: OutputFormat) -> anyhow::Result<Report> {
     match command {
-        KvCommand::Get { key, reads, waits } => get(&key, (&reads, &waits), output).await,
-        KvCommand::Put { key, value, file, if_absent, ttl, content_type, writes } => {
+        KvCommand::Get { key, reads, waits, lww } => {
+            let mut query = level_query(reads.level, reads.r, None);
+            query.extend(lww.then(last_write_wins));
+            get(&key, (query, &waits), output).await
+        }
+        KvCommand::Put { key, value, file, if_absent, lww, ttl, content_type, writes } => {
             let value = read_value(value, file)?;
-            let query = level_query(writes.level, None, writes.w);
+            let mut query = level_query(writes.level, None, writes.w);
+            query.extend(lww.then(last_write_wins));
             let precondition =
                 if if_absent { KvPrecondition::Nothing } else { writes.context.as_deref().into() };
             let mut headers = writes.headers(ttl);
@@ -217,6 +232,10 @@ fn level_query(level: Option<Level>, r: Option<u8>, w: Option<u8>) -> Vec<(&'sta
     [level, r, w].into_iter().flatten().collect()
 }
 
+fn last_write_wins() -> (&'static str, String) {
+    ("resolve", "lww".to_owned())
+}
+
 fn read_value(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Bytes> {
     if let Some(file) = file {
         let read = std::fs::read(&file);
@@ -235,10 +254,9 @@ fn read_value(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<By
 
 async fn get(
     key: &KeyArgs,
-    (reads, waits): (&ReadArgs, &WaitArgs),
+    (query, waits): (Pairs, &WaitArgs),
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let query = level_query(reads.level, reads.r, None);
     let response = match waits.read(&key.client, (&key.bucket, &key.key), query).await {
         Ok(Some(response)) => response,
         Ok(None) => return Ok(Report::text("").exit(Exit::Warn)),
@@ -378,7 +396,8 @@ fn write_result(response: &HttpResponse) -> WriteResult {
 }
 
 async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
-    let mut all = Page { bucket: args.bucket.clone(), entries: Vec::new(), next: None };
+    let mut all =
+        Page { bucket: args.bucket.clone(), entries: Vec::new(), next: None, partial: false };
     let (mut etag, no_wait) = (None, WaitArgs::default());
     if args.limit == 0 {
         bail!("--limit must be at least 1");
@@ -396,12 +415,14 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
         let options = [("delimiter", &args.delimiter), ("end", &args.end), ("token", &all.next)];
         let options = options.into_iter().chain([("after", &after), ("reverse", &reverse)]);
         query.extend(options.filter_map(|(name, value)| Some((name, value.clone()?))));
+        query.extend(args.partial.then(|| ("partial", "true".to_owned())));
         query.retain(|(_, value)| !value.is_empty());
         let waits = if all.next.is_none() { &args.waits } else { &no_wait };
         let Some(response) = waits.read(&args.client, (&args.bucket, ""), query).await? else {
             return Ok(Report::text("").exit(Exit::Warn));
         };
         etag = etag.or(response.header("etag"));
+        all.partial |= response.header("x-quorate-partial").is_some();
         let page: Page = serde_json::from_slice(&response.body)
             .context("cannot parse the response; the node may run a different release")?;
         all.entries.extend(page.entries);
@@ -410,7 +431,13 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
             break;
         }
     }
-    Report::formatted(output, &Tagged { document: &all, etag }, |_| render(args, &all))
+    let text = || match all.partial {
+        true if all.entries.is_empty() => PARTIAL_NOTICE.to_owned(),
+        true => render(args, &all) + PARTIAL_NOTICE,
+        false => render(args, &all),
+    };
+    let report = Report::formatted(output, &Tagged { document: &all, etag }, |_| text())?;
+    Ok(report.exit(if all.partial { Exit::Warn } else { Exit::Ok }))
 }
 
 fn render(args: &ListArgs, page: &Page) -> String {
@@ -507,7 +534,7 @@ mod tests {
         let line = "test b --prefix it's/ --delimiter / --access-key-id i --secret-access-key s";
         let args = ListArgs::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap();
         let entries = vec![Entry::Prefix { prefix: "it's/a/".into() }];
-        let page = Page { bucket: "b".into(), entries, next: Some("token".into()) };
+        let page = Page { bucket: "b".into(), entries, next: Some("token".into()), partial: false };
 
         let text = render(&args, &page);
 

@@ -123,6 +123,10 @@ features! {
     Compression = 12,
     /// Wide extents, and wide metadata for all buckets of a sole server.
     ServerProtection = 13,
+    /// Versions that a replica reserves for a gateway.
+    ReservedVersions = 13,
+    /// Writes of a value that replace all siblings without a context.
+    Overwrites = 13,
 }
 
 impl Feature {

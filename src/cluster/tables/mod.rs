@@ -49,6 +49,7 @@ pub use paxos::{
     ChangeOutcome, Coordinator, NewRow, OperationKind, PaxosOperation, PaxosReceipt, Resolution,
     RowChange, RowDecision, RowToChange, TURN_SERVICE, max_registry_staleness,
 };
+pub use quorum::ScanGaps;
 pub use quorum::inspect::RowCopies;
 pub use quorum::level::{Level, ParseLevelError, ServiceLevel};
 pub use quorum::message::COORDINATE_SERVICE;

@@ -121,8 +121,6 @@ pub(super) struct Ledger {
     pub(super) has_random_faults: bool,
     /// The site and the machines that have a gray failure.
     pub(super) faulty: Option<(&'static str, Vec<NodeId>)>,
-    /// The machine that last died in the middle of requests, and the time of its death.
-    pub(super) death: Option<(NodeId, Duration)>,
     /// The times at which all sites were found to agree.
     pub(super) audits: Vec<Duration>,
     /// The time up to which a failover has reported the writes of each failed site as replicated.

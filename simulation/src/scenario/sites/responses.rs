@@ -15,9 +15,6 @@ use super::workload::{PutStyle, terms_at};
 use super::{BUCKET, Run};
 use crate::sites::Site;
 
-/// The time for which a gateway may forward a write to a dead replica without probing it first.
-const DEATH_UNNOTICED: Duration = Duration::from_secs(1);
-
 /// The gateway and the start of a request to [`BUCKET`].
 #[derive(Clone, Copy)]
 pub(super) struct Attempt<'a> {
@@ -69,7 +66,7 @@ impl Run {
         let answer = response.as_ref().ok().filter(|it| is_answer(it));
         if self.must_succeed(attempt) {
             self.count("required");
-            if answer.is_none() && !self.has_lost_coordinator(attempt, response) {
+            if answer.is_none() {
                 let (site, failure) = (attempt.site.name, describe(response));
                 self.judge(Err(anyhow!(
                     "I17: a healthy gateway of {site} failed {request}: {failure}"
@@ -77,21 +74,6 @@ impl Run {
             }
         }
         answer
-    }
-
-    /// Returns whether a write was forwarded to a replica that died at that moment. Its outcome is
-    /// then unknown (I9), because repeating it could apply an increment twice.
-    fn has_lost_coordinator(
-        &self,
-        attempt: Attempt<'_>,
-        response: &anyhow::Result<HttpResponse>,
-    ) -> bool {
-        let Some((node, time)) = self.ledger.borrow().death else { return false };
-        let failure = describe(response);
-        attempt.started.abs_diff(time) < DEATH_UNNOTICED
-            && failure.contains("quorum not reached (0 of ")
-            && failure.matches("machine-").count() == 1
-            && failure.contains(&format!("machine-10.0.0.{}:", node.as_bytes()[0]))
     }
 
     fn must_succeed(&self, Attempt { site, member, started }: Attempt<'_>) -> bool {

@@ -43,7 +43,7 @@ impl ListObjects {
         }
         listing.prefixes(&mut xml, listing::prefixes(&page));
         let mut reply = reply::xml(xml);
-        reply::served(&mut reply, page.served);
+        listing.set_headers(&mut reply, &page);
         Ok(reply)
     }
 }

@@ -86,7 +86,7 @@ impl ListObjectsV2 {
         }
         listing.prefixes(&mut xml, listing::prefixes(&page));
         let mut reply = reply::xml(xml);
-        reply::served(&mut reply, page.served);
+        listing.set_headers(&mut reply, &page);
         Ok(reply)
     }
 }

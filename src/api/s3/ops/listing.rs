@@ -14,12 +14,14 @@ use crate::s3::dates;
 use crate::s3::error::S3Error;
 use crate::s3::features::acl;
 use crate::s3::percent;
-use crate::s3::reply;
+use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
+use crate::s3::request::headers::PARTIAL_HEADER;
 use crate::s3::xml::Xml;
 use quorate_base::codec::Crc32c;
 use quorate_catalog::{ListEntry, ListObjects, ListPage, ObjectRecord, ObjectSettings};
-use quorate_cluster::tables::ServiceLevel;
+use quorate_cluster::tables::{ScanGaps, ServiceLevel};
+use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::BucketRecord;
 
 /// Maximum number of entries per page, as in AWS.
@@ -81,6 +83,8 @@ pub(super) struct Listing {
     pub(super) max: usize,
     /// The encoding of keys in the response.
     pub(super) encoding: Encoding,
+    /// The record of omissions, if the client accepts a partial listing.
+    gaps: Option<ScanGaps>,
 }
 
 impl Listing {
@@ -90,7 +94,16 @@ impl Listing {
     /// Returns `InvalidArgument` if the page size or encoding is invalid.
     pub(super) fn parse(request: &Request, max: &str) -> Result<Self, S3Error> {
         let text = |name: &str| request.query.get(name).unwrap_or_default().to_owned();
+        let gaps = match request.headers.first(PARTIAL_HEADER) {
+            None => None,
+            Some(value) if value == "allow" => Some(ScanGaps::default()),
+            Some(value) => {
+                let value = String::from_utf8_lossy(value.as_bytes());
+                return Err(S3Error::argument(PARTIAL_HEADER, &value, "The value must be 'allow'"));
+            }
+        };
         Ok(Self {
+            gaps,
             prefix: text("prefix"),
             delimiter: Some(text("delimiter")).filter(|delimiter| !delimiter.is_empty()),
             max: request.number(max)?.unwrap_or(PAGE_MAX).min(PAGE_MAX) as usize,
@@ -115,7 +128,25 @@ impl Listing {
             after,
             max: self.max,
         };
-        Ok(call.catalog().list_objects(bucket, &request).await?)
+        match &self.gaps {
+            None => Ok(call.catalog().list_objects(bucket, &request).await?),
+            // A sloppy bucket cannot be the target of an import.
+            Some(gaps) if bucket.level.is_sloppy() => {
+                Ok(call.catalog().list_own_objects(bucket, &request, Some(gaps)).await?)
+            }
+            Some(_) => {
+                let message = format!("The level {} allows no partial listing", bucket.level);
+                Err(S3Error::argument(PARTIAL_HEADER, "allow", message))
+            }
+        }
+    }
+
+    /// Reports how `page` was read.
+    pub(super) fn set_headers(&self, reply: &mut Reply, page: &ListPage) {
+        reply::served(reply, page.served);
+        if self.gaps.as_ref().is_some_and(ScanGaps::exist) {
+            reply::set(reply, PARTIAL_HEADER, "true");
+        }
     }
 
     /// Writes the elements that echo the request parameters.

@@ -206,7 +206,8 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
     for (name, value) in &request.headers {
         let name = name.as_str();
         if name.starts_with("x-quorate-")
-            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER, KV_MODE_HEADER].contains(&name)
+            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER, KV_MODE_HEADER, PARTIAL_HEADER]
+                .contains(&name)
         {
             return Err(S3Error::unsupported_header(name));
         }
@@ -236,6 +237,8 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
 
 /// The header that sets the consistency level of a new bucket or of one request.
 pub(crate) const LEVEL_HEADER: &str = "x-quorate-level";
+/// The header with which a client allows a partial listing, and with which a response reports one.
+pub(crate) const PARTIAL_HEADER: &str = "x-quorate-partial";
 /// The header that sets the key-value mode of a new bucket.
 pub(crate) const KV_MODE_HEADER: &str = "x-quorate-kv";
 /// The header that sets the replication factor of a new bucket.

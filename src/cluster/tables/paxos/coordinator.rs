@@ -14,8 +14,8 @@ use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::quorum::{
-    CoordinatorParts, HeldBy, NewWrite, QuorumCoordinator, ReadReceipt, RowReader, ScanPage,
-    ScanQuery, WriteReceipt, count_read,
+    CoordinatorParts, HeldBy, NewWrite, QuorumCoordinator, ReadReceipt, RowReader, ScanGaps,
+    ScanPage, ScanQuery, WriteReceipt, count_read,
 };
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::ReadDetail;
@@ -231,16 +231,17 @@ impl Coordinator {
 
     /// Works like [`Coordinator::scan`], but ends before the sort key `until`. With
     /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
-    /// from an older release.
+    /// from an older release. With `gaps`, the scan returns the rows of the nodes that respond.
     #[doc(hidden)]
     #[boxed]
     pub async fn scan_range(
         &self,
         query: &ScanQuery,
-        until: Option<&Bytes>,
-        detail: ReadDetail,
+        (until, detail): (Option<&Bytes>, ReadDetail),
+        gaps: Option<&ScanGaps>,
     ) -> Result<ScanPage, ReplicationError> {
-        let mut page = self.quorum.scan_until(query, (until, detail), self).await?;
+        let rows = PartialReader { coordinator: self, gaps };
+        let mut page = self.quorum.scan_until(query, (until, detail), &rows).await?;
         // The end of a common prefix can lie beyond the range.
         page.next.take_if(|next| until.is_some_and(|until| *next >= *until));
         Ok(page)
@@ -278,6 +279,26 @@ impl Coordinator {
             Some(scan_range) => self.quorum.scan_in_range(query, scan_range, rows).await,
             None => self.quorum.scan(query, rows).await,
         }
+    }
+}
+
+/// The reader of a scan that may accept gaps.
+struct PartialReader<'a> {
+    coordinator: &'a Coordinator,
+    gaps: Option<&'a ScanGaps>,
+}
+
+impl RowReader for PartialReader<'_> {
+    fn gaps(&self) -> Option<&ScanGaps> {
+        self.gaps
+    }
+
+    fn read_row<'a>(
+        &'a self,
+        row: &'a RowKey,
+        query: &'a ScanQuery,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, ReplicationError>> {
+        self.coordinator.read_row(row, query)
     }
 }
 

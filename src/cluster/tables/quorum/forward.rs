@@ -1,4 +1,5 @@
-//! Forwarding of a write to a node that can assign its version.
+//! Forwarding of a write to a node that can assign its version, during an upgrade from a release that
+//! cannot [reserve](super::reserve) versions.
 //!
 //! # Failure handling
 //! - *The target has just crashed, and the failure is not detected yet.* A forwarded write is never
@@ -25,7 +26,7 @@ use crate::tables::replica::row_key::RowKey;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::ring::Epoch;
-use quorate_base::types::{FailureCause, NodeId, SortedMap};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, SortedMap};
 use quorate_network::net::Message;
 
 use super::QuorumCoordinator;
@@ -61,9 +62,49 @@ pub(super) enum WriteAttempt {
     /// The write succeeded.
     Done(WriteReceipt, HeldBy),
     /// The node changed nothing, so another node may be tried.
-    TryNext(ReplicationError),
-    /// The node was unreachable or declined to coordinate the write, so another node may be tried.
+    Declined(Declined),
+}
+
+/// The reason why a node assigned no version.
+pub(super) enum Declined {
+    /// The node failed with an error that is specific to it.
+    Failed(ReplicationError),
+    /// The node was unreachable, or did not accept the request.
     NotAccepted(FailureCause),
+}
+
+/// The nodes that have declined a write.
+#[derive(Default)]
+pub(super) struct Declines {
+    failures: ReplicaFailures,
+    last: Option<Declined>,
+}
+
+impl Declines {
+    pub(super) fn push(&mut self, node: NodeId, declined: Declined) {
+        let cause = match &declined {
+            Declined::Failed(error) => FailureCause::Failed(error.to_string()),
+            Declined::NotAccepted(cause) => cause.clone(),
+        };
+        self.failures.push(node, cause);
+        // A single node may have a higher fence than the others. Report the write as too late only if
+        // every candidate does.
+        let is_too_late = matches!(declined, Declined::Failed(ReplicationError::TooLate(_)));
+        self.last = self.last.take().filter(|_| is_too_late).or(Some(declined));
+    }
+
+    /// Returns the error for a write that every candidate has declined.
+    pub(super) fn into_error(self, of: &QuorumCoordinator, plan: &ReplicaPlan) -> ReplicationError {
+        match self.last {
+            Some(Declined::Failed(
+                error @ (ReplicationError::Full(_)
+                | ReplicationError::Busy(_)
+                | ReplicationError::ClockSkew(_)
+                | ReplicationError::TooLate(_)),
+            )) => error,
+            _ => plan.write_error(0, Outcome::None, &self.failures.render(&of.peers.names())),
+        }
+    }
 }
 
 impl QuorumCoordinator {
@@ -151,7 +192,9 @@ impl QuorumCoordinator {
                 self.last_responses.record(node, self.context.clock.monotonic());
                 self.decode_forward_reply(plan, &response.body)
             }
-            Err(error) if error.certainly_not_done() => Ok(WriteAttempt::NotAccepted(error.into())),
+            Err(error) if error.certainly_not_done() => {
+                Ok(WriteAttempt::Declined(Declined::NotAccepted(error.into())))
+            }
             Err(error) => {
                 let reason = format!("{}: {error}", self.peers.name_of(node));
                 Err(plan.write_error(0, Outcome::Unknown, &reason))
@@ -167,6 +210,7 @@ impl QuorumCoordinator {
     ) -> Result<WriteAttempt, ReplicationError> {
         let reply = decode_message::<CoordinateReply>(body)
             .map_err(|error| plan.write_error(0, Outcome::Unknown, &error))?;
+        let failed = |error| Ok(WriteAttempt::Declined(Declined::Failed(error)));
         match reply {
             CoordinateReply::Written { record, served, exact } => {
                 let held_by = if exact { HeldBy::Quorum } else { HeldBy::Minority };
@@ -181,24 +225,16 @@ impl QuorumCoordinator {
             // no client writes. The target may have raised that fence to regain its vote, so other
             // nodes may have a lower one. A write that is really too late is rejected by every
             // candidate.
-            CoordinateReply::TooLate { reason } => {
-                Ok(WriteAttempt::TryNext(ReplicationError::TooLate(reason)))
-            }
-            CoordinateReply::Full { reason } => {
-                Ok(WriteAttempt::TryNext(ReplicationError::Full(reason)))
-            }
-            CoordinateReply::Busy { reason } => {
-                Ok(WriteAttempt::TryNext(ReplicationError::Busy(reason)))
-            }
-            CoordinateReply::ClockSkew { reason } => {
-                Ok(WriteAttempt::TryNext(ReplicationError::ClockSkew(reason)))
-            }
+            CoordinateReply::TooLate { reason } => failed(ReplicationError::TooLate(reason)),
+            CoordinateReply::Full { reason } => failed(ReplicationError::Full(reason)),
+            CoordinateReply::Busy { reason } => failed(ReplicationError::Busy(reason)),
+            CoordinateReply::ClockSkew { reason } => failed(ReplicationError::ClockSkew(reason)),
             CoordinateReply::StaleLayout { version } => {
                 self.record_epoch_mismatch(Epoch(version));
-                Ok(WriteAttempt::TryNext(ReplicationError::Moved))
+                failed(ReplicationError::Moved)
             }
             CoordinateReply::Refused { reason } => {
-                Ok(WriteAttempt::NotAccepted(FailureCause::Rejected(reason)))
+                Ok(WriteAttempt::Declined(Declined::NotAccepted(FailureCause::Rejected(reason))))
             }
         }
     }

@@ -24,6 +24,7 @@ mod read;
 mod read_repair;
 mod read_state;
 mod replicate;
+mod reserve;
 pub(super) mod response_times;
 mod retry;
 mod revise;
@@ -80,7 +81,7 @@ pub use fanout::{Fanout, Payload, QuorumFailure, WriteResponse};
 pub(super) use read::count_read;
 pub use read::{HeldBy, ReadReceipt};
 pub(super) use scan::RowReader;
-pub use scan_query::{ScanEntry, ScanPage, ScanQuery};
+pub use scan_query::{ScanEntry, ScanGaps, ScanPage, ScanQuery};
 pub use write::{NewWrite, WriteReceipt};
 
 /// The longest delay that [`QuorumCoordinator::unresponsive_at`] adds.

@@ -29,7 +29,7 @@ use quorate_store::next_prefix;
 use super::QuorumCoordinator;
 use super::scan_fetch::SliceResponses;
 use super::scan_page::{SliceProgress, lagging_slices, page, request_limits};
-use super::scan_query::{ScanEntry, ScanPage, ScanQuery};
+use super::scan_query::{ScanEntry, ScanGaps, ScanPage, ScanQuery};
 
 /// The state of one slice while a page is assembled.
 pub(super) struct Slice {
@@ -57,6 +57,11 @@ pub(in crate::tables) trait RowReader: Send + Sync {
     /// Returns whether the reader needs only the rows that the table's write hook selects.
     fn is_indexed(&self) -> bool {
         false
+    }
+
+    /// Returns the record of omissions, if the reader accepts any.
+    fn gaps(&self) -> Option<&ScanGaps> {
+        None
     }
 
     /// Reads the record of `row` at the consistency level of `query`. Returns `None` if the row

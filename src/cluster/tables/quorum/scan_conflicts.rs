@@ -45,7 +45,14 @@ impl PageScan<'_> {
     ) -> Result<Option<ScanEntry>, ReplicationError> {
         let query = self.query;
         let row = RowKey { table: query.table, routing: routing.clone(), sort: sort.clone() };
-        let Some(record) = self.rows.read_row(&row, query).await? else { return Ok(None) };
+        let record = match (self.rows.read_row(&row, query).await, self.rows.gaps()) {
+            (Err(ReplicationError::Unavailable { .. }), Some(gaps)) => {
+                gaps.record();
+                None
+            }
+            (read, _) => read?,
+        };
+        let Some(record) = record else { return Ok(None) };
         let schema = self.coordinator.replica.schema(query.table)?;
         let live = match schema.record_info(&record)?.presence {
             Presence::Live => true,

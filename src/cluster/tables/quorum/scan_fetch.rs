@@ -77,6 +77,8 @@ pub(super) struct SliceResponses {
     late: BTreeSet<NodeId>,
     /// The failed replicas that did not count toward quorums yet.
     joining: Vec<NodeId>,
+    /// Whether the scan continues without a quorum, because no node is left to ask.
+    is_partial: bool,
     reasons: ReplicaFailures,
 }
 
@@ -145,6 +147,9 @@ impl PageScan<'_> {
 
     /// Returns the number of responses that the quorum lacks. It must include at least one replica.
     fn missing(&self, plan: &ReplicaPlan, responses: &SliceResponses) -> usize {
+        if responses.is_partial {
+            return 0;
+        }
         let replicas = responses.from_replicas.len();
         let fallbacks = responses.from_fallbacks.len().min(self.unavailable(plan, responses));
         plan.reads().saturating_sub(replicas + fallbacks).max(usize::from(replicas == 0))
@@ -173,7 +178,12 @@ impl PageScan<'_> {
         let mut candidates = self.unasked(plan, responses);
         candidates
             .retain(|it| plan.is_owner(*it) || responses.from_fallbacks.len() < fallbacks_max);
-        if responses.pending.is_empty()
+        if let Some(gaps) = self.rows.gaps() {
+            if responses.pending.is_empty() && candidates.is_empty() {
+                responses.is_partial = true;
+                gaps.record();
+            }
+        } else if responses.pending.is_empty()
             && (candidates.len() < missing
                 || plan.owners.iter().all(|it| responses.failed.contains(it)))
         {

@@ -1,5 +1,7 @@
 //! The parameters and the results of an ordered [scan](super::scan).
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 
 use crate::tables::quorum::level::{Level, ServiceLevel};
@@ -63,4 +65,21 @@ pub struct ScanPage {
     pub next: Option<Bytes>,
     /// The consistency level achieved, and whether service was degraded.
     pub served: ServiceLevel,
+}
+
+/// The permission to omit the rows that too few reachable nodes hold, and the record of any omission.
+/// Such a scan proves no absence.
+#[derive(Debug, Default)]
+pub struct ScanGaps(AtomicBool);
+
+impl ScanGaps {
+    /// Returns whether rows may have been omitted.
+    #[must_use]
+    pub fn exist(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn record(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }

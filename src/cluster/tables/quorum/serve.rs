@@ -32,6 +32,7 @@ use crate::tables::replica::slice_scan::SliceLocation;
 use crate::tables::replica::table::TableId;
 use crate::tables::replica::votes::acceptor::VoteRequest;
 
+use super::write::VersionSource;
 use super::{HeldBy, NewWrite, QuorumCoordinator, WriteReceipt};
 
 fn decode_request<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, HandlerError> {
@@ -76,6 +77,12 @@ impl QuorumCoordinator {
                         (Box::pin(self.handle_write(write)).await?, Bytes::new())
                     }
                 }
+            }
+            ReplicaRequest::Reserve(request) => {
+                (self.serve_reservation(*request).await, Bytes::new())
+            }
+            ReplicaRequest::Release { row, ticket } => {
+                (self.serve_release(&row.key(), ticket), Bytes::new())
             }
             ReplicaRequest::Take { layout, rows } => {
                 (Box::pin(self.handle_handoff(layout, rows, attachment)).await, Bytes::new())
@@ -393,7 +400,7 @@ impl QuorumCoordinator {
 
     /// Returns the reply for a request whose partition was reassigned before it acquired the row
     /// lock.
-    fn stale_layout_reply(&self, table: TableId, partition: Partition) -> ReplicaReply {
+    pub(super) fn stale_layout_reply(&self, table: TableId, partition: Partition) -> ReplicaReply {
         let layout = self.layout.current();
         let replica_set = layout.map(|layout| ReplicaSet::of_rows(&layout, table, partition));
         let epoch = replica_set.map_or(Epoch::FIRST, |replica_set| replica_set.epoch());
@@ -452,7 +459,8 @@ impl QuorumCoordinator {
                             return encode_reply(&coordinate_reply(Err(error)), Bytes::new());
                         }
                         let write = NewWrite { record, inline: attachment, n, level, begun };
-                        coordinate_reply(self.coordinate_write(&plan, &row, &write).await)
+                        let source = VersionSource::Local;
+                        coordinate_reply(self.coordinate_write(&plan, &row, &write, source).await)
                     }
                     // A write is forwarded at most once. Otherwise two nodes could pass it back and
                     // forth forever.

@@ -1,5 +1,5 @@
-//! Quorum writes. One replica assigns the version under the row lock, and the record is then sent
-//! to all replicas concurrently.
+//! Quorum writes. One replica assigns the version under the row lock, and the gateway then sends the
+//! record to all replicas concurrently.
 //!
 //! A row of an upload has no siblings and no history of conflicts, so its version need not build on a
 //! local copy. With a strict quorum, any gateway assigns that version itself. A multipart upload then
@@ -24,12 +24,12 @@ use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::Epoch;
-use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{FailureCause, NodeId};
 use quorate_store::StoreError;
 
 use super::QuorumCoordinator;
 use super::fanout::{Fanout, LocalWrite, WriteResponse};
-use super::forward::WriteAttempt;
+use super::forward::{Declined, Declines, WriteAttempt};
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
 use super::read::HeldBy;
@@ -98,6 +98,17 @@ struct LocalWriteRequest<'a> {
     above: Option<&'a Version>,
 }
 
+/// The origin of a write's version.
+#[derive(Clone, Copy)]
+pub(super) enum VersionSource<'a> {
+    /// This node, which stores the row as a replica or as a fallback node.
+    Local,
+    /// This node, although it does not store the row.
+    WithoutCopy,
+    /// The first of these nodes that [reserves](super::reserve) one.
+    Reserved(&'a [NodeId]),
+}
+
 /// A versioned record that has reached its quorum.
 struct ReplicatedWrite {
     record: Bytes,
@@ -142,7 +153,7 @@ impl QuorumCoordinator {
         result
     }
 
-    /// Tries each candidate in turn until one coordinates the write. Except for uploads, only a node
+    /// Tries each candidate in turn until one versions the write. Except for uploads, only a node
     /// that stores the row, as a replica or as a fallback node, may assign a dot.
     async fn write_via_candidates(
         &self,
@@ -151,23 +162,31 @@ impl QuorumCoordinator {
         write: &NewWrite,
     ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         self.context.check_clock()?;
-        if self.versions_without_copy(plan, row) && self.context.check_own_timestamps().is_ok() {
-            return Box::pin(self.coordinate_write(plan, row, write)).await;
+        let (me, has_valid_clock) =
+            (self.context.node, self.context.check_own_timestamps().is_ok());
+        let needs_no_copy = row.table == TableId::Uploads && !plan.level.is_sloppy();
+        if needs_no_copy && !plan.is_owner(me) && has_valid_clock {
+            let source = VersionSource::WithoutCopy;
+            return Box::pin(self.coordinate_write(plan, row, write, source)).await;
         }
-        let mut failures = ReplicaFailures::default();
-        let mut last = None;
+        let mut declines = Declines::default();
         let mut candidates = self.ranked_candidates(plan, RequestKind::Write);
-        if self.context.check_own_timestamps().is_err() {
-            // This node's clock is unreliable, so try it last.
-            candidates.sort_by_key(|candidate| *candidate == self.context.node);
+        if !has_valid_clock {
+            candidates.sort_by_key(|candidate| *candidate == me);
         }
-        while !candidates.is_empty() {
+        while let Some(&first) = candidates.first() {
+            if first != me && self.can_reserve(plan) && !has_bug("write-needs-one-replica") {
+                let source = VersionSource::Reserved(&candidates);
+                return Box::pin(self.coordinate_write(plan, row, write, source)).await;
+            }
             self.prefer_responsive(plan, &mut candidates).await;
             let candidate = candidates.remove(0);
-            let attempt = if candidate == self.context.node {
-                match self.coordinate_write(plan, row, write).await {
+            let attempt = if candidate == me {
+                match self.coordinate_write(plan, row, write, VersionSource::Local).await {
                     Ok((receipt, held_by)) => WriteAttempt::Done(receipt, held_by),
-                    Err(error) if is_node_specific(&error) => WriteAttempt::TryNext(error),
+                    Err(error) if is_node_specific(&error) => {
+                        WriteAttempt::Declined(Declined::Failed(error))
+                    }
                     Err(error) => return Err(error),
                 }
             } else {
@@ -175,28 +194,10 @@ impl QuorumCoordinator {
             };
             match attempt {
                 WriteAttempt::Done(receipt, held_by) => return Ok((receipt, held_by)),
-                WriteAttempt::NotAccepted(cause) => {
-                    last = Some(plan.write_error(0, Outcome::None, &cause));
-                    failures.push(candidate, cause);
-                }
-                WriteAttempt::TryNext(error) => {
-                    failures.push(candidate, FailureCause::Failed(error.to_string()));
-                    // A single node may have a higher fence than the others. Report the write as
-                    // too late only if every candidate does.
-                    let is_too_late = matches!(error, ReplicationError::TooLate(_));
-                    last = last.filter(|_| is_too_late).or(Some(error));
-                }
+                WriteAttempt::Declined(declined) => declines.push(candidate, declined),
             }
         }
-        match last {
-            Some(
-                error @ (ReplicationError::Full(_)
-                | ReplicationError::Busy(_)
-                | ReplicationError::ClockSkew(_)
-                | ReplicationError::TooLate(_)),
-            ) => Err(error),
-            _ => Err(plan.write_error(0, Outcome::None, &failures.render(&self.peers.names()))),
-        }
+        Err(declines.into_error(self, plan))
     }
 
     /// Prefixes this node's name to a rejection by the local replica.
@@ -204,7 +205,7 @@ impl QuorumCoordinator {
         error.with_node_name(|| self.peers.name_of(self.context.node))
     }
 
-    /// Assigns the version locally, then sends the record to all other replicas concurrently.
+    /// Obtains the version from `source`, then sends the record to all replicas concurrently.
     /// Returns when the quorum is reached, and finishes the remaining requests in the background.
     ///
     /// A replica with a slow clock may have missed the previous write to a key, and may then assign
@@ -217,15 +218,17 @@ impl QuorumCoordinator {
         plan: &ReplicaPlan,
         row: &RowKey,
         write: &NewWrite,
+        source: VersionSource<'_>,
     ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         // With a single replica, no other node has to accept this node's timestamps.
-        if plan.owners.len() > 1 {
+        if plan.owners.len() > 1 && matches!(source, VersionSource::Local) {
             self.context.check_own_timestamps().map_err(|error| self.with_own_name(error))?;
         }
         let mut above: Option<Version> = None;
         loop {
             let first = above.is_none();
-            let replicated = self.version_and_replicate(plan, row, write, above.as_ref()).await;
+            let replicated =
+                self.version_and_replicate(plan, row, write, (source, above.as_ref())).await;
             let ReplicatedWrite { record, served, newer, exact } = match replicated {
                 Ok(replicated) => replicated,
                 // If the second attempt fails, the outcome is unknown, because some replicas may
@@ -274,11 +277,14 @@ impl QuorumCoordinator {
         plan: &ReplicaPlan,
         row: &RowKey,
         write: &NewWrite,
-        above: Option<&Version>,
+        (source, above): (VersionSource<'_>, Option<&Version>),
     ) -> Result<ReplicatedWrite, ReplicationError> {
-        let (record, local_write) = match self.versions_without_copy(plan, row) {
-            true => (self.version_without_copy(row, write, above)?, None),
-            false => {
+        let (record, local_write) = match source {
+            VersionSource::WithoutCopy => (self.version_without_copy(row, write, above)?, None),
+            VersionSource::Reserved(candidates) => {
+                (self.obtain_version((plan, row), write, above, candidates).await?, None)
+            }
+            VersionSource::Local => {
                 let purpose = self.local_purpose(plan, write.begun);
                 let request = LocalWriteRequest { plan, row, write, purpose, above };
                 let (record, answer) = self
@@ -343,13 +349,6 @@ impl QuorumCoordinator {
         }
         probe::crash_point("write reached its quorum, response not sent");
         Ok(ReplicatedWrite { record, served, newer, exact })
-    }
-
-    /// Returns whether this node assigns the version of a row that it does not store.
-    fn versions_without_copy(&self, plan: &ReplicaPlan, row: &RowKey) -> bool {
-        row.table == TableId::Uploads
-            && !plan.level.is_sloppy()
-            && !plan.is_owner(self.context.node)
     }
 
     /// Returns the record with a version above `above`. Without a local copy, the version gets a new

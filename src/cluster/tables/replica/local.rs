@@ -294,6 +294,9 @@ impl Replica {
         self.prefetch_votes(&write, &key).await?;
         self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         let may_be_contested = uses_paxos && write.purpose.begun().is_none();
+        let (row, reservations) = ((write.row.table, row_hash(&key)), &self.context.reservations);
+        // The writes that the merge adds, if one of them may have been reserved here.
+        let mut arrived = None;
         let (changed, written) = self
             .rows
             .update(write.row.table.family(), key.clone(), |value| {
@@ -318,6 +321,10 @@ impl Replica {
                 let merge_outcome = schema.merge_or_replace(local, &incoming)?;
                 let prepared =
                     self.prepare_change(&write, &key, value, &incoming, merge_outcome.merged)?;
+                if reservations.has_any(row) {
+                    arrived = schema.version_of(&incoming).map(|version| version.seen);
+                    arrived.iter().for_each(|seen| reservations.pass_turn_if_seen(row, seen));
+                }
                 let current = prepared.changed.as_deref().or(local);
                 let knew_more = current.is_some_and(|current| *current != write.record[..]);
                 let written = WriteResult { newer: merge_outcome.newer, knew_more };
@@ -327,6 +334,7 @@ impl Replica {
             .await?
             .inspect_err(|error| self.report_if_corrupt(write.row, write.partition, error))?;
         probe::crash_point("row durable");
+        arrived.iter().for_each(|seen| reservations.end_if_seen(row, seen));
         // A write that changes nothing waits for no sync, and would lower the usual latency.
         if changed.is_some() && write.purpose.begun().is_some() {
             self.pacer.observe_write(started);
@@ -356,31 +364,20 @@ impl Replica {
         on_versioned: impl FnOnce(Bytes) -> CallerWaiting + Send,
     ) -> Result<(), ReplicationError> {
         let started = self.context.clock.monotonic();
-        let schema = Arc::clone(self.schema(write.row.table)?);
-        let info = schema.record_info(write.record)?;
+        let info = self.schema(write.row.table)?.record_info(write.record)?;
         check_inline(info.inline, write.inline)?;
         self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
         self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
-        let context = Arc::clone(&self.context);
-        let actor_key = (write.row.table, row_hash(&key));
         // If the write aborts, other replicas may hold a dot that this node has not stored.
         let dot_guard =
             PendingDotGuard { context: &self.context, is_exposed: AtomicBool::new(false) };
         let updated = self
             .rows
             .update(write.row.table.family(), key.clone(), |value| {
-                self.run_guards(&write, &info, None, value)?;
-                self.check_bucket_epoch(&write, &info, &key, value)?;
-                let mut clock = HybridTime::default();
-                context.observe_commit_failures(self.rows.failures());
-                let assigned = schema.mint(value.map(record_in), write.record, &mut |current| {
-                    let (version, time) =
-                        context.assign_version(actor_key, current, above, info.ballot.era);
-                    clock = time;
-                    version
-                })?;
+                let (assigned, clock) =
+                    self.assign_under_lock(&write, &info, (&key, value), above)?;
                 let VersionedRecord { record, merged } = assigned;
                 let mut prepared = self.prepare_change(&write, &key, value, &record, merged)?;
                 let time = clock.0.to_le_bytes().to_vec();
@@ -405,6 +402,27 @@ impl Replica {
             witness.note_own_vote();
         }
         self.notify(write.row, changed).await
+    }
+
+    /// Runs the guards and assigns a version under the row lock. Also returns this node's HLC time.
+    pub(super) fn assign_under_lock(
+        &self,
+        write: &RowWrite<'_>,
+        info: &RecordInfo,
+        (key, value): (&Bytes, Option<&[u8]>),
+        above: Option<&Version>,
+    ) -> Result<(VersionedRecord, HybridTime), ReplicationError> {
+        self.run_guards(write, info, None, value)?;
+        self.check_bucket_epoch(write, info, key, value)?;
+        self.context.observe_commit_failures(self.rows.failures());
+        let (schema, row) = (self.schema(write.row.table)?, (write.row.table, row_hash(key)));
+        let mut clock = HybridTime::default();
+        let assigned = schema.mint(value.map(record_in), write.record, &mut |current| {
+            let (version, time) = self.context.assign_version(row, current, above, info.ballot.era);
+            clock = time;
+            version
+        })?;
+        Ok((assigned, clock))
     }
 
     /// Builds the batch for a merge result. The batch covers the row, its inline bytes, its Merkle

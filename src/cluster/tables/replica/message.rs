@@ -110,6 +110,27 @@ pub(crate) enum ReplicaRequest {
     Refill { layout: u64, row: WireRowKey, record: Bytes },
     /// Applies one action to rows of one table.
     Batch { rows: Vec<BatchRow>, action: BatchAction },
+    /// Assigns a version to a record without storing it.
+    Reserve(Box<ReserveRequest>),
+    /// Gives up a reserved version that was sent to no replica.
+    Release { row: WireRowKey, ticket: Ticket },
+}
+
+/// The random number by which a gateway identifies a reserved version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ticket(pub(crate) u64);
+
+/// The write for which a gateway needs a version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReserveRequest {
+    pub(crate) epoch: u64,
+    pub(crate) row: WireRowKey,
+    pub(crate) n: u8,
+    pub(crate) begun: HybridTime,
+    pub(crate) record: Bytes,
+    /// A version that the write must supersede.
+    pub(crate) above: Option<Version>,
+    pub(crate) ticket: Ticket,
 }
 
 /// One row of a [`ReplicaRequest::Batch`].
@@ -209,6 +230,14 @@ pub(crate) enum ReplicaReply {
     Damaged { reason: String },
     /// The request was rejected before anything was changed.
     Refused { reason: String },
+    /// The record with its reserved version.
+    Reserved { record: Bytes },
+    /// The reservation has ended.
+    Released,
+    /// No replica would assign a version to this record.
+    Rejected { reason: String },
+    /// The write began before this replica's fence.
+    TooLate { reason: String },
 }
 
 impl ReplicaReply {
@@ -219,7 +248,9 @@ impl ReplicaReply {
             | Self::ClockSkew { reason }
             | Self::Full { reason }
             | Self::Damaged { reason }
-            | Self::Refused { reason } => reason.clone(),
+            | Self::Refused { reason }
+            | Self::Rejected { reason }
+            | Self::TooLate { reason } => reason.clone(),
             Self::Rebuilding => "the replica is joining or being rebuilt".to_owned(),
             Self::StaleLayout { version } => {
                 format!("the replica uses layout version {}", Epoch(*version).version().0)

@@ -28,6 +28,7 @@ pub(super) mod read;
 pub(super) mod rebuild;
 pub(super) mod repair_queue;
 pub(super) mod replica_set;
+mod reservations;
 pub(super) mod revision;
 pub(super) mod row_format;
 mod row_indexes;

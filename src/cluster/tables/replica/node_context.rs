@@ -11,13 +11,14 @@ use parking_lot::{Mutex, MutexGuard};
 use quorate_macros::boxed;
 
 use crate::membership::{ClusterClock, ClusterSize, ConfirmedTime, PeerClocks, TimeFault};
-use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
+use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp, VersionVector};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Activity, Clock, Entropy, Idleness, Tasks, UnixMillis, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_network::net::FrameMetadata;
 
 use super::error::ReplicationError;
+use super::reservations::Reservations;
 use super::table::TableId;
 use super::version::Version;
 
@@ -59,6 +60,7 @@ pub struct NodeContext {
     kv_actors: ActorEpochs,
     /// The actors for the rows of all other tables.
     actors: ActorEpochs,
+    pub(super) reservations: Reservations,
     layout_version: AtomicU64,
     /// The count of failed commits when the actors were last retired because of a failure.
     failures: AtomicU64,
@@ -109,6 +111,7 @@ impl NodeContext {
             hybrid: Mutex::new(HybridClock::new(lower_bound, CLOCK_DRIFT_MAX)),
             kv_actors: ActorEpochs::new(node, boot).starting_at(first_epoch),
             actors: ActorEpochs::new(node, boot),
+            reservations: Reservations::default(),
             layout_version: AtomicU64::new(0),
             failures: AtomicU64::new(0),
             peer_time: AtomicU64::new(0),
@@ -154,7 +157,7 @@ impl NodeContext {
         };
         let actor = match has_bug("reuse-actors") {
             true => Actor { node: self.node, boot: 0, stint: 0 },
-            false => self.actors_for(table).actor(row, current.map(|version| &version.seen)),
+            false => self.actor_for((table, row), current.map(|version| &version.seen)),
         };
         let mut version = Version::succeed(base.as_ref(), actor, stamp, era);
         // A write that lost to a newer version is versioned again. In that case, the local record
@@ -164,6 +167,13 @@ impl NodeContext {
             .filter(|current| above.is_some_and(|above| above.order() > current.order()))
             .map(|current| current.dot);
         (version, clock)
+    }
+
+    /// Returns the actor for the next write to a row whose local record has the vector `seen`.
+    fn actor_for(&self, (table, row): (TableId, u64), seen: Option<&VersionVector>) -> Actor {
+        let usable = seen.and_then(|seen| self.reservations.usable_actors((table, row), seen));
+        let usable = usable.filter(|_| !has_bug("reserved-dot-reused"));
+        self.actors_for(table).actor(row, usable.as_ref().or(seen))
     }
 
     /// Locks the HLC, and sets it back if a wrong clock has left it far ahead of the time `wall`.

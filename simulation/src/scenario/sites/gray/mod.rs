@@ -257,7 +257,6 @@ impl GrayRound<'_> {
     async fn die_during_put(&self) -> anyhow::Result<()> {
         let die = async {
             self.run.pause(self.seed.of("death"), 0..60).await;
-            self.run.ledger.borrow_mut().death = Some((self.victim, self.run.now()));
             self.cluster.crash(self.victim);
         };
         self.under_load(async {

@@ -1,0 +1,111 @@
+"""Sloppy quorums beside a frozen node and on the last node, and last-write-wins in the key-value API."""
+
+import base64
+import json
+import signal
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+
+from cluster import Cluster, Node
+from kv import Answer, Kv
+from membership import kill_and_wait
+
+NewCluster = Callable[..., Cluster]
+PARTIAL = ("x-quorate-partial", "allow")
+LEVELS = ("eventual", "quorum", "strong")
+KEYS = [f"key-{number:02}" for number in range(24)]
+
+
+def create_buckets(cluster: Cluster) -> None:
+    for level in LEVELS:
+        cluster.nodes[0].cli("bucket", "create", level, "--level", level, "--owner", cluster.key[0])
+        assert Kv(cluster.nodes[0]).put(level, "~first", b"").status == 204
+
+
+def increment(node: Node, bucket: str, key: str) -> Answer:
+    return Kv(node).ask("POST", bucket, key, b'{"increment": 1}')
+
+
+def allowing_partial_listings(node: Node) -> Any:
+    client = node.s3()
+    client.meta.events.register("before-sign.s3.*", lambda request, **_: request.headers.add_header(*PARTIAL))
+    return client
+
+
+def test_no_write_fails_or_repeats_beside_a_node_that_has_just_frozen(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(4)
+    create_buckets(cluster)
+    gateway, victim, *_ = cluster.nodes
+    client = gateway.s3()
+
+    def write(key: str) -> None:
+        for level in LEVELS:
+            client.put_object(Bucket=level, Key=key, Body=key.encode())
+            answer = increment(gateway, level, key)
+            assert answer.status == 200, answer
+
+    with ThreadPoolExecutor(len(KEYS)) as pool:
+        list(pool.map(write, KEYS))
+        victim.process.send_signal(signal.SIGSTOP)
+        try:
+            list(pool.map(write, KEYS))
+        finally:
+            victim.process.send_signal(signal.SIGCONT)
+
+    cluster.wait_until_connected()
+    gateway.cli("repair", "start", "--wait")
+    counts = {Kv(gateway).get(level, key, level="all").json()["value"] for level in LEVELS for key in KEYS}
+    assert counts == {2}
+
+
+def test_the_last_node_completes_uploads_and_lists_on_request(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(4)
+    create_buckets(cluster)
+    last, *others = cluster.nodes
+    client, partial = last.s3(), allowing_partial_listings(last)
+    assert "x-quorate-partial" not in partial.list_objects_v2(Bucket="eventual")["ResponseMetadata"]["HTTPHeaders"]
+    with pytest.raises(ClientError, match="InvalidArgument"):
+        partial.list_objects_v2(Bucket="strong")
+    kill_and_wait(*others)
+
+    def upload(key: str) -> None:
+        name = {"Bucket": "eventual", "Key": key}
+        name["UploadId"] = client.create_multipart_upload(**name)["UploadId"]
+        etag = client.upload_part(**name, PartNumber=1, Body=key.encode() * 9000)["ETag"]
+        client.complete_multipart_upload(**name, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+        assert client.get_object(Bucket="eventual", Key=key)["Body"].read() == key.encode() * 9000
+        assert increment(last, "eventual", key).status == 200
+
+    with ThreadPoolExecutor(len(KEYS)) as pool:
+        list(pool.map(upload, KEYS))
+
+    with pytest.raises(ClientError, match="ServiceUnavailable"):
+        client.list_objects_v2(Bucket="eventual")
+    page = partial.list_objects_v2(Bucket="eventual")
+    assert [it["Key"] for it in page["Contents"]] == KEYS
+    assert page["ResponseMetadata"]["HTTPHeaders"]["x-quorate-partial"] == "true"
+    scan = Kv(last).scan("eventual", prefix="key", partial="true")
+    assert ([it["key"] for it in scan.json()["entries"]], scan.headers["x-quorate-partial"]) == (KEYS, "true")
+    assert Kv(last).scan("eventual").status == 503
+
+
+def test_last_write_wins_on_request(cluster: Cluster, bucket: str) -> None:
+    nodes = [Kv(node) for node in cluster.nodes]
+    for value in (b"first", b"second"):
+        nodes[0].put(bucket, "key", value)
+
+    latest = nodes[1].get(bucket, "key", resolve="lww")
+
+    assert (latest.status, latest.body, nodes[1].get(bucket, "key").status) == (200, b"second", 300)
+    for number in range(40):
+        assert nodes[number % 3].put(bucket, "key", b"%d" % number, resolve="lww", level="all").status == 204
+    assert nodes[2].values(bucket, "key") == {b"39"}
+    operations = [{"op": "put", "key": "key", "value": base64.b64encode(b"batch").decode()}]
+    batch = json.dumps({"operations": operations}).encode()
+    assert nodes[0].ask("POST", bucket, "", batch, resolve="lww").status == 200
+    assert nodes[1].values(bucket, "key") == {b"batch"}
+    assert nodes[0].get(bucket, "key", resolve="newest").status == 400
