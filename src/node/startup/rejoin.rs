@@ -90,12 +90,14 @@ pub(crate) async fn find_former_member(
     seeds.retain(|seed| *seed != address);
     let transport = temporary_transport(config, secrets, environment)?;
     let name_and_address = (config.node.name.as_str(), address);
+    // A node of its own may have the flag `--rebuild` at every start, even the first.
+    let is_replacement = empty == EmptyDirectory::Lost && config.node.server.is_some();
     let result = query_until_settled(
         &*transport,
         environment,
         &seeds,
         name_and_address,
-        stored_identity.as_ref(),
+        (stored_identity.as_ref(), is_replacement),
     )
     .await;
     let is_lost = match &result {
@@ -174,7 +176,7 @@ async fn query_until_settled(
     environment: &ProcessEnvironment,
     seeds: &[SocketAddr],
     (name, address): (&str, SocketAddr),
-    own: Option<&Identity>,
+    (own, is_replacement): (Option<&Identity>, bool),
 ) -> anyhow::Result<Option<FormerMember>> {
     let deadline = deadline_in(&*environment.clock, FAILURE_DETECTION_TIMEOUT);
     loop {
@@ -183,6 +185,14 @@ async fn query_until_settled(
             return Ok(None);
         }
         match resolve_previous_identity(&responses) {
+            // The member of a replaced disk exists, so its peers are only slow.
+            PreviousIdentity::New
+                if responses.is_empty()
+                    && is_replacement
+                    && environment.clock.monotonic() < deadline =>
+            {
+                environment.clock.sleep(RETRY_DELAY).await;
+            }
             PreviousIdentity::New if responses.is_empty() => {
                 log::info!("no configured peer responded; started as a new node");
                 return Ok(None);
