@@ -91,10 +91,10 @@ impl Drop for Requests<'_> {
 }
 
 impl QuorumCoordinator {
-    /// Returns whether every live replica can reserve a version.
-    pub(super) fn can_reserve(&self, plan: &ReplicaPlan) -> bool {
-        let mut live = plan.owners.iter().filter(|node| self.is_live(**node));
-        live.all(|node| self.peer_supports(*node, Feature::ReservedVersions))
+    /// Returns whether the `first` candidate and every live replica can reserve a version.
+    pub(super) fn can_reserve(&self, plan: &ReplicaPlan, first: NodeId) -> bool {
+        let live = plan.owners.iter().filter(|node| self.is_live(**node));
+        live.chain([&first]).all(|node| self.peer_supports(*node, Feature::ReservedVersions))
     }
 
     /// Returns the record of `write` with a version above `above`, from the first of `candidates` that

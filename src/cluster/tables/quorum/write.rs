@@ -175,7 +175,7 @@ impl QuorumCoordinator {
             candidates.sort_by_key(|candidate| *candidate == me);
         }
         while let Some(&first) = candidates.first() {
-            if first != me && self.can_reserve(plan) && !has_bug("write-needs-one-replica") {
+            if first != me && self.can_reserve(plan, first) && !has_bug("write-needs-one-replica") {
                 let source = VersionSource::Reserved(&candidates);
                 return Box::pin(self.coordinate_write(plan, row, write, source)).await;
             }
@@ -237,9 +237,15 @@ impl QuorumCoordinator {
                 Err(error) => return Err(plan.write_error(0, Outcome::Unknown, &error)),
             };
             match newer {
-                Some(newer) if first && !has_bug("not-minted-again") => {
+                Some(mut newer) if first && !has_bug("not-minted-again") => {
                     REVERSIONED_WRITES.inc();
                     probe::sometimes("a write is versioned again above a newer write");
+                    // The node that assigns the next version may not have stored this attempt.
+                    let attempt = self.replica.schema(row.table)?.version_of(&record);
+                    if let (VersionSource::Reserved(_), Some(attempt)) = (source, &attempt) {
+                        newer.absorb(attempt);
+                    }
+                    newer.repeats = attempt.map(|attempt| attempt.dot);
                     above = Some(newer);
                 }
                 _ if row.table == TableId::Uploads && !plan.level.is_sloppy() => {

@@ -160,12 +160,8 @@ impl NodeContext {
             false => self.actor_for((table, row), current.map(|version| &version.seen)),
         };
         let mut version = Version::succeed(base.as_ref(), actor, stamp, era);
-        // A write that lost to a newer version is versioned again. In that case, the local record
-        // is the first attempt of the same write.
-        let attempt = current.filter(|current| current.stamp.node == self.node);
-        version.repeats = attempt
-            .filter(|current| above.is_some_and(|above| above.order() > current.order()))
-            .map(|current| current.dot);
+        // The coordinator of a write that is versioned again names the first attempt in `above`.
+        version.repeats = above.and_then(|above| above.repeats);
         (version, clock)
     }
 
