@@ -14,7 +14,8 @@ async fn overwrite(node: &Node, bucket: &BucketRecord, value: String, ttl: Optio
     let change = KvChange::Put { value: value.into(), content_type: None };
     let mut write = KvWrite::new(change, Level::Quorum);
     (write.overwrites, write.ttl) = (true, ttl);
-    node.catalog.kv().write(bucket, &key("key"), write).await.unwrap();
+    let written = node.catalog.kv().write(bucket, &key("key"), write).await.unwrap();
+    assert!(written.context.is_none(), "a deletion with this context could miss a replaced value");
 }
 
 #[test]

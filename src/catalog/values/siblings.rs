@@ -117,7 +117,10 @@ impl KvStore<'_> {
         let overwrites = write.overwrites && self.coordinator.supports(Feature::Overwrites);
         // A value that the versioning replica lacks would reappear when the new one expires.
         if write.overwrites && (!overwrites || write.ttl.is_some()) {
-            let read = Box::pin(self.read_sibling_row(name, level)).await?.0;
+            let read = match Box::pin(self.read_sibling_row(name, level)).await {
+                Err(CatalogError::Unavailable { .. }) if level == Level::Eventual => None,
+                read => read?.0,
+            };
             read.iter().for_each(|row| context.seen.merge(&row.version.seen));
         }
         let value = match &write.change {
@@ -135,7 +138,10 @@ impl KvStore<'_> {
             }
             written => written?,
         };
-        Ok(self.state_after_write(name, written)?)
+        let mut state = self.state_after_write(name, written)?;
+        // The context may omit a replaced value, which would reappear after a deletion with it.
+        state.context = state.context.filter(|_| !write.overwrites);
+        Ok(state)
     }
 
     /// Repeats a write that the sibling limit rejected, and removes the siblings that clients cannot
@@ -191,7 +197,16 @@ impl KvStore<'_> {
         let removes =
             matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
         let needs_read = removes || write.conditions.if_match.is_some();
-        let (row, now) = match self.read_siblings(name, write.level).await {
+        let mut read = self.read_siblings(name, write.level).await;
+        // Without a read quorum, a single replica may still have a row that needs the time.
+        if matches!(read, Err(CatalogError::Unavailable { .. }))
+            && !needs_read
+            && write.level != Level::Eventual
+            && self.coordinator.context().agreed_time().is_err()
+        {
+            read = Box::pin(self.read_siblings(name, Level::Eventual)).await;
+        }
+        let (row, now) = match read {
             // Without lifetimes, the update removes the expired siblings, so a majority must agree.
             Ok((Some(row), _, now))
                 if row.renewable_expiry(now).is_some() && !self.supports_replication() =>
