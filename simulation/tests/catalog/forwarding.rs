@@ -164,6 +164,11 @@ fn abandoned_writes_neither_block_a_key_nor_hide_later_ones() {
         let bucket = harness.bucket(Level::Quorum).await;
         let (gateway, clock) = (harness.node(GATEWAY), harness.world().time());
         let (mut acknowledged, mut abandoned) = (0, 0);
+        // These are counted apart, so that an abandoned write cannot hide the loss of one.
+        let add_thousand = async || {
+            let write = KvWrite::new(KvChange::Increment(1000), bucket.level);
+            gateway.catalog.kv().write(&bucket, &key("key"), write).await.unwrap_or_else(failed);
+        };
         // The gateway drops each write a little later, so some are dropped with a reserved version.
         for micros in (1..40).map(|step| step * 250) {
             let write = Box::pin(increment(&gateway, &bucket, "key"));
@@ -172,18 +177,18 @@ fn abandoned_writes_neither_block_a_key_nor_hide_later_ones() {
                 futures_util::future::Either::Left(_) => acknowledged += 1,
                 futures_util::future::Either::Right(_) => abandoned += 1,
             }
-            increment(&gateway, &bucket, "key").await;
-            acknowledged += 1;
+            add_thousand().await;
         }
         harness.sleep(20).await;
-        increment(&gateway, &bucket, "key").await;
+        add_thousand().await;
 
         let state = gateway.catalog.kv().read(&bucket, &key("key"), Level::All).await.unwrap();
         let Some(&KvData::Counter(count)) = state.data(KvType::Counter) else {
             panic!("{state:?}")
         };
+        assert_eq!(count / 1000, 40);
         assert!(
-            abandoned > 0 && (acknowledged + 1..=acknowledged + 1 + abandoned).contains(&count)
+            abandoned > 0 && (acknowledged..=acknowledged + abandoned).contains(&(count % 1000))
         );
     });
 }
