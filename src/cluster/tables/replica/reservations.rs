@@ -9,7 +9,7 @@
 //!    that it has never seen.
 //! 2. Every reservation ends. If its fate stays unknown, the actors of its row are retired.
 //!
-//! Each further actor lengthens the row's version vector for good, so the reservations of a row take
+//! Each further actor lengthens the row's version vector permanently, so the reservations of a row take
 //! turns. They overlap only if a gateway is overdue.
 
 use std::pin::pin;
