@@ -8,7 +8,7 @@ use http::Method;
 use quorate_admin::admin_api::ServerDiskState;
 use quorate_base::ring::Partition;
 use quorate_base::types::{Key, NodeId};
-use quorate_cluster::tables::ReplicaSet;
+use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
 use quorate_network::client::s3::S3Request;
 use quorate_node::Node;
 use quorate_registry::routing_of;
@@ -117,6 +117,33 @@ fn erased_disk_is_replaced_and_rebuilt() {
         // The audit needs the rebuilt disk for its quorums.
         server.set_mount(3, Mount::Unplugged);
         server.await_gateways(3, Duration::from_secs(15)).await.unwrap();
+    });
+}
+
+/// Three acknowledgements of four survive any two disks, but only once a returned disk is repaired.
+#[test]
+fn returned_disk_counts_for_a_replacement_only_after_its_repair() {
+    run(SOLE, async |servers, workload| {
+        let server = &servers.all[0];
+        let node = || server.gateway_nodes().pop().unwrap();
+        let losses = || {
+            let others = [server.node_of(2), server.node_of(3)].into();
+            node().topology.losses(&node().topology.layout().unwrap(), &others)
+        };
+        sleep(servers, 60_000).await;
+        assert_eq!(losses(), [""; 0]);
+        node().repair.inventory(OperatorCommand::Pause).await.unwrap();
+        server.set_mount(1, Mount::Unplugged);
+        workload.during(sleep(servers, 3_000)).await;
+
+        server.set_mount(1, Mount::Healthy);
+        servers.recover().await.unwrap();
+        sleep(servers, 120_000).await;
+
+        assert_ne!(losses(), [""; 0]);
+        node().repair.inventory(OperatorCommand::Resume).await.unwrap();
+        sleep(servers, 60_000).await;
+        assert_eq!(losses(), [""; 0]);
     });
 }
 

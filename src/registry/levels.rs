@@ -16,7 +16,7 @@
 //!   counts only if it started after all hints were delivered, because the sloppy period does not
 //!   end before then.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -206,7 +206,7 @@ impl Registry {
     /// Checks that every sloppy write acknowledged before `since` has reached all its replicas.
     async fn check_replicas_in_sync(&self, since: HybridTime) -> Result<(), RegistryError> {
         self.require_no_hints().await?;
-        let verified = match self.repair.get().and_then(Weak::upgrade) {
+        let verified = match self.repair() {
             Some(repair) => repair.is_proven_since(since).await?,
             None => false,
         };

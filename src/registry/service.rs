@@ -73,6 +73,13 @@ impl Registry {
         })
     }
 
+    /// Returns the repair service, once it is connected.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repair(&self) -> Option<Arc<Repair>> {
+        self.repair.get()?.upgrade()
+    }
+
     /// Connects the repair service, which reports whether replicas were verified in sync. Only the
     /// first call has an effect.
     pub fn rely_on(&self, repair: &Arc<Repair>) {

@@ -343,6 +343,9 @@ impl Scanner {
         let (monitor, layout) = (Arc::clone(&self.monitor), assignment.layout());
         if self.is_tick_due() {
             Box::pin(self.report_queue(assignment)).await;
+        } else if !self.has_recovered(layout) {
+            self.publish(facts::HAS_ALL_EXTENTS, "");
+            self.complete_at = None;
         }
         let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
         self.publish(facts::UNFETCHABLE, if has_unfetchable { "yes" } else { "" });
@@ -382,9 +385,16 @@ impl Scanner {
         self.conditions = Conditions { causes, layout: Some(layout.version()), is_search_owed };
     }
 
+    /// Returns false while a disk of a sole server may lack rows, and with them their extents.
+    fn has_recovered(&self, layout: &Layout) -> bool {
+        let repair = self.monitor.catalog.registry().repair();
+        !layout.is_sole_server() || repair.is_some_and(|repair| repair.has_recovered())
+    }
+
     async fn report_queue(&mut self, assignment: &Assignment) {
         let monitor = Arc::clone(&self.monitor);
         let (started, activity) = (monitor.clock().monotonic(), monitor.activity().count());
+        let had_recovered = self.has_recovered(assignment.layout());
         let queued = monitor.catalog.blobs().prober().queued_objects(REPORTED_MAX).await;
         let (mut objects, is_complete) = queued.unwrap_or_else(|error| {
             log::debug!(%error, "failed to read the fetch queue");
@@ -395,6 +405,9 @@ impl Scanner {
         let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
         self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
         self.publish(facts::FETCH_BACKLOG, if is_complete { "" } else { "yes" });
+        // The disk may have hung during the read.
+        let has_rows = had_recovered && self.has_recovered(assignment.layout());
+        let is_complete = is_complete && has_rows;
         let has_all = is_complete && objects.is_empty() && assignment.layout().is_sole_server();
         self.publish(facts::HAS_ALL_EXTENTS, if has_all { "yes" } else { "" });
         objects.extend(self.sloppy.unreadable());

@@ -68,6 +68,7 @@ mod priority;
 mod purge;
 mod purge_demand;
 mod rebuild_leaves;
+mod recovery;
 mod responder;
 mod root_cache;
 mod round;

@@ -391,6 +391,8 @@ impl Repair {
 struct ObservedState {
     announced: bool,
     up: SortedMap<NodeId, bool>,
+    /// The disks of a sole server that have failed, although their nodes keep running.
+    failed: BTreeSet<NodeId>,
     /// The layout version and the highest replication factor for which the verifications were last
     /// checked.
     checked: Option<(LayoutVersion, usize)>,
@@ -412,6 +414,7 @@ impl Repair {
         if !std::mem::replace(&mut observed.announced, true) {
             self.announce_restart(&layout);
         }
+        self.observe_own_failure();
         self.expedite_diverged(&layout);
         self.expedite_reassigned(&layout, observed);
         for node in layout.members().iter().map(|member| member.node) {
@@ -420,7 +423,10 @@ impl Repair {
             if before != Some(now) {
                 observed.next_survey = None;
             }
-            if before == Some(false) && now {
+            let has_failed = now && layout.is_sole_server() && self.coordinator.has_failed(node);
+            let had_failed = observed.failed.remove(&node);
+            observed.failed.extend(has_failed.then_some(node));
+            if now && (before == Some(false) || (had_failed && !has_failed)) {
                 let time = self.present();
                 self.schedule.lock().returned.insert(node, time);
                 self.expedite_shared_with(node);

@@ -37,6 +37,7 @@ use super::metrics;
 use super::open_exchanges::OpenExchanges;
 use super::priority::RepairSchedule;
 use super::purge_demand::PurgeDemand;
+use super::recovery::Recovery;
 use super::root_cache::RootCache;
 use super::tree_summary::TreeSummary;
 use super::verification::VerificationStore;
@@ -124,6 +125,7 @@ pub struct Repair {
     pub(super) counters: RepairCounters,
     /// The time at which this node started.
     started_at: HybridTime,
+    pub(super) recovery: Mutex<Recovery>,
     pub(super) requested_at: Mutex<Option<HybridTime>>,
     pub(super) fence_state: Mutex<FenceState>,
     pub(super) purge_demand: Mutex<PurgeDemand>,
@@ -211,6 +213,7 @@ impl Repair {
             built: AtomicBool::new(built),
             leaf_lock: tokio::sync::Mutex::new(()),
             counters: RepairCounters::default(),
+            recovery: Mutex::default(),
             requested_at: Mutex::new(None),
             fence_state: Mutex::default(),
             purge_demand: Mutex::default(),
@@ -407,7 +410,7 @@ impl Repair {
 
     /// Returns this node's start time. The time is recomputed if the wall clock was ahead at the
     /// start and has since been corrected.
-    fn started_at(&self) -> HybridTime {
+    pub(super) fn started_at(&self) -> HybridTime {
         if !self.is_in_future(self.started_at) {
             return self.started_at;
         }
