@@ -25,7 +25,7 @@ use quorate_topology::Topology;
 
 use super::health::codes::HealthCode;
 use super::health::node_checks::abbreviated_list;
-use super::health::servers::next_step;
+use super::health::servers::set_next_steps;
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
 
 /// The gossip key for the [`OfflineDisk`]s of the node's server, as JSON.
@@ -136,7 +136,7 @@ fn server_of(name: &str, mut disks: Vec<StorageDisk>, offline: Vec<OfflineDisk>)
     disks.sort_small_by_key(|disk| disk_number(&disk.node, name).unwrap_or(u32::MAX));
     let mut server = StorageServer { name: name.to_owned(), disks };
     if server.is_up() {
-        server.disks.iter_mut().for_each(|disk| disk.next = next_step(name, disk));
+        set_next_steps(&mut server);
     }
     server
 }

@@ -112,7 +112,7 @@ impl Hold {
                  upgraded".to_owned()
             }
             Self::TooFewReplicas(n) => {
-                format!("some of its partitions have too few of their {n} replicas to copy from")
+                format!("some partitions with {n} replicas have too few working ones to copy from")
             }
             Self::TooFewFragments(code) => {
                 format!("some of its partitions have too few {code} fragments to decode from")

@@ -3,6 +3,7 @@
 use crate::admin_api::{HealthLevel, NodeStatus};
 use crate::backend::LocalNode;
 use crate::backend::status::name_of;
+use quorate_base::types::counted;
 use quorate_cluster::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts};
 
 use super::codes::HealthCode;
@@ -49,13 +50,21 @@ impl dyn LocalNode {
     }
 }
 
+/// Formats an offset in the largest unit of which it has at least two.
+fn offset_text(millis: i64) -> String {
+    let units = [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000)];
+    let size = millis.unsigned_abs();
+    let (unit, length) = units.into_iter().find(|it| size >= 2 * it.1).unwrap_or(("second", 1_000));
+    format!("{}{}", if millis < 0 { '-' } else { '+' }, counted((size + length / 2) / length, unit))
+}
+
 /// Compares the clock of `node` with a reference, of which the local clock is `own_error` ms ahead.
 fn skew_finding(node: &NodeStatus, (own_error, reference): &(i64, String)) -> Option<Diagnosis> {
     let (name, offset) = (&node.name, node.clock_offset_ms?.saturating_add(*own_error));
     (u128::from(offset.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis()).then(|| {
         HealthCode::ClockSkew.diagnosis(
             name,
-            format!("the clock of node {name} differs from {reference} by {offset:+} ms"),
+            format!("the clock of node {name} differs from {reference} by {}", offset_text(offset)),
             format!("synchronize the clock of node {name} (chronyc tracking; chronyc makestep)"),
         )
     })

@@ -154,11 +154,14 @@ fn no_vote_finding(node: &NodeStatus) -> Option<Diagnosis> {
 
 fn rebuilding_finding(node: &NodeStatus) -> Option<Diagnosis> {
     let RebuildProgress { done, total } = node.rebuilding?;
+    let progress = match total {
+        0 => "not started yet".to_owned(),
+        _ => format!("{done} of {total} partitions restored"),
+    };
     Some(HealthCode::Rebuilding.diagnosis(
         &node.name,
         format!(
-            "node {} {LOST_DIRECTORY} and is being rebuilt ({done} of {total} partitions \
-             restored); it does not count toward quorums for the remaining partitions",
+            "node {} {LOST_DIRECTORY} and is being rebuilt ({progress}); it does not count toward quorums for the remaining partitions",
             node.name
         ),
         "keep all nodes running; 'quorate repair status' shows the progress",

@@ -45,7 +45,7 @@ fn replacement(disk: &StorageDisk) -> String {
 }
 
 /// Returns the step that the state of a disk of a running server calls for.
-pub(crate) fn next_step(server: &str, disk: &StorageDisk) -> Option<String> {
+fn next_step(server: &str, disk: &StorageDisk) -> Option<String> {
     let (path, replace) = (argument(disk), replacement(disk));
     let step = match disk.state.as_str() {
         "ok" | "rebuilding" | "leaving" => return None,
@@ -65,6 +65,25 @@ pub(crate) fn next_step(server: &str, disk: &StorageDisk) -> Option<String> {
         _ => format!("check the server's log and the kernel log; if {path} is faulty, {replace}"),
     };
     Some(format!("on server {server}: {step}"))
+}
+
+/// Sets the next step of each disk of a running server. One command replaces all empty disks, because
+/// separate rebuilds would delay each other.
+pub(crate) fn set_next_steps(server: &mut StorageServer) {
+    let is_empty = |disk: &StorageDisk| disk.state == "empty";
+    let empty: Vec<String> = server.disks.iter().filter(|it| is_empty(it)).map(argument).collect();
+    for disk in &mut server.disks {
+        disk.next = match is_empty(disk) && empty.len() > 1 {
+            true => Some(format!(
+                "on server {}: mount the disks of {}; if the empty disks there are their \
+                 replacements, run: quorate disk replace {}",
+                server.name,
+                empty.join(", "),
+                empty.join(" ")
+            )),
+            false => next_step(&server.name, disk),
+        };
+    }
 }
 
 /// Returns the step that brings back a disk that is down.
@@ -211,6 +230,17 @@ pub(super) mod tests {
         );
         assert_eq!(findings[0].next, "set server s1");
         assert!(findings[2].next.ends_with("quorate disk replace /d2"), "{findings:?}");
+    }
+
+    #[test]
+    fn one_command_replaces_all_empty_disks() {
+        let mut server = server(&["empty", "ok", "empty", "missing"]);
+
+        super::set_next_steps(&mut server);
+
+        let commands = server.disks.iter().map(|it| it.next.as_deref()?.rsplit("replace ").next());
+        let expected = [Some("/d1 /d3"), None, Some("/d1 /d3"), Some("/d4")];
+        assert_eq!(commands.collect::<Vec<_>>(), expected);
     }
 
     #[test]
