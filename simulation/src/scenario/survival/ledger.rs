@@ -12,13 +12,20 @@ use crate::sites::Client;
 
 const VERSIONED: &str = "versioned";
 const VERSIONED_KEY: &str = "history";
+/// The number of appends that exceeds the extents of a record, and a size at which none are merged.
+const MANIFEST_APPENDS: usize = 66;
+const MANIFEST_APPEND_BYTES: usize = 560_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     /// An object of about this many bytes.
     Object(usize),
     Multipart,
+    /// An upload with one part, which is not completed yet.
+    OpenUpload,
     Appended,
+    /// An object with so many extents that a manifest lists them.
+    Manifest,
     Encrypted,
     /// An object that was deleted after its write.
     Deleted,
@@ -29,7 +36,8 @@ pub(super) enum Kind {
 }
 
 /// The objects are inline, small, shorter than a stripe of 8+4, and erasure-coded.
-pub(super) const KINDS: [Kind; 11] = [
+pub(super) const KINDS: [Kind; 12] = [
+    Kind::OpenUpload,
     Kind::Object(100),
     Kind::Object(20_000),
     Kind::Object(1_100_000),
@@ -48,6 +56,13 @@ struct Write {
     kind: Kind,
     number: usize,
     version: Option<String>,
+    upload: Option<Upload>,
+}
+
+#[derive(Clone, Debug)]
+struct Upload {
+    id: String,
+    etag: String,
 }
 
 impl Write {
@@ -67,7 +82,12 @@ impl Write {
     }
 
     fn body(&self) -> String {
-        let size = if let Kind::Object(size) = self.kind { size } else { 8_000 };
+        let size = match self.kind {
+            Kind::Object(size) => size,
+            Kind::Manifest => MANIFEST_APPENDS * MANIFEST_APPEND_BYTES,
+            Kind::OpenUpload => 20_000,
+            _ => 8_000,
+        };
         format!("{:07}", self.number).repeat(size / 7)
     }
 
@@ -78,11 +98,25 @@ impl Write {
         }
         let put = |body: &str| S3Request::new(Method::PUT, &key).bytes(body.to_owned());
         let response = match self.kind {
-            Kind::Appended => {
-                let (start, rest) = body.split_at(body.len() / 2);
-                client.s3_ok(&bucket, put(start)).await?;
-                let append = put(rest).header("x-amz-write-offset-bytes", start.len().to_string());
-                client.s3(&bucket, append).await?
+            Kind::Appended | Kind::Manifest => {
+                let length = MANIFEST_APPEND_BYTES.min(body.len() / 2);
+                let mut response = client.s3_ok(&bucket, put(&body[..length])).await?;
+                for start in (length..body.len()).step_by(length) {
+                    let append = put(&body[start..body.len().min(start + length)])
+                        .header("x-amz-write-offset-bytes", start.to_string());
+                    response = client.s3_ok(&bucket, append).await?;
+                }
+                response
+            }
+            Kind::OpenUpload => {
+                let create = S3Request::new(Method::POST, &key).query("uploads", "");
+                let created = client.s3_ok(&bucket, create).await?;
+                let id = created.elements("UploadId").pop().context("no upload ID")?;
+                let part = put(&body).query("uploadId", &id).query("partNumber", "1");
+                let stored = client.s3_ok(&bucket, part).await?;
+                let etag = stored.header("etag").context("no ETag")?.to_string();
+                self.upload = Some(Upload { id, etag });
+                stored
             }
             Kind::Encrypted => {
                 client
@@ -104,8 +138,23 @@ impl Write {
         Ok(())
     }
 
+    /// Completes an open upload, after which its part is checked like any object.
+    async fn complete(&mut self, client: &Client) -> anyhow::Result<()> {
+        let Some(Upload { id, etag }) = self.upload.take() else { return Ok(()) };
+        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+        let parts = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
+        let request = S3Request::new(Method::POST, &self.key()).query("uploadId", &id).bytes(parts);
+        client.s3_ok(&self.bucket(), request).await.map(drop)
+    }
+
     async fn check(&self, client: &Client) -> anyhow::Result<()> {
         let (bucket, key) = (self.bucket(), self.key());
+        if let Some(upload) = &self.upload {
+            let list = S3Request::new(Method::GET, &key).query("uploadId", &upload.id);
+            let parts = client.s3_ok(&bucket, list).await?;
+            ensure!(parts.elements("PartNumber") == ["1"], "its parts are {:?}", parts.body);
+            return Ok(());
+        }
         let (mut get, mut list) = (
             S3Request::new(Method::GET, &key),
             S3Request::bucket(Method::GET).query("prefix", &key),
@@ -166,7 +215,7 @@ impl Ledger {
 
     pub(super) async fn write(&self, client: &Client, kind: Kind) -> anyhow::Result<()> {
         let number = self.started.replace(self.started.get() + 1);
-        let mut write = Write { kind, number, version: None };
+        let mut write = Write { kind, number, version: None, upload: None };
         Box::pin(write.send(client)).await.with_context(|| format!("cannot write {kind:?}"))?;
         self.acknowledged.borrow_mut().push(write);
         Ok(())
@@ -176,6 +225,15 @@ impl Ledger {
         for kind in KINDS {
             self.write(client, kind).await?;
         }
+        Ok(())
+    }
+
+    pub(super) async fn complete_uploads(&self, client: &Client) -> anyhow::Result<()> {
+        let mut writes = self.acknowledged.take();
+        for write in &mut writes {
+            Box::pin(write.complete(client)).await.context("cannot complete an upload")?;
+        }
+        self.acknowledged.replace(writes);
         Ok(())
     }
 

@@ -2,8 +2,8 @@
 //!
 //! A surviving disk may lag until then, and the power may fail at the same moment. Every acknowledged
 //! write must be readable and listed afterwards, and again after a restart. Writes must continue if the
-//! status says so. Some runs start with bodies that were written during a held upgrade. Three servers also
-//! lose a whole server, or as many disks as their large objects survive.
+//! status says so. Some runs start with bodies that were written during a held upgrade, and some
+//! with packs and a manifest. Three servers also lose a whole server, or as many disks as their large objects survive.
 
 mod ledger;
 
@@ -17,7 +17,7 @@ use quorate_admin::admin_api::{StorageReport, StorageSummary};
 use quorate_cluster::membership::{Feature, facts};
 
 use super::{Plan, Report, RunOptions};
-use crate::cluster::server::{Mount, ServerOptions, Servers};
+use crate::cluster::server::{BUCKET, Mount, ServerOptions, Servers};
 use crate::entropy::Seed;
 use crate::faults::pick;
 use crate::sites::Client;
@@ -118,6 +118,9 @@ impl Run {
         if summary.protection.is_some() && self.seed.of("upgrade").happens(500) {
             self.write_before_upgrade().await?;
         }
+        if summary.protection.is_some() && self.seed.of("rare forms").happens(250) {
+            self.write_rare_forms().await?;
+        }
 
         let mut disks: Vec<usize> =
             (0..usize::from(self.shape.servers * self.shape.disks)).collect();
@@ -148,6 +151,7 @@ impl Run {
             let moment = if restarts { "after a restart" } else { "after the failure" };
             self.ledger.audit(&self.client).await.context(moment)?;
             if promised <= summary.requests.disks {
+                self.ledger.complete_uploads(&self.client).await.context(moment)?;
                 self.ledger.write_each_kind(&self.client).await.context(moment)?;
             }
         }
@@ -243,6 +247,22 @@ impl Run {
             }
         }
         bail!("older objects stay unprotected: {:?}", self.summary().await?)
+    }
+
+    /// Writes small objects and waits until some are packed, and then writes an object with a manifest.
+    async fn write_rare_forms(&self) -> anyhow::Result<()> {
+        for _ in 0..40 {
+            self.ledger.write(&self.client, Kind::Object(200_000)).await?;
+        }
+        let node = self.servers.all[0].gateway_nodes().pop().context("the server has no node")?;
+        let bucket = node.registry().bucket(BUCKET).context("the bucket does not exist")?;
+        for _ in 0..20 {
+            self.sleep(600_000).await;
+            if node.catalog.packing_status(&bucket).await.packed != <_>::default() {
+                return self.ledger.write(&self.client, Kind::Manifest).await;
+            }
+        }
+        bail!("nothing is packed: {:?}", node.catalog.packing_status(&bucket).await)
     }
 
     async fn restart(&self, survivors: &[usize]) -> anyhow::Result<()> {
