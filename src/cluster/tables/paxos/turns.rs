@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -163,7 +163,15 @@ impl Coordinator {
             let token = context.entropy.next_u64();
             let turn = Turn { coordinator: coordinator.clone(), replica, token };
             let request = TurnRequest::Acquire { row: WireRowKey::of(&row), token };
-            match coordinator.call_turn(replica, request).await {
+            let (reply, silence) = (
+                coordinator.call_turn(replica, request),
+                coordinator.await_silence(&plan, replica),
+            );
+            let reply = match select(Box::pin(reply), Box::pin(silence)).await {
+                Either::Left((reply, _)) => reply,
+                Either::Right(_) => None,
+            };
+            match reply {
                 Some(TurnReply::Granted { waited }) => {
                     if waited {
                         probe::sometimes("a gateway waits for its turn");
@@ -180,6 +188,13 @@ impl Coordinator {
             }
         }
         .boxed()
+    }
+
+    /// Completes once other requests have shown that `replica` no longer responds.
+    async fn await_silence(&self, plan: &ReplicaPlan, replica: NodeId) {
+        while !self.is_silent(replica) {
+            self.context.clock.sleep(self.write_timeout(&plan.owners) / 4).await;
+        }
     }
 
     /// Sends a request without waiting for its response.

@@ -28,6 +28,8 @@ const ESTIMATE_LIFETIME: Duration = Duration::from_secs(300);
 const LAG_PERIOD: Duration = Duration::from_secs(5);
 /// The shortest timeout. It covers a pause of the scheduler, or a few seeks of a hard disk.
 const TIMEOUT_MIN: Duration = Duration::from_millis(50);
+/// The shortest timeout of a row's read. Its hedge is cheap, and bounds the tail beside a frozen node.
+const READ_TIMEOUT_MIN: Duration = Duration::from_millis(10);
 /// The ratio of the request timeout to the longest timeout.
 const TIMEOUT_MAX_DIVISOR: u32 = 8;
 /// The initial hedge delay of a scan, as a multiple of the initial hedge delay of a read.
@@ -80,11 +82,12 @@ impl Responses {
     }
 
     fn timeout(&self, now: Monotonic) -> Option<Duration> {
-        self.estimate(now).map(|it| TIMEOUT_MIN.max(it.mean * 2 + it.deviation * 4))
+        self.estimate(now).map(|it| it.mean * 2 + it.deviation * 4)
     }
 
     fn is_silent(&self, now: Monotonic) -> bool {
-        let is_overdue = |since| now.since(since) >= self.timeout(now).unwrap_or(TIMEOUT_MIN);
+        let is_overdue =
+            |since| now.since(since) >= self.timeout(now).unwrap_or_default().max(TIMEOUT_MIN);
         self.has_failed || self.waiting_since.is_some_and(is_overdue)
     }
 
@@ -179,7 +182,8 @@ impl QuorumCoordinator {
         };
         timeouts.sort_unstable();
         let measured = timeouts.into_iter().skip(majority(replicas.len()) - 1).flatten().next()?;
-        Some(measured.min(self.timeouts.answer / TIMEOUT_MAX_DIVISOR))
+        let least = if kind == RequestKind::Read { READ_TIMEOUT_MIN } else { TIMEOUT_MIN };
+        Some(measured.max(least).min(self.timeouts.answer / TIMEOUT_MAX_DIVISOR))
     }
 
     /// Returns the measured timeout, or the configured one until there is a measurement.
