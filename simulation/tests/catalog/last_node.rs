@@ -1,13 +1,14 @@
 //! Requests at the level `eventual` to the only node that is left, which is not a replica of every key.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_catalog::{CatalogError, KvListing, KvScan, ListEntry, ListObjects};
+use quorate_catalog::{CatalogError, KvChange, KvListing, KvScan, KvWrite, ListEntry, ListObjects};
 use quorate_cluster::tables::{Level, ScanGaps};
 use quorate_registry::BucketRecord;
 
 use super::eventual_uploads::{PART_BYTES, upload_unlisted};
-use super::forwarding::{assert_count, increment};
+use super::forwarding::{assert_count, increment, key};
 use super::{TestCluster, assert_object_size, put, with_cluster};
 
 const KEYS: usize = 16;
@@ -45,6 +46,26 @@ fn multipart_uploads_complete() {
         start_others(&harness).await;
         for key in keys {
             assert_object_size(&harness.node(2), &bucket, &key, PART_BYTES).await;
+        }
+    });
+}
+
+#[test]
+fn overwrites_with_a_lifetime_succeed() {
+    with_cluster(4, 4, |harness| async move {
+        let (bucket, node) = (leave_one_node(&harness).await, harness.node(1));
+
+        for name in names("value") {
+            let change = KvChange::Put { value: "new".into(), content_type: None };
+            let mut write = KvWrite::new(change, Level::Eventual);
+            (write.overwrites, write.ttl) = (true, Some(Duration::from_secs(3_600)));
+            node.catalog.kv().write(&bucket, &key(&name), write).await.unwrap();
+        }
+
+        start_others(&harness).await;
+        for name in names("value") {
+            let read = harness.node(2).catalog.kv().get(&bucket, &key(&name), Level::All).await;
+            assert_eq!(read.unwrap().values[0].value, "new");
         }
     });
 }

@@ -40,6 +40,8 @@ use super::version::Version;
 const TURN_MAX: Duration = Duration::from_millis(100);
 /// The time after which a reservation is given up. It exceeds the default timeout of a write.
 const RESERVATION_MAX: Duration = Duration::from_secs(15);
+/// The number of rows with reservations at which a node declines further ones.
+const ROWS_MAX: usize = 4_096;
 
 /// The table and the hash of a row.
 type RowId = (TableId, u64);
@@ -106,11 +108,17 @@ impl Reservations {
         Some(rows.get(&row)?.open.iter().find(|it| it.ticket == ticket)?.record.clone())
     }
 
-    /// Returns the queue of a row, and forgets the rows that are no longer in use.
-    fn turns_of(&self, row: RowId) -> Arc<tokio::sync::Mutex<()>> {
+    /// Returns the queue of a row. Whenever the number of rows is a power of two, those that are no
+    /// longer in use are forgotten.
+    fn turns_of(&self, row: RowId) -> Result<Arc<tokio::sync::Mutex<()>>, ReplicationError> {
         let mut rows = self.0.lock();
-        rows.retain(|_, it| !it.open.is_empty() || Arc::strong_count(&it.turns) > 1);
-        Arc::clone(&rows.entry(row).or_default().turns)
+        if rows.len().is_power_of_two() || rows.len() >= ROWS_MAX {
+            rows.retain(|_, it| !it.open.is_empty() || Arc::strong_count(&it.turns) > 1);
+        }
+        if rows.len() >= ROWS_MAX {
+            return Err(ReplicationError::Busy(format!("{ROWS_MAX} rows have reserved versions")));
+        }
+        Ok(Arc::clone(&rows.entry(row).or_default().turns))
     }
 }
 
@@ -153,7 +161,7 @@ impl Replica {
             return Ok(record);
         }
         self.prefetch_votes(&write, &key).await?;
-        let turn = Some(reservations.turns_of(row).lock_owned().await);
+        let turn = Some(reservations.turns_of(row)?.lock_owned().await);
         let (sender, reserved) = oneshot::channel();
         let update = self.rows.update(write.row.table.family(), key.clone(), |value| {
             let record = self.assign_under_lock(&write, &info, (&key, value), above)?.0.record;
@@ -185,5 +193,22 @@ impl Replica {
     /// Ends a reservation whose record was sent to no replica, so that its dots are assigned again.
     pub(in crate::tables) fn release_version(&self, table: TableId, key: &[u8], ticket: Ticket) {
         self.context.reservations.end((table, row_hash(key)), &|it| it.ticket == ticket);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ROWS_MAX, Reservations, TableId};
+
+    #[test]
+    fn only_rows_in_use_count_toward_the_limit() {
+        let reservations = Reservations::default();
+        let turns_of = |row: usize| reservations.turns_of((TableId::Kv, row as u64));
+
+        let in_use: Vec<_> = (0..ROWS_MAX).map(|row| turns_of(row).unwrap()).collect();
+
+        assert!(turns_of(ROWS_MAX).is_err());
+        drop(in_use);
+        assert!((0..3 * ROWS_MAX).all(|row| turns_of(row).is_ok()));
     }
 }
