@@ -1,4 +1,8 @@
 //! Routing of bucket and credential changes to the member that coordinates them.
+//!
+//! A gateway coordinates its own changes, and Paxos orders concurrent ones. A forwarded change has an
+//! unknown outcome if its coordinator fails, and a repetition could undo a later change. Only a gateway
+//! without a working disk or without a majority therefore forwards it to the *change coordinator*.
 
 use std::time::Duration;
 
@@ -40,7 +44,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time within which a restarted peer resets a connection to its previous process.
 const RESET_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of attempts for a change that conflicts with concurrent changes.
-const MAX_ATTEMPTS: usize = 8;
+const MAX_ATTEMPTS: usize = 64;
 
 /// Registry request from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -153,28 +157,33 @@ impl RegistryRequest {
         matches!(self, Self::CreateBucket(_) | Self::DeleteBucket { .. })
     }
 
-    /// Returns the table and sort key of the row that this request changes, or `None` if it may
-    /// change several rows.
-    fn changed_row(&self, reply: &RegistryReply) -> Option<(TableId, String)> {
-        match (self, reply) {
-            (
-                Self::CreateBucket(CreateBucket { name, .. })
-                | Self::SetBucket { name, .. }
-                | Self::SetVersioning { name, .. }
-                | Self::SetLock { name, .. }
-                | Self::ChangeSettings { name, .. }
-                | Self::DeleteBucket { name, .. },
-                _,
-            ) => Some((TableId::Buckets, name.to_string())),
-            (Self::CreateCredential { .. }, RegistryReply::Credential { access_key_id })
-            | (
-                Self::DeleteCredential { access_key_id }
-                | Self::SetQuota { access_key_id, .. }
-                | Self::ChangeRateLimits { access_key_id, .. }
-                | Self::SetSecret { access_key_id, .. },
-                _,
-            ) => Some((TableId::Credentials, access_key_id.clone())),
+    /// Returns the table and sort key of the only row that this request changes, if it names one.
+    fn named_row(&self) -> Option<(TableId, String)> {
+        match self {
+            Self::CreateBucket(CreateBucket { name, .. })
+            | Self::SetBucket { name, .. }
+            | Self::SetVersioning { name, .. }
+            | Self::SetLock { name, .. }
+            | Self::ChangeSettings { name, .. }
+            | Self::DeleteBucket { name, .. } => Some((TableId::Buckets, name.to_string())),
+            Self::CreateCredential { given: Some((access_key_id, _)), .. }
+            | Self::DeleteCredential { access_key_id }
+            | Self::SetQuota { access_key_id, .. }
+            | Self::ChangeRateLimits { access_key_id, .. }
+            | Self::SetSecret { access_key_id, .. } => {
+                Some((TableId::Credentials, access_key_id.clone()))
+            }
             _ => None,
+        }
+    }
+
+    /// Returns the row that this request has changed, or `None` if it may have changed several.
+    fn changed_row(&self, reply: &RegistryReply) -> Option<(TableId, String)> {
+        match reply {
+            RegistryReply::Credential { access_key_id } => {
+                Some((TableId::Credentials, access_key_id.clone()))
+            }
+            _ => self.named_row(),
         }
     }
 }
@@ -206,6 +215,15 @@ pub(super) enum RegistryReply {
     Failed {
         error: RegistryError,
     },
+}
+
+impl RegistryReply {
+    fn into_result(self) -> Result<Self, RegistryError> {
+        match self {
+            Self::Failed { error } => Err(error),
+            reply => Ok(reply),
+        }
+    }
 }
 
 /// Sends a registry or catalog request to `peer` and returns its response.
@@ -259,11 +277,44 @@ impl Registry {
         }
     }
 
-    /// Applies a change locally if this node is the change coordinator, and otherwise forwards it
-    /// to the coordinator.
+    /// Returns whether this node can store a change and reach a majority. If so, it also has the
+    /// current row, which may have changed while a link was broken.
+    async fn prepare_change(&self, request: &RegistryRequest) -> bool {
+        // The root credential's change scans all credentials, and every starting node requests it.
+        if matches!(request, RegistryRequest::KeepRoot { .. })
+            || !self.is_writable()
+            || self.coordinator.has_failed(self.coordinator.context().node)
+            || self.cannot_store_change().await
+        {
+            return false;
+        }
+        match request.named_row() {
+            Some((TableId::Buckets, name)) => match self.cache.bucket_row(&name) {
+                Some(row) => self.refresh_row(&row).await.is_ok(),
+                None => true,
+            },
+            Some((_, id)) => match self.cache.credential_row(&id) {
+                Some(row) => self.refresh_row(&row).await.is_ok(),
+                // The change coordinator may know the credential.
+                None => matches!(request, RegistryRequest::CreateCredential { .. }),
+            },
+            None => true,
+        }
+    }
+
+    /// Applies a change on this node if possible, and otherwise on the change coordinator.
     async fn route_change(&self, request: RegistryRequest) -> Result<RegistryReply, RegistryError> {
         let change_coordinator = self.change_coordinator()?;
         let is_local = change_coordinator == self.coordinator.context().node;
+        let mut own_failure = None;
+        if !is_local && self.prepare_change(&request).await {
+            match self.apply_detached(request.clone()).await {
+                failure @ RegistryReply::Failed {
+                    error: RegistryError::Unavailable { outcome: Outcome::None, .. },
+                } => own_failure = Some(failure),
+                reply => return reply.into_result(),
+            }
+        }
         let forwarded = if is_local || !self.responds(change_coordinator).await {
             None
         } else {
@@ -278,7 +329,10 @@ impl Registry {
                 | Ok(RegistryReply::Failed {
                     error: RegistryError::Unavailable { outcome: Outcome::None, .. },
                 }),
-            ) => self.apply_detached(request).await,
+            ) => match own_failure {
+                Some(failure) => failure,
+                None => self.apply_detached(request).await,
+            },
             Some(Err(RegistryError::Unavailable { .. })) if request.is_repeatable() => {
                 self.apply_detached(request).await
             }
@@ -294,10 +348,7 @@ impl Registry {
                 reply
             }
         };
-        match reply {
-            RegistryReply::Failed { error } => Err(error),
-            reply => Ok(reply),
-        }
+        reply.into_result()
     }
 
     /// Returns whether `peer` responds to a query. A change that is sent to a peer which has just

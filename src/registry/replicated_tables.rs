@@ -149,8 +149,7 @@ impl Registry {
     }
 
     /// Returns the change coordinator, which is the first member that appears to be up and
-    /// writable. Using one coordinator makes conflicts rare. If two members act as coordinator,
-    /// Paxos orders their changes.
+    /// writable. It makes the changes of background work, and those that a gateway cannot make.
     pub(super) fn change_coordinator(&self) -> Result<NodeId, RegistryError> {
         let layout = self.coordinator.layout()?;
         let me = self.coordinator.context().node;

@@ -139,6 +139,42 @@ fn bucket_is_created_although_the_change_coordinator_has_just_restarted() {
 }
 
 #[test]
+fn bucket_is_created_although_the_change_coordinator_is_cut_off_at_any_moment() {
+    for millis in (2..40).step_by(6) {
+        with_cluster(66, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            let (registry, owner) = (harness.node(2).registry().clone(), &harness.bucket.owner);
+            let bucket = CreateBucket::new("new".parse().unwrap(), owner.clone(), Level::Strong);
+            let failure = async {
+                harness.cluster.world().time().sleep(Duration::from_millis(millis)).await;
+                harness.isolate(1);
+            };
+
+            let (created, ()) =
+                futures_util::future::join(registry.create_bucket(bucket), failure).await;
+
+            assert_eq!(created.err(), None, "after {millis} ms");
+        });
+    }
+}
+
+#[test]
+fn concurrent_changes_through_all_nodes_succeed() {
+    with_cluster(67, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        let change = async |number: u8| {
+            let grant =
+                SettingsChange::Grant(OwnerId(number.to_string()), Rights::only(Right::Read));
+            harness.node(number % 3 + 1).registry().change_settings(&harness.bucket, grant).await
+        };
+
+        let results = futures_util::future::join_all((0..24).map(change)).await;
+
+        assert_eq!(results.into_iter().filter_map(Result::err).collect::<Vec<_>>(), []);
+    });
+}
+
+#[test]
 fn credential_is_created_although_the_change_coordinator_has_just_restarted_or_died() {
     for (seed, restarts) in (62..66).flat_map(|seed| [(seed, true), (seed, false)]) {
         with_cluster(seed, Level::Strong, |harness| async move {
