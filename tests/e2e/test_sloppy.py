@@ -3,6 +3,8 @@
 import base64
 import json
 import signal
+import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -60,6 +62,66 @@ def test_no_write_fails_or_repeats_beside_a_node_that_has_just_frozen(new_cluste
     gateway.cli("repair", "start", "--wait")
     counts = {Kv(gateway).get(level, key, level="all").json()["value"] for level in LEVELS for key in KEYS}
     assert counts == {2}
+
+
+def inflict_each_fault(victim: Node) -> None:
+    """Freezes, slows and kills a node. Each fault outlasts the failure detector and the timeout of a request."""
+    for pause, count in ((7, 1), (0.18, 30)):
+        for _ in range(count):
+            victim.process.send_signal(signal.SIGSTOP)
+            time.sleep(pause)
+            victim.process.send_signal(signal.SIGCONT)
+            time.sleep(0.02)
+        time.sleep(3)
+    victim.kill()
+    time.sleep(6)
+    victim.start("ready")
+    time.sleep(3)
+
+
+def use_every_api(node: Node, client: Any, level: str, name: str) -> None:
+    kv, upload = Kv(node), {"Bucket": level, "Key": name}
+    client.put_object(Bucket=level, Key="shared", Body=name.encode() * 3000)
+    client.get_object(Bucket=level, Key="shared")["Body"].read()
+    upload["UploadId"] = client.create_multipart_upload(**upload)["UploadId"]
+    etag = client.upload_part(**upload, PartNumber=1, Body=name.encode() * 3000)["ETag"]
+    client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+    client.list_objects_v2(Bucket=level, Prefix=name)
+    client.delete_object(Bucket=level, Key=name)
+    client.put_bucket_tagging(Bucket=level, Tagging={"TagSet": [{"Key": "user", "Value": name}]})
+    answers = [kv.put(level, "value", b"1", resolve="lww"), kv.get(level, "value", resolve="lww"), kv.scan(level)]
+    assert [it for it in [*answers, increment(node, level, "counter")] if it.status >= 300] == []
+
+
+@pytest.mark.lengthy
+def test_no_request_fails_while_any_one_node_is_frozen_slow_or_dead(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(4)
+    create_buckets(cluster)
+    rounds = dict.fromkeys(LEVELS, 0)
+
+    def repeat(node: Node, client: Any, level: str, is_over: threading.Event) -> int:
+        count = 0
+        while not is_over.wait(0.05):
+            use_every_api(node, client, level, f"{node.number}-{count}")
+            count += 1
+        return count
+
+    for victim in cluster.nodes:
+        is_over = threading.Event()
+        users = [(node, node.s3(), level) for node in cluster.nodes if node is not victim for level in LEVELS]
+        with ThreadPoolExecutor(len(users)) as pool:
+            running = [(level, pool.submit(repeat, node, client, level, is_over)) for node, client, level in users]
+            try:
+                inflict_each_fault(victim)
+            finally:
+                is_over.set()
+        for level, count in running:
+            rounds[level] += count.result()
+        cluster.wait_until_connected()
+
+    cluster.nodes[0].cli("repair", "start", "--wait")
+    assert min(rounds.values()) > 100
+    assert {it: Kv(cluster.nodes[0]).get(it, "counter", level="all").json()["value"] for it in LEVELS} == rounds
 
 
 def test_the_last_node_completes_uploads_and_lists_on_request(new_cluster: NewCluster) -> None:

@@ -4,6 +4,7 @@
 //! module with `generate_plan` and `run` functions like those in [`register`], and list it in
 //! [`ALL`].
 
+mod available;
 pub mod buckets;
 pub mod events;
 pub mod healing;
@@ -226,6 +227,12 @@ pub const ALL: &[Scenario] = &[
         about: "runs another scenario while shards are split, the ring doubles and metadata is widened",
         draw: ranges::generate_plan,
         run: ranges::run,
+    },
+    Scenario {
+        name: "available",
+        about: "no request through a healthy node fails while one node is frozen, dead, slow or cut off",
+        draw: available::generate_plan,
+        run: available::run,
     },
     Scenario {
         name: "server",
