@@ -11,6 +11,7 @@ from browser import Tab
 from cluster import Cluster
 from iam_accounts import Account, allow
 from kv import Kv
+from membership import kill_and_wait
 from test_console import MARKUP, ask, at, chromium, new_tab, operator, owner  # noqa: F401
 
 # The imported fixtures are used as arguments.
@@ -145,3 +146,20 @@ def test_entries_are_neither_called_objects_nor_linearizable(operator: Tab, clus
     operator.pictures("only-entries")
     operator.go(at("settings", bucket=bucket)).sees("key-value entries are not linearizable")
     operator.pictures("guarantee")
+
+
+def test_the_last_node_lists_its_keys_on_request(
+    new_tab: Callable[..., Tab], new_cluster: Callable[..., Cluster]
+) -> None:
+    cluster = new_cluster(4)
+    last, *others = cluster.nodes
+    last.cli("bucket", "create", "carts", "--level", "eventual", "--owner", cluster.key[0])
+    assert Kv(last).put("carts", "first", b"1").status == 204
+    tab = new_tab(last.admin_url).as_operator(cluster.token)
+    kill_and_wait(*others)
+    assert Kv(last).put("carts", "reachable", b"1", level="eventual").status == 204
+
+    tab.go(at("values", bucket="carts")).press("List the reachable keys")
+
+    tab.sees("this list may lack keys")
+    expect(tab.row("Keys", "reachable")).to_have_count(1)

@@ -81,20 +81,27 @@ export async function show(page) {
   let [find, trail, request, timer] = [page.parameters.find ?? '', recallPlace(page, 'value'), new AbortController(), 0];
   const remember = () => page.signal.aborted || rememberPlace('values', { bucket: bucket.name, prefix, find }, trail);
   const listing = h('div.stack.tight', { onclick: remember });
+  let partial = false;
+  const loadReachable = () => {
+    partial = true;
+    return load([null]);
+  };
   /** @param {(?string)[]} wanted */
   const load = async (wanted) => {
     request.abort();
     const { signal } = (request = new AbortController());
     try {
-      const { document: { entries, next } } = await kv('GET', { bucket: bucket.name, query: { prefix: prefix + find, delimiter: '/', limit: PAGE_KEYS, token: wanted.at(-1) }, signal });
+      const { headers, document: { entries, next } } = await kv('GET', { bucket: bucket.name, query: { prefix: prefix + find, delimiter: '/', limit: PAGE_KEYS, token: wanted.at(-1), partial, level: partial && 'eventual' }, signal });
       trail = wanted;
       remember();
-      const nothing = next || trail.length > 1 ? empty('No keys on this page.') : prefix + find ? empty('No keys match this prefix.')
+      const hasGaps = headers.has('x-quorate-partial');
+      const nothing = next || trail.length > 1 || hasGaps ? empty('No keys on this page.') : prefix + find ? empty('No keys match this prefix.')
         : empty('This bucket has no key-value entries.', note('Applications write them through the key-value API. They are separate from objects.'));
-      fill(listing, entries.length ? entryTable(bucket, prefix, entries, () => load(trail)) : nothing, pager(trail, next, load),
+      fill(listing, hasGaps && note('Some replicas are down, so this list may lack keys.'), entries.length ? entryTable(bucket, prefix, entries, () => load(trail)) : nothing, pager(trail, next, load),
         command(prefix + find ? sh`quorate kv list ${bucket.name} --prefix ${prefix + find} --delimiter /` : sh`quorate kv list ${bucket.name} --delimiter /`));
     } catch (error) {
-      if (!signal.aborted) fill(listing, problem(error), actions(button('Try again', () => load(wanted))));
+      if (!signal.aborted) fill(listing, problem(error), actions(button('Try again', () => load(wanted)),
+        !partial && bucket.kv !== 'strong' && button('List the reachable keys', loadReachable)));
     }
   };
   /** @param {{ target: HTMLInputElement }} event */
