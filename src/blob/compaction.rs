@@ -58,13 +58,6 @@ const LOW_SPACE_PERCENT: u64 = 85;
 /// its usage reaches `LOW_SPACE_PERCENT`.
 const URGENT_PERCENT: u64 = 50;
 
-/// The percentage of dead bytes at which a full disk compacts a segment. Each freed byte then costs
-/// up to 32 copied ones, which is better than rejecting writes that the usable space has promised.
-const FULL_DEAD_PERCENT: u8 = 3;
-
-/// The free space, beyond a tenth of its size, below which a disk may be the full one.
-const FULL_MARGIN_BYTES: u64 = 64 << 20;
-
 /// Minimum pause between two steps, which leaves the locks to client writes during a recount.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
@@ -261,10 +254,10 @@ impl DiskCompactor {
         let outlook = self.trends.lock().entry(log.disk()).or_default().observe(&backlog, started);
         self.report_backlog();
         let used = used_percent(backlog.space);
-        let is_urgent = used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent();
-        if is_urgent && backlog.space.free < backlog.space.total / 10 + FULL_MARGIN_BYTES {
-            limits.dead_percent_min = FULL_DEAD_PERCENT;
-        } else if is_urgent || used >= LOW_SPACE_PERCENT || self.is_quiet.load(Ordering::Relaxed) {
+        if used >= LOW_SPACE_PERCENT
+            || self.is_quiet.load(Ordering::Relaxed)
+            || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
+        {
             limits.dead_percent_min = SETTLED_DEAD_PERCENT;
         } else if outlook.is_dying {
             limits.dead_percent_min = DYING_DEAD_PERCENT;
