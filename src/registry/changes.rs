@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::consensus::Backoff;
 use quorate_base::env::timeout_at;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::LayoutVersion;
@@ -43,8 +44,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time within which a restarted peer resets a connection to its previous process.
 const RESET_DELAY_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of attempts for a change that conflicts with concurrent changes.
-const MAX_ATTEMPTS: usize = 64;
 
 /// Registry request from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -407,13 +406,25 @@ impl Registry {
         })
     }
 
+    /// Pauses before another attempt, or returns false if none remains.
+    pub(super) async fn back_off(&self, backoff: &mut Backoff) -> bool {
+        let context = self.coordinator.context();
+        let Some(pause) = backoff.pause(context.entropy.next_u64()) else { return false };
+        context.clock.sleep(pause).await;
+        true
+    }
+
     /// Applies a change, and retries it if a concurrent change wins.
     async fn apply_with_retries(&self, request: RegistryRequest) -> RegistryReply {
-        for _ in 0..MAX_ATTEMPTS {
+        let mut backoff = Backoff::default();
+        loop {
             match self.apply_once(request.clone()).await {
                 Ok(reply) => return reply,
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {}
                 Err(error) => return RegistryReply::Failed { error },
+            }
+            if !self.back_off(&mut backoff).await {
+                break;
             }
         }
         // No attempt had any effect. A deletion that has already fenced its bucket never reaches

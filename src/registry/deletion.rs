@@ -6,6 +6,8 @@
 //! - *The deleting member fails after the fence.* That member finishes the deletion when it
 //!   returns, or the change coordinator finishes it instead. If the bucket turns out not to be
 //!   empty, it is reactivated.
+//! - *Several members receive a request.* Each waits for the deletion in progress, and takes it over only
+//!   after a timeout.
 //! - *Another member takes over a deletion that is still in progress.* The member that started the
 //!   deletion waits for its outcome.
 
@@ -15,6 +17,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::FutureExt;
 
+use quorate_base::consensus::Backoff;
 use quorate_base::env::{NextStep, Step, Worker, deadline_in, log, probe};
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::membership::Liveness;
@@ -92,6 +95,7 @@ impl Registry {
         predicate: &(dyn Fn(&BucketRow) -> bool + Sync),
     ) -> Result<(), RegistryError> {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
+        self.await_running_deletion(name).await;
         let row = self.cache.bucket_row(name.as_str()).filter(predicate);
         let row = row.ok_or(RegistryError::NoSuchBucket)?;
         // The bucket may look empty only because its objects have not been copied yet.
@@ -125,7 +129,14 @@ impl Registry {
             Ok(true) => fenced.to_tombstone(),
             _ => BucketRow { state: BucketState::Active, ..fenced.clone() },
         };
-        match self.replace(Some(&fenced), &final_row, Propagation::Quorum).await {
+        let mut backoff = Backoff::default();
+        let replaced = loop {
+            match self.replace(Some(&fenced), &final_row, Propagation::Quorum).await {
+                Err(RegistryError::Overtaken) if self.back_off(&mut backoff).await => {}
+                result => break result,
+            }
+        };
+        match replaced {
             Ok(_) => {}
             Err(RegistryError::Superseded) => {
                 drop(row_lock);
@@ -176,6 +187,16 @@ impl Registry {
             }
         }
         Ok(())
+    }
+
+    /// Waits for a limited time while another working member is deleting the bucket.
+    async fn await_running_deletion(&self, name: &BucketName) {
+        let Some(row) = self.cache.bucket_row(name.as_str()) else { return };
+        let (coordinator, deleter) = (&self.coordinator, row.version.origin().node);
+        if deleter != coordinator.context().node && !coordinator.has_failed(deleter) {
+            // The caller reads the row again, whatever the outcome.
+            drop(self.wait_for_other_deleter(name, row.id).await);
+        }
     }
 
     /// Waits for the outcome of this node's deletion after another member took it over. That member

@@ -175,6 +175,25 @@ fn concurrent_changes_through_all_nodes_succeed() {
 }
 
 #[test]
+fn concurrent_deletions_through_all_nodes_have_one_winner() {
+    for seed in 68..74 {
+        with_cluster(seed, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            let delete = async |number: u8| {
+                let time = harness.cluster.world().time();
+                time.sleep(Duration::from_millis(7) * number.into()).await;
+                harness.node(number % 3 + 1).registry().delete_bucket(&harness.bucket).await.err()
+            };
+
+            let errors = futures_util::future::join_all((0..6).map(delete)).await;
+
+            let losers: Vec<_> = errors.into_iter().flatten().collect();
+            assert_eq!(losers, vec![RegistryError::NoSuchBucket; 5], "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn credential_is_created_although_the_change_coordinator_has_just_restarted_or_died() {
     for (seed, restarts) in (62..66).flat_map(|seed| [(seed, true), (seed, false)]) {
         with_cluster(seed, Level::Strong, |harness| async move {
