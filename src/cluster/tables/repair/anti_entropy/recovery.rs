@@ -17,17 +17,25 @@ use crate::tables::replica::replica_set::ReplicaSet;
 pub(super) struct Recovery {
     /// The last time at which the running node found its own disk failed.
     failed_at: HybridTime,
+    /// Whether the other replicas have not yet been asked for the repair that this failure needs.
+    is_unannounced: bool,
     verified: BTreeSet<Partition>,
 }
 
 impl Repair {
     /// Returns whether this node's disk has failed, in which case all earlier evidence is void.
-    pub(super) fn observe_own_failure(&self) -> bool {
+    fn observe_own_failure(&self) -> bool {
         let has_failed = self.coordinator.has_failed(self.me());
         if has_failed {
-            *self.recovery.lock() = Recovery { failed_at: self.present(), ..<_>::default() };
+            let (failed_at, verified) = (self.present(), BTreeSet::new());
+            *self.recovery.lock() = Recovery { failed_at, is_unannounced: true, verified };
         }
         has_failed
+    }
+
+    /// Returns true once after this node's disk has failed and works again.
+    pub(super) fn take_own_return(&self) -> bool {
+        !self.observe_own_failure() && std::mem::take(&mut self.recovery.lock().is_unannounced)
     }
 
     /// Returns whether this node has every row that the working replicas stored during its outages.

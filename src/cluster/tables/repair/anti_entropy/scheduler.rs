@@ -391,8 +391,6 @@ impl Repair {
 struct ObservedState {
     announced: bool,
     up: SortedMap<NodeId, bool>,
-    /// The disks of a sole server that have failed, although their nodes keep running.
-    failed: BTreeSet<NodeId>,
     /// The layout version and the highest replication factor for which the verifications were last
     /// checked.
     checked: Option<(LayoutVersion, usize)>,
@@ -411,10 +409,10 @@ impl Repair {
     /// diverged or reassigned partitions and for peers that have returned.
     fn observe_cluster(self: &Arc<Self>, observed: &mut ObservedState) {
         let Ok(layout) = self.coordinator.layout() else { return };
-        if !std::mem::replace(&mut observed.announced, true) {
+        let has_returned = layout.is_sole_server() && self.take_own_return();
+        if !std::mem::replace(&mut observed.announced, true) || has_returned {
             self.announce_restart(&layout);
         }
-        self.observe_own_failure();
         self.expedite_diverged(&layout);
         self.expedite_reassigned(&layout, observed);
         for node in layout.members().iter().map(|member| member.node) {
@@ -423,10 +421,7 @@ impl Repair {
             if before != Some(now) {
                 observed.next_survey = None;
             }
-            let has_failed = now && layout.is_sole_server() && self.coordinator.has_failed(node);
-            let had_failed = observed.failed.remove(&node);
-            observed.failed.extend(has_failed.then_some(node));
-            if now && (before == Some(false) || (had_failed && !has_failed)) {
+            if before == Some(false) && now {
                 let time = self.present();
                 self.schedule.lock().returned.insert(node, time);
                 self.expedite_shared_with(node);
