@@ -32,6 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const DETECTION_TIME: Duration = Duration::from_secs(3);
 /// Time for which an obstacle must last before it ends a wait, because members restart.
 const OBSTACLE_GRACE: Duration = Duration::from_secs(10);
+/// Maximum time that a replacement waits for the verification of the other disks.
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(600);
 /// Minimum interval between lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -163,6 +165,11 @@ impl<'a> Server<'a> {
             }
         }
         let (verb, paths) = (if paths.len() == 1 { "is" } else { "are" }, paths.join(", "));
+        let (clock, mut unfinished) = (OsClock::new(), None);
+        if wait.wait && policy == DangerPolicy::Refused {
+            let limit = wait.timeout.unwrap_or(VERIFICATION_TIMEOUT).min(VERIFICATION_TIMEOUT);
+            self.await_verification(&mut replacements, limit).await?;
+        }
         reject_dangers(&replacements, policy, &paths)?;
         for Replacement { disk, .. } in replacements.iter().filter(|it| it.before.is_some()) {
             // The server rejects a directory that is not empty.
@@ -174,7 +181,6 @@ impl<'a> Server<'a> {
             );
             return self.finish(text, Exit::Ok);
         }
-        let (clock, mut unfinished) = (OsClock::new(), None);
         for Replacement { disk, before } in &replacements {
             let left = wait.timeout.map(|limit| limit.saturating_sub(clock.monotonic().0));
             let former_boot = before.as_ref().and_then(|state| state.boot);
@@ -190,6 +196,32 @@ impl<'a> Server<'a> {
                 Exit::Warn,
             ),
         }
+    }
+
+    /// Assesses the replacements again for as long as repair may still disprove their dangers.
+    async fn await_verification(
+        &self,
+        replacements: &mut [Replacement],
+        limit: Duration,
+    ) -> anyhow::Result<()> {
+        let (clock, mut is_announced) = (OsClock::new(), false);
+        let is_open = |state: &RebuildState| state.is_provisional && !state.dangers.is_empty();
+        for Replacement { disk, before } in replacements {
+            while before.as_ref().is_some_and(is_open) {
+                if !std::mem::replace(&mut is_announced, true) {
+                    drop(writeln!(
+                        std::io::stderr(),
+                        "Waiting: the other disks are being verified"
+                    ));
+                }
+                *before = Some(self.rebuild_state(disk).await?);
+                if clock.monotonic().0 >= limit {
+                    break;
+                }
+                clock.sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 
     /// Expands the ranges in `patterns`, unless a disk has such a name.

@@ -26,14 +26,21 @@ fn may_lack_extents(peer: &PeerState) -> bool {
 }
 
 impl Topology {
-    /// Returns the number of disks whose loss all bodies of a sole server survive, or else zero.
-    pub(super) fn protected_disks(&self) -> usize {
-        let Some(layout) = self.membership.holder().current() else { return 0 };
+    /// Returns whether a working disk of a sole server is not known to have all its data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_unverified_disks(&self, layout: &Layout) -> bool {
         let peers = self.membership.gossip().peers();
         let mut working = peers
             .iter()
             .filter(|it| layout.member(it.node).is_some() && !self.coordinator.has_failed(it.node));
-        let reencoder = self.reencoder.get().filter(|_| !working.any(may_lack_extents));
+        working.any(may_lack_extents)
+    }
+
+    /// Returns the number of disks whose loss all bodies of a sole server survive, or else zero.
+    pub(super) fn protected_disks(&self) -> usize {
+        let Some(layout) = self.membership.holder().current() else { return 0 };
+        let reencoder = self.reencoder.get().filter(|_| !self.has_unverified_disks(&layout));
         reencoder.map_or(0, |reencoder| reencoder.protected_disks())
     }
 

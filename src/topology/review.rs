@@ -66,7 +66,7 @@ impl Topology {
         let promised = self.reencoder.get().map_or(0, |it| it.promised_disks());
         if !losses.is_empty() && unavailable.protected_disks < promised {
             losses.push(format!("this is the worst case, because not all objects are known to survive the loss of {promised} \
-                 disks; if 'quorate status' shows that they are being counted or repaired, retry afterward"));
+                 disks; after a restart or a disk's return, retry once the other disks are verified"));
         }
         losses
     }

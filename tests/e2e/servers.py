@@ -187,7 +187,7 @@ class Server:
         """Runs a command with the server's own variables, as `docker exec` does."""
         env = clean_environment(**{**self.env, **more})
         command = [self.binary, *arguments]
-        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=200, check=False)
+        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=500, check=False)
 
     def cli(self, *arguments: object, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs a command with the variables that `quorate env` printed."""

@@ -302,7 +302,7 @@ def quorate_outcomes(directory: pathlib.Path, disks: Disks) -> dict[str, Outcome
         for disk in disks.failing:
             server.wait_state(disk, "empty")
         # No acknowledged write exists only on the failed disks, so the command must not require --force.
-        command = ["disk", "replace", *disks.failing, "--wait", "--timeout", "190s"]
+        command = ["disk", "replace", *disks.failing, "--wait", "--timeout", "480s"]
         unforced = server.cli(*command, check=False)
         print(unforced.stderr, unforced.stdout)
         if unforced.returncode == 1:

@@ -41,6 +41,9 @@ impl AdminBackend {
             boot: peer.map(|it| it.boot),
             is_in_progress: peer.is_some_and(|it| it.facts.contains_key(facts::REBUILDING))
                 && (waits_for.is_some() || layout.rebalance().is_out(node)),
+            is_provisional: layout.is_sole_server()
+                && self.node.topology.has_unverified_disks(&layout)
+                && !self.node.repair.progress().paused,
             dangers: self.node.topology.rebuild_losses(&layout, node, &down),
             waits_for,
             obstacle: None,
