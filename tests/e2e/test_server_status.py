@@ -50,7 +50,7 @@ def test_a_disk_that_is_missing_since_startup_is_named_by_its_path(tmp_path: pat
         assert sum(it["total"] for it in json.loads(server.admin("/v1/usage"))["media"]) == size
 
         info = server.cli("bucket", "info", "photos").stdout
-        assert "2+2 bodies 2 disks 2 disks 1 disk" in " ".join(info.split()) and "loss of 2 disks" in info, info
+        assert "2+2 bodies 2 disks 2 disks 2 disks" in " ".join(info.split()) and "loss of 2 disks" in info, info
 
         server.stop()
         lost = server.disks[0]

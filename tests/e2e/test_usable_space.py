@@ -62,7 +62,7 @@ def server_on(directory: pathlib.Path, sizes: list[int]) -> Iterator[Server]:
             image = directory / f"d{number}.img"
             stack.callback(image.unlink, missing_ok=True)
             stack.enter_context(mounted(image, directory / "s1" / f"d{number}", size * MIB))
-        yield stack.enter_context(Server(directory))
+        yield stack.enter_context(Server(directory, env={"QUORATE_STORE__READ_GRACE": "1m"}))
 
 
 def summary(server: Server) -> Any:
@@ -119,14 +119,15 @@ def test_a_grown_server_holds_the_usable_space_after_reencoding(tmp_path: pathli
         grown = summary(server)
         assert grown["code"] == "4+2"
 
-        # The replaced fragments are kept for downloads in progress, and only a full disk shortens that period.
+        # The replaced fragments are kept for downloads in progress. A disk that they fill makes objects replicated.
         until(
-            lambda: bucket.fill() >= grown["usable"] * (1 - GROWN_TOLERANCE),
-            150,
-            lambda: f"only {bucket.stored} bytes fit: {grown}",
-            lambda: time.sleep(5),
+            lambda: summary(server)["free"] + bucket.stored >= grown["usable"] * (1 - TOLERANCE),
+            240,
+            lambda: f"the replaced fragments are not freed: {summary(server)}",
+            lambda: time.sleep(2),
         )
 
+        assert bucket.fill() >= grown["usable"] * (1 - GROWN_TOLERANCE)
         wait_for_figure(server, "usable", pytest.approx(bucket.stored, rel=GROWN_TOLERANCE))
 
 
