@@ -76,8 +76,8 @@ pub(super) struct Attempt {
     pub(super) untouched: BTreeSet<NodeId>,
     /// The node whose acceptance no longer counts, because no other operation observed it (R13).
     pub(super) withdrawn: Option<NodeId>,
-    /// Whether the request went to a superseded voter configuration. If so, evidence from the
-    /// current voters proves nothing.
+    /// Whether the request went to a superseded voter configuration. If so, the denials and
+    /// acceptances of the current voters prove nothing.
     pub(super) is_from_old_config: bool,
 }
 
@@ -144,16 +144,6 @@ impl<V: Clone> Promises<V> {
         attempts: &[Attempt],
         base: &ObservedValue<V>,
     ) -> AttemptEvidence {
-        if attempts.iter().any(|attempt| attempt.is_from_old_config) {
-            // A joining replica may have received only a later value, so its denial proves nothing
-            // (R10).
-            return AttemptEvidence {
-                in_highest: false,
-                chosen: false,
-                denied: false,
-                adopted: true,
-            };
-        }
         let is_own_round = |round: &Ballot| attempts.iter().any(|attempt| attempt.ballot == *round);
         let rounds: BTreeSet<Ballot> =
             self.evidence_by_node.values().flat_map(|report| &report.carried).copied().collect();
@@ -179,6 +169,12 @@ impl<V: Clone> Promises<V> {
         // A complete history also shows that no purge has erased the write.
         let is_complete = is_conclusive && rules.are_enough(config, &complete);
         let is_bypassed = is_complete && first.is_some_and(|it| rules.is_bypassed(lineage, it));
+        if attempts.iter().any(|attempt| attempt.is_from_old_config) {
+            // A joining replica may have received only a later value, so its denial proves nothing.
+            // The latest value still does, because every configuration continues the same chain (R10).
+            let (denied, adopted) = (is_bypassed, !is_bypassed);
+            return AttemptEvidence { in_highest: false, chosen: false, denied, adopted };
+        }
         let may_be_adopted = rounds.iter().filter(|round| !is_own_round(round)).any(may_be_chosen);
         AttemptEvidence {
             in_highest: false,

@@ -218,10 +218,9 @@ where
         Some((offer, request))
     }
 
-    /// Continues the operation in a new voter configuration (R10). If the latest value includes an
-    /// earlier attempt, the new voters can prove that the attempt took effect. They can never prove
-    /// that it had no effect. The driver must discard all further responses from the old
-    /// configuration.
+    /// Continues the operation in a new voter configuration (R10), in which only the lineage of the
+    /// latest value can decide the outcome of earlier attempts. The driver must discard all further
+    /// responses from the old configuration.
     pub fn go_on(&mut self, voter_config: Arc<VoterConfig>) -> RetryMode {
         self.discard_void_attempts();
         for attempt in &mut self.attempts {
@@ -370,9 +369,7 @@ where
     fn handle_unclear_outcome(&mut self, base: ObservedValue<V>, support: BaseSupport) -> Step<V> {
         let Phase::Preparing(round) = &self.phase else { return Step::Wait };
         let (ballot, rules, config) = (round.ballot, &self.rules, &self.voter_config);
-        if self.horizon.is_some_and(|horizon| rules.is_overwritten(&base.cell.lineage, horizon))
-            && !self.attempts.iter().any(|attempt| attempt.is_from_old_config)
-        {
+        if self.horizon.is_some_and(|horizon| rules.is_overwritten(&base.cell.lineage, horizon)) {
             return self.send_accept(ballot, base.cell, Purpose::Overwrite);
         }
         let withdrawn = round.promises.withdraw_unobserved(rules, config, &self.attempts, &base);

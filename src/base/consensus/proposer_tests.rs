@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use super::{Proposer, RetryMode, Step};
 use crate::causality::HybridTime;
-use crate::consensus::rules::ProductionRules;
+use crate::consensus::rules::{OperationKind, ProductionRules};
 use crate::consensus::{
-    Accepted, AcceptorRejection, AcceptorResponse, AttemptReport, Ballot, Change, Decision, Intent,
-    Lineage, ObservedValue, Outcome, PriorAcceptance, RegisterValue, RejectedRequest,
-    RejectionReason, Request, VoterConfig, VoterConfigNumber,
+    Accepted, AcceptorRejection, AcceptorRequest, AcceptorResponse, AttemptReport, Ballot, Change,
+    Decision, Intent, Lineage, ObservedValue, Outcome, PriorAcceptance, RegisterValue,
+    RejectedRequest, RejectionReason, Request, VoterConfig, VoterConfigNumber, labelled,
 };
 use crate::types::{NodeId, OperationId};
 
@@ -246,6 +246,54 @@ fn operation_ends_when_its_voter_config_is_superseded() {
     round.handle(node(1), rejection.clone());
 
     assert_eq!(outcome(round.handle(node(2), rejection)), Some(Outcome::NotBegun));
+}
+
+/// Returns the step of a write at ballot 5 that continues with other voters, who hold `latest`.
+fn continued_with(mut round: TestProposer, latest: Option<Accepted<u8>>) -> Step<u8> {
+    let voters = VoterConfig::new(VoterConfigNumber(2), [1, 2, 4].map(node).into());
+    round.go_on(Arc::new(voters));
+    round.prepare(Ballot::at(9));
+    let denial =
+        AttemptReport { denied: [Ballot::at(5)].into(), carried: [].into(), is_whole: true };
+    let (ballot, testimony) = (Ballot::at(9), Some(denial));
+    let promise = AcceptorResponse::Promised { ballot, accepted: latest, testimony };
+    round.handle(node(2), promise.clone());
+    round.handle(node(4), promise)
+}
+
+fn proposed_content(step: Step<u8>) -> Option<u8> {
+    match step {
+        Step::Send(AcceptorRequest { request: Request::Accept { cell, .. }, .. }) => cell.content,
+        _ => None,
+    }
+}
+
+#[test]
+fn write_is_repeated_among_new_voters_unless_a_blind_write_may_hide_it() {
+    let after = |latest| {
+        let mut round = proposer(Intent::Write(Some(1)));
+        round.write_blind(Ballot::at(5));
+        continued_with(round, latest)
+    };
+
+    assert_eq!(proposed_content(after(None)), Some(1));
+    assert_eq!(proposed_content(after(accepted_value(4, 6))), Some(1));
+    assert_eq!(after(accepted_value(7, 6)), Step::Wait, "nodes 1 and 3 may have chosen the write");
+}
+
+#[test]
+fn prepared_write_counts_as_overwritten_among_new_voters() {
+    let mut round = proposer(Intent::Write(Some(1)));
+    round.prepare(Ballot::at(5));
+    round.handle(node(1), promised(Ballot::at(5), None));
+    round.handle(node(2), promised(Ballot::at(5), None));
+    let ballot = Ballot::at(7);
+    let rival = labelled(OperationId::from_bytes([9; 16]), OperationKind::Write, ballot.era);
+    let cell = RegisterValue { content: Some(6), lineage: Lineage::of_blind(rival, ballot) };
+
+    let step = continued_with(round, Some(Accepted { ballot, cell }));
+
+    assert_eq!(proposed_content(step), Some(6));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! operations, and at most one deliberately broken rule.
 
 use quorate_base::causality::HybridTime;
-use quorate_base::consensus::rules::Rules;
-use quorate_base::consensus::{Ballot, majority};
+use quorate_base::consensus::rules::{ProductionRules, Rules};
+use quorate_base::consensus::{Ballot, Lineage, majority};
 use quorate_base::reconfiguration::{ProposedReplica, ReplicaAssignments};
 use quorate_base::ring::{Epoch, LayoutVersion};
 use quorate_base::types::DiskId;
@@ -17,7 +17,7 @@ pub(crate) const WIPED: u8 = 0x80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ModelRules {
     history_length: usize,
-    breaks_promises: bool,
+    fault: Option<Fault>,
 }
 
 impl Rules for ModelRules {
@@ -26,7 +26,16 @@ impl Rules for ModelRules {
     }
 
     fn promises_without_vote(&self) -> bool {
-        !self.breaks_promises
+        self.fault != Some(Fault::NewcomerBreaksPromise)
+    }
+
+    fn is_bypassed(&self, latest: &Lineage, first: Ballot) -> bool {
+        ProductionRules.is_bypassed(latest, first) || self.fault == Some(Fault::HiddenWriteRepeated)
+    }
+
+    fn is_overwritten(&self, latest: &Lineage, horizon: Ballot) -> bool {
+        ProductionRules.is_overwritten(latest, horizon)
+            || self.fault == Some(Fault::LateWriteDropped)
     }
 }
 
@@ -146,10 +155,7 @@ impl Plan {
             .operations
             .iter()
             .any(|operation| operation.op.tries > 1 || operation.follows_epochs);
-        ModelRules {
-            history_length: if has_retries { 8 } else { 0 },
-            breaks_promises: self.has_fault(Fault::NewcomerBreaksPromise),
-        }
+        ModelRules { history_length: if has_retries { 8 } else { 0 }, fault: self.fault }
     }
 
     pub(crate) fn has_fault(&self, fault: Fault) -> bool {
@@ -286,4 +292,8 @@ faults! {
     PreviousReplicasTruncated,
     /// A replica discards its own state when it joins a second time.
     SecondJoinStartsEmpty,
+    /// A write is repeated in a new epoch, although a blind write may have overwritten it (R11).
+    HiddenWriteRepeated,
+    /// A write counts as overwritten in a new epoch, although the other write preceded it (R12).
+    LateWriteDropped,
 }

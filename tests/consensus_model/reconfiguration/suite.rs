@@ -29,6 +29,7 @@ const fn full_read() -> Op {
 /// Returns all quick plans. Each must pass when no fault is planted.
 pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = one_change();
+    plans.extend(interrupted_writes());
     plans.extend(rewrites_by_the_joiner());
     plans.extend(surviving_half());
     plans.extend(several_changes());
@@ -62,6 +63,35 @@ pub(crate) fn larger_plans() -> Vec<Plan> {
 /// risk.
 fn with_riskiest_holders(plan: Plan) -> Plan {
     Plan { initial_holders: vec![0b110], ..plan }
+}
+
+/// A write continues in the next epoch, where only the latest value can decide its outcome (R10).
+fn interrupted_writes() -> Vec<Plan> {
+    let moved: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 4]];
+    let widened: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 3, 4]];
+    let plan = |name, replicas, operations: &[PlannedOperation]| {
+        with_riskiest_holders(Plan::new(name, replicas, operations))
+    };
+    // A read can return the write before another write replaces it.
+    let hidden = |write: Op, rival: Op| {
+        let read = during(0, full_read().at((3, 3)).reaching(0b101));
+        let rival = during(0, rival.at((4, 4)).after(1).reaching(0b101));
+        [during(0, write.at((2, 2))).following_epochs(), read, rival]
+    };
+    let earlier = during(0, blind(2).at((5, 5)));
+    let late = [earlier, during(0, blind(3).at((3, 3)).after(0)).following_epochs()];
+    vec![
+        plan("a hidden blind put goes on", moved, &hidden(blind(3), blind(2))),
+        plan("a hidden put goes on", moved, &hidden(put(3), blind(2))),
+        plan("a hidden swap goes on", moved, &hidden(swap(1, 3), swap(3, 2))),
+        plan("three, four, a hidden put goes on", widened, &hidden(blind(3), blind(2))),
+        plan("a late put goes on", moved, &late),
+        plan("three, four, a late put goes on", widened, &late),
+        Plan {
+            watermark: Some(4),
+            ..plan("a purged put goes on", moved, &hidden(blind(3), delete()))
+        },
+    ]
 }
 
 /// The swap's promise blocks the put's value, and one replica hangs during the rewrite.
@@ -342,4 +372,6 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::PurgeWhileMoving, "a former owner's write, a purge"),
     (Fault::FloorLeftBehind, "a delete is purged"),
     (Fault::SecondJoinStartsEmpty, "an absent member is a source again"),
+    (Fault::HiddenWriteRepeated, "a hidden blind put goes on"),
+    (Fault::LateWriteDropped, "a late put goes on"),
 ];

@@ -12,7 +12,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{
     Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Offer, Outcome,
     PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, VoterConfig,
-    majority,
+    labelled, majority,
 };
 use quorate_base::reconfiguration::{
     PurgeAgreement, ReplicaAssignments, ReplicaProgress, ReplicaState, ReplicaStatus, Vote,
@@ -271,7 +271,7 @@ impl Plan {
 
     fn begin(&self, state: &mut ModelState, op: usize, epoch: usize) {
         let planned = self.operations[op].op;
-        let id = OperationId::from_bytes([op as u8 + 2; 16]);
+        let id = labelled(OperationId::from_bytes([op as u8 + 2; 16]), planned.intent.kind(), 1);
         let mut assignments = (*state.assignments[epoch]).clone();
         if self.has_fault(Fault::BucketFactorUsed) {
             assignments.owners.truncate(self.replicas[0].len());

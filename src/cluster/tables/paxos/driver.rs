@@ -227,7 +227,7 @@ impl ProposerDriver {
             && self.coordinator.context.clock.monotonic() < deadline
     }
 
-    /// Continues in the newer voter configuration, which may prove that the write took effect (R10).
+    /// Continues in the newer voter configuration, which may decide the outcome (R10).
     async fn follow_voters(&mut self) -> Step<Value> {
         let Some(number) = self.newer_config.take() else { return Step::Done(Outcome::Unknown) };
         if self.coordinator.replica.voter_state().follow(number).await.is_err() {

@@ -25,7 +25,7 @@ use super::response::{VoteResponse, VoteResult};
 /// The number of times that an operation with an unclear outcome asks the replicas again.
 const INQUIRIES_MAX: u32 = 3;
 /// The same number after a reassignment. The replica that adopts the new layout last is the one that
-/// accepted the write under the old layout, and only its promise can prove the outcome (R10).
+/// accepted the write under the old layout, and its promise may prove the outcome (R10).
 const REASSIGNED_INQUIRIES_MAX: u32 = 10;
 /// The number of rounds that an operation ends early for a replica that has caught up. A replica that
 /// serves reads may still be unable to vote, and a slow replica must then be awaited.
