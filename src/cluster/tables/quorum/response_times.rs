@@ -28,8 +28,9 @@ const ESTIMATE_LIFETIME: Duration = Duration::from_secs(300);
 const LAG_PERIOD: Duration = Duration::from_secs(5);
 /// The shortest timeout. It covers a pause of the scheduler, or a few seeks of a hard disk.
 const TIMEOUT_MIN: Duration = Duration::from_millis(50);
-/// The shortest timeout of a row's read. Its hedge is cheap, and bounds the tail beside a frozen node.
-const READ_TIMEOUT_MIN: Duration = Duration::from_millis(10);
+/// The shortest timeout of a read whose replicas have all been measured. It bounds the tail latency
+/// beside a node that has just frozen.
+const READ_TIMEOUT_MIN: Duration = Duration::from_millis(15);
 /// The ratio of the request timeout to the longest timeout.
 const TIMEOUT_MAX_DIVISOR: u32 = 8;
 /// The initial hedge delay of a scan, as a multiple of the initial hedge delay of a read.
@@ -181,8 +182,10 @@ impl QuorumCoordinator {
             replicas.iter().map(|node| nodes.get(node)?[kind as usize].timeout(now)).collect()
         };
         timeouts.sort_unstable();
+        // Without an estimate of every replica, the result may be that of the local one.
+        let is_known_read = kind == RequestKind::Read && timeouts.iter().all(Option::is_some);
+        let least = if is_known_read { READ_TIMEOUT_MIN } else { TIMEOUT_MIN };
         let measured = timeouts.into_iter().skip(majority(replicas.len()) - 1).flatten().next()?;
-        let least = if kind == RequestKind::Read { READ_TIMEOUT_MIN } else { TIMEOUT_MIN };
         Some(measured.max(least).min(self.timeouts.answer / TIMEOUT_MAX_DIVISOR))
     }
 
