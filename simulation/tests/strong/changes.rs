@@ -258,22 +258,20 @@ fn bucket_deletion_succeeds_when_another_member_finishes_it() {
         };
         let (first, second) =
             (harness.node(2).registry().clone(), harness.node(1).registry().clone());
-        let take_over = async {
-            for attempt in 0.. {
-                assert!(attempt < 3_000, "the bucket deletion never started");
-                if is_fenced() {
-                    break;
-                }
-                harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
+        let mut begun = std::pin::pin!(first.delete_bucket(&harness.bucket));
+        for attempt in 0.. {
+            assert!(attempt < 3_000, "the bucket deletion never started");
+            assert!(futures_util::poll!(&mut begun).is_pending());
+            if is_fenced() {
+                break;
             }
-            second.delete_bucket(&harness.bucket).await
-        };
+            harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
+        }
 
-        let (begun, taken_over) =
-            futures_util::join!(first.delete_bucket(&harness.bucket), take_over);
+        // The first deletion stalls, because nothing polls it.
+        second.delete_bucket(&harness.bucket).await.unwrap();
 
-        taken_over.unwrap();
-        begun.unwrap();
+        begun.await.unwrap();
         for node in 1..=3 {
             assert!(harness.node(node).registry().bucket("tests").is_none(), "node {node}");
         }
