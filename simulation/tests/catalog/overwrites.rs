@@ -54,3 +54,36 @@ fn overwritten_value_does_not_return_after_an_expiry() {
         assert_eq!(read.values, []);
     });
 }
+
+#[test]
+fn read_repairs_a_missed_overwrite_but_not_one_in_flight() {
+    with_cluster(3, 3, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        let (writer, key) = (harness.node(1), key("key"));
+        let values = async |number, level| {
+            let read = harness.node(number).catalog.kv().get(&bucket, &key, level).await.unwrap();
+            read.values.into_iter().map(|it| it.value).collect::<Vec<_>>()
+        };
+        harness.pause_repair().await;
+        for number in 0..20 {
+            futures_util::join!(
+                overwrite(&writer, &bucket, number.to_string(), None),
+                values(2, Level::All)
+            );
+        }
+        let probes = harness.cluster.coverage().passed();
+        assert_eq!(probes.get("a read repairs a stale replica"), None);
+
+        harness.partition(&[3], &[1, 2]);
+        harness.sleep(10).await;
+        overwrite(&writer, &bucket, "missed".to_owned(), None).await;
+        harness.sleep(15).await;
+        harness.heal(&[3], &[1, 2]);
+        harness.sleep(10).await;
+        assert_eq!(values(3, Level::Eventual).await, ["19"]);
+        assert_eq!(values(2, Level::All).await, ["missed"]);
+        harness.sleep(1).await;
+
+        assert_eq!(values(3, Level::Eventual).await, ["missed"]);
+    });
+}

@@ -15,7 +15,7 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::ReadDetail;
 use crate::tables::replica::read::RowContents;
 use crate::tables::replica::row_key::RowKey;
-use crate::tables::replica::table::{MergeEffect, TableId};
+use crate::tables::replica::table::{MergeEffect, RecordInfo, TableId};
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{
@@ -372,23 +372,34 @@ impl<'a> QuorumRead<'a> {
             }
         }
         let mut inline = Bytes::new();
-        if let Some(record) = &merged
-            && let Some(facts) = schema.record_info(record)?.inline
-        {
-            let matching =
-                self.full_responses.values().find(|contents| facts.crc.matches(&contents.inline));
-            inline = matching.map(|contents| contents.inline.clone()).unwrap_or_default();
-        }
-        if self.want == ReadDetail::RecordAndBytes {
-            let stale = self.tally.stale(optional_digest(merged.as_ref()));
-            if let Some(record) = &merged {
-                self.coordinator.spawn_read_repair(self.plan, self.row, record, &inline, &stale);
+        if let Some(record) = &merged {
+            let info = schema.record_info(record)?;
+            if let Some(facts) = info.inline {
+                let matching = self
+                    .full_responses
+                    .values()
+                    .find(|contents| facts.crc.matches(&contents.inline));
+                inline = matching.map(|contents| contents.inline.clone()).unwrap_or_default();
             }
-        } else {
-            self.coordinator.reread_for_repair(self.row, usize::from(self.plan.n), self.plan.level);
+            self.repair(record, &inline, &info);
         }
         let (held_by, served) = (HeldBy::Minority, self.served());
         Ok(ReadReceipt { record: merged, inline, held_by, served })
+    }
+
+    /// Updates the replicas that lack `record`, unless its own write is probably still on its way to them.
+    fn repair(&self, record: &Bytes, inline: &Bytes, info: &RecordInfo) {
+        let (coordinator, plan) = (self.coordinator, self.plan);
+        let age = coordinator.context.now().millis().abs_diff(info.stamp.time.millis());
+        if Duration::from_millis(age) < coordinator.write_timeout(&plan.owners) {
+            return;
+        }
+        if self.want == ReadDetail::RecordAndBytes || info.inline.is_none() {
+            let stale = self.tally.stale(optional_digest(Some(record)));
+            coordinator.spawn_read_repair(plan, self.row, record, inline, &stale);
+        } else {
+            coordinator.reread_for_repair(self.row, usize::from(plan.n), plan.level);
+        }
     }
 
     fn quorum_error(&self) -> ReplicationError {
