@@ -252,26 +252,30 @@ fn bucket_deletion_succeeds_when_another_member_finishes_it() {
         }
         // Waits until the connections between nodes 1 and 2 are lost.
         harness.sleep(10).await;
-        let is_fenced = || {
-            let known = harness.node(3).registry().bucket("tests");
-            known.is_none_or(|known| known.epoch > harness.bucket.epoch)
-        };
+        let is_fenced =
+            || harness.cluster.coverage().passed().contains_key("bucket fenced, not yet deleted");
         let (first, second) =
             (harness.node(2).registry().clone(), harness.node(1).registry().clone());
-        let mut begun = std::pin::pin!(first.delete_bucket(&harness.bucket));
-        for attempt in 0.. {
-            assert!(attempt < 3_000, "the bucket deletion never started");
-            assert!(futures_util::poll!(&mut begun).is_pending());
-            if is_fenced() {
-                break;
+        let take_over = async {
+            for attempt in 0.. {
+                assert!(attempt < 3_000, "the bucket deletion never started");
+                if is_fenced() {
+                    break;
+                }
+                harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
             }
-            harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
-        }
+            // Node 1 takes the deletion over only if that deletion makes no progress.
+            harness.cluster.world().pause(crate::strong::harness::id(2));
+            let taken_over = second.delete_bucket(&harness.bucket).await;
+            harness.cluster.world().resume(crate::strong::harness::id(2));
+            taken_over
+        };
 
-        // The first deletion stalls, because nothing polls it.
-        second.delete_bucket(&harness.bucket).await.unwrap();
+        let (begun, taken_over) =
+            futures_util::join!(first.delete_bucket(&harness.bucket), take_over);
 
-        begun.await.unwrap();
+        taken_over.unwrap();
+        begun.unwrap();
         for node in 1..=3 {
             assert!(harness.node(node).registry().bucket("tests").is_none(), "node {node}");
         }
