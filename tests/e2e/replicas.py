@@ -4,11 +4,13 @@ import http.client
 import http.server
 import json
 import secrets
+import subprocess
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
-from cluster import Node, until
+from cluster import BINARY, Node, clean_environment, until
 
 PATIENCE_SECONDS = 120
 ENABLED = {"Status": "Enabled"}
@@ -86,6 +88,23 @@ def verify(node: Node, bucket: str, *flags: str) -> tuple[int, dict[str, str]]:
     (target,) = json.loads(run.stdout)["targets"]
     assert target["error"] is None, target
     return run.returncode, {found["key"]: found["kind"] for found in target["differences"]}
+
+
+def end_second() -> str:
+    """Waits for the end of the current second, and returns it as a time for `restore`."""
+    now = time.time()
+    time.sleep(1.05 - now % 1)
+    return f"@{int(now)}"
+
+
+def restore(node: Node, bucket: str, to: str, *flags: str, key: tuple[str, str] | None = None) -> int:
+    """Returns the exit code of `quorate bucket restore`."""
+    access, secret = key or node.cluster.key
+    variables = clean_environment(
+        AWS_ACCESS_KEY_ID=access, AWS_SECRET_ACCESS_KEY=secret, AWS_ENDPOINT_URL=node.endpoint
+    )
+    command = [BINARY, "bucket", "restore", bucket, "--to", to, *flags]
+    return subprocess.run(command, env=variables, check=False).returncode
 
 
 def health_codes(node: Node, bucket: str) -> set[str]:

@@ -203,6 +203,7 @@ def test_hiding_most_objects_needs_confirmation(versioned: Bucket) -> None:
         os.close(terminal)
         return process.returncode
 
+    assert versioned.restore(mistyped, code=3)["kept"] == 2
     assert "would hide 2 objects and leave 0" in versioned.restore(mistyped, "--delete", code=1)
     assert (answer(b"\n"), versioned.versions()) == (1, versions)
     assert (answer(b"y\n"), list(versioned.contents())) == (0, ["b"])

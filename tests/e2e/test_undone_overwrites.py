@@ -1,14 +1,24 @@
 """The backup and the restore of a key whose newest versions were deleted."""
 
 import json
-import subprocess
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from cluster import BINARY, clean_environment, until
-from replicas import ENABLED, PATIENCE_SECONDS, add_target, catch_up, new_bucket, replicate, rule, verify
+from cluster import until
+from replicas import (
+    ENABLED,
+    PATIENCE_SECONDS,
+    add_target,
+    catch_up,
+    end_second,
+    new_bucket,
+    replicate,
+    restore,
+    rule,
+    verify,
+)
 
 
 def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluster: Callable[..., Any]) -> None:
@@ -24,6 +34,7 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
 
     good, bad, worse = (s3.put_object(Bucket=source, Key="k", Body=it)["VersionId"] for it in (b"good", b"1", b"2"))
     copy(source, backup)
+    before_deletions = end_second()
     for version in (bad, worse):
         s3.delete_object(Bucket=source, Key="k", VersionId=version)
     catch_up(node, source)
@@ -40,15 +51,12 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
     assert (report["differing"], report["extra"]) == (2, 2)
 
     # The deletions may have been malicious instead.
-    access, secret = cluster.key
-    variables = clean_environment(
-        AWS_ACCESS_KEY_ID=access, AWS_SECRET_ACCESS_KEY=secret, AWS_ENDPOINT_URL=node.endpoint
-    )
-    written = s3.head_object(Bucket=restored, Key="k", VersionId=worse)["LastModified"].timestamp()
-    command = [BINARY, "bucket", "restore", restored, "--to", f"@{written:.0f}"]
-    for flags, expected in (([], b"good"), (["--include-deleted"], b"2")):
-        subprocess.run([*command, *flags], env=variables, check=True)
+    now = end_second()
+    for time, flags, expected in ((now, [], b"good"), (now, ["--include-deleted"], b"2")):
+        assert restore(node, restored, time, *flags) == 0
         assert s3.get_object(Bucket=restored, Key="k")["Body"].read() == expected
+    assert restore(node, backup, before_deletions) == 0
+    assert s3.get_object(Bucket=backup, Key="k")["Body"].read() == b"2"
 
 
 @pytest.mark.lengthy

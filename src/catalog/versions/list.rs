@@ -66,6 +66,13 @@ pub struct ListedVersion {
 }
 
 impl ListedVersion {
+    /// Returns the time at which the source of a backup deleted this noncurrent version, if it did.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn deleted_at_source(&self) -> Option<UnixMillis> {
+        self.withdrawal.map(|it| UnixMillis(it.deleted.millis())).filter(|it| it.0 > 0)
+    }
+
     /// Returns a deletion that expires this version only if it is unchanged and still has the
     /// position `rank`. Returns `None` if `rank` is `Current` but a concurrent update prevented the
     /// listing from identifying the current write.

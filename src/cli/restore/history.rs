@@ -1,5 +1,6 @@
 //! The reduction of a version listing to the versions that decide how each key is restored.
 
+use quorate_base::env::UnixMillis;
 use quorate_network::client::s3::RemoteVersion;
 
 use super::RestoreArgs;
@@ -11,6 +12,8 @@ pub(super) struct History {
     pub(super) replaced: Option<String>,
     /// The version or delete marker that was current at the time to restore.
     pub(super) past: Option<RemoteVersion>,
+    /// Whether `past` is known to have been deleted only after that time.
+    was_deleted_later: bool,
 }
 
 impl History {
@@ -21,25 +24,36 @@ impl History {
 }
 
 /// Adds the next entry of a listing, in which the versions of a key are ordered from new to old.
-/// `time` is in Unix seconds.
+/// `deleted` is the time at which the source of a backup deleted it, and `time` is in Unix seconds.
 pub(super) fn add(
     histories: &mut Vec<History>,
-    version: RemoteVersion,
+    (version, deleted): (RemoteVersion, Option<UnixMillis>),
     time: u64,
     args: &RestoreArgs,
 ) {
-    let past = (version.object.last_modified.0 / 1_000 <= time).then(|| version.clone());
-    match histories.last_mut().filter(|it| it.current.object.key == version.object.key) {
-        Some(history) => {
-            // In a backup, the versions that its source has deleted can precede the current one.
-            if version.is_latest {
-                (history.current, history.replaced) = (version, None);
-                history.past.take_if(|_| !args.include_deleted);
-            } else {
-                history.replaced.get_or_insert(version.version_id);
-            }
-            history.past = history.past.take().or(past);
-        }
-        None => histories.push(History { current: version, replaced: None, past }),
+    let history = histories.last_mut().filter(|it| it.current.object.key == version.object.key);
+    // In a backup, the versions that its source has deleted can precede the current one.
+    let precedes_current = history.as_ref().is_none_or(|it| !it.current.is_latest);
+    let has_happened = |event: UnixMillis| event.0 / 1_000 <= time;
+    let was_gone = deleted.is_some_and(has_happened) && !(precedes_current && args.include_deleted);
+    let past = (has_happened(version.object.last_modified) && !was_gone).then(|| version.clone());
+    let was_deleted_later = deleted.is_some();
+    let Some(history) = history else {
+        return histories.push(History {
+            current: version,
+            replaced: None,
+            past,
+            was_deleted_later,
+        });
+    };
+    if version.is_latest {
+        (history.current, history.replaced) = (version, None);
+        // An earlier release does not report the time of a deletion.
+        history.past.take_if(|_| !history.was_deleted_later && !args.include_deleted);
+    } else {
+        history.replaced.get_or_insert(version.version_id);
+    }
+    if history.past.is_none() {
+        (history.past, history.was_deleted_later) = (past, was_deleted_later);
     }
 }

@@ -58,8 +58,8 @@ pub(super) struct RestoreArgs {
     /// Also add delete markers to the keys that have no version from that time
     #[arg(long)]
     delete: bool,
-    /// Also restore the deleted versions that a backup has retained above the current one, which
-    /// include undone overwrites
+    /// Also restore the versions that a backup has retained above the current one although they
+    /// were deleted before that time, such as undone overwrites
     #[arg(long)]
     include_deleted: bool,
     /// Skip the confirmation of a --delete that hides most objects; a script needs this flag only
@@ -134,7 +134,11 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
             result.with_context(|| format!("the restore stopped (to resume it, {resume})"))?;
     }
     summary.to = to;
-    let exit = if summary.failed == 0 { Exit::Ok } else { Exit::Failed };
+    let exit = match summary.failed {
+        0 if summary.has_found_nothing() => Exit::Warn,
+        0 => Exit::Ok,
+        _ => Exit::Failed,
+    };
     Ok(Report::formatted(output, &summary, Summary::render)?.exit(exit))
 }
 
@@ -176,9 +180,9 @@ impl Restore<'_> {
         let mut shown = self.clock.monotonic();
         loop {
             self.require_versioning().await?;
-            let page =
-                self.retry(|| self.client.list_versions(&self.args.prefix, after.as_ref())).await?;
-            for version in page.versions {
+            let (page, deletions) =
+                self.retry(|| self.client.list_history(&self.args.prefix, after.as_ref())).await?;
+            for version in page.versions.into_iter().zip(deletions) {
                 history::add(&mut histories, version, self.time, self.args);
             }
             after = page.next;

@@ -78,6 +78,11 @@ impl Summary {
         })
     }
 
+    /// Returns whether no key has an object from the time to restore, and newer objects stay in place.
+    pub(super) const fn has_found_nothing(&self) -> bool {
+        self.past_objects == 0 && self.kept > 0
+    }
+
     pub(super) fn counts(&self) -> String {
         let Self { restored, deleted, kept, unchanged, failed, .. } = self;
         let (keys, bytes) = (counted(self.keys, "key"), ByteCount(self.bytes));
@@ -110,6 +115,9 @@ impl Summary {
             text += &format!("The list ends after {LISTED_MAX} keys. Narrow it with --prefix.\n");
         }
         text += &format!("{}\n", self.counts());
+        if self.has_found_nothing() {
+            text += "Warning: no key has a version from that time, so nothing can be restored.\n";
+        }
         if self.kept > 0 {
             text += "The kept keys did not exist at that time, or their versions have expired. To \
                      hide them behind delete markers, add --delete.\n";

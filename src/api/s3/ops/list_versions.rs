@@ -104,4 +104,7 @@ fn write_version(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
         listing::write_object_fields(xml, record);
         xml.text("StorageClass", record.class.reported().name());
     }
+    if let Some(deleted) = version.deleted_at_source() {
+        xml.text("QuorateDeleted", &dates::iso_seconds(deleted));
+    }
 }

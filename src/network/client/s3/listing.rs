@@ -113,6 +113,21 @@ impl S3Client {
         prefix: &str,
         after: Option<&(String, String)>,
     ) -> Result<VersionPage, RemoteError> {
+        Ok(self.list_history(prefix, after).await?.0)
+    }
+
+    /// Works like [`S3Client::list_versions`], and also returns for each version the time at which it
+    /// was deleted, if a Quorate backup has retained it.
+    ///
+    /// # Errors
+    /// Returns an error if the request fails or the listing is invalid.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn list_history(
+        &self,
+        prefix: &str,
+        after: Option<&(String, String)>,
+    ) -> Result<(VersionPage, Vec<Option<UnixMillis>>), RemoteError> {
         let version = after.map(|(_, version)| version.as_str()).filter(|id| !id.is_empty());
         let request = S3Request::bucket(Method::GET)
             .query("versions", "")
@@ -120,10 +135,13 @@ impl S3Client {
             .query("prefix", prefix)
             .optional_query("key-marker", after.map(|(key, _)| key.as_str()))
             .optional_query("version-id-marker", version);
-        let page = version_page(&self.document(request, "ListVersionsResult").await?.1)?;
+        let (_, root) = self.document(request, "ListVersionsResult").await?;
+        let page = version_page(&root)?;
+        let deleted = |entry: &XmlElement| entry.text_of("QuorateDeleted").map(date).transpose();
+        let deletions = version_entries(&root).map(deleted).collect::<Result<_, _>>()?;
         match page.next.is_some() && page.next.as_ref() == after {
             true => Err(RemoteError::malformed("the key marker did not advance")),
-            false => Ok(page),
+            false => Ok((page, deletions)),
         }
     }
 }
@@ -142,17 +160,19 @@ pub(super) fn object_page(root: &XmlElement) -> Result<ObjectPage, RemoteError> 
     })
 }
 
+fn version_entries(root: &XmlElement) -> impl Iterator<Item = &XmlElement> {
+    root.children.iter().filter(|entry| matches!(entry.name.as_str(), "Version" | "DeleteMarker"))
+}
+
 pub(super) fn version_page(root: &XmlElement) -> Result<VersionPage, RemoteError> {
     let mut versions = Vec::new();
-    for entry in &root.children {
-        if matches!(entry.name.as_str(), "Version" | "DeleteMarker") {
-            versions.push(RemoteVersion {
-                object: object(root, entry)?,
-                version_id: entry.required("VersionId")?.to_owned(),
-                is_latest: entry.text_of("IsLatest") == Some("true"),
-                is_delete_marker: entry.name == "DeleteMarker",
-            });
-        }
+    for entry in version_entries(root) {
+        versions.push(RemoteVersion {
+            object: object(root, entry)?,
+            version_id: entry.required("VersionId")?.to_owned(),
+            is_latest: entry.text_of("IsLatest") == Some("true"),
+            is_delete_marker: entry.name == "DeleteMarker",
+        });
     }
     let version = root.text_of("NextVersionIdMarker").unwrap_or_default();
     let next = match is_truncated(root)? {
@@ -176,19 +196,22 @@ fn key(root: &XmlElement, text: &str) -> Result<String, RemoteError> {
     }
 }
 
+fn date(text: &str) -> Result<UnixMillis, RemoteError> {
+    let time = OffsetDateTime::parse(text.trim(), &Rfc3339)
+        .map_err(|_| RemoteError::malformed("a listed time is not a date"))?;
+    Ok(UnixMillis(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or_default()))
+}
+
 fn object(root: &XmlElement, entry: &XmlElement) -> Result<RemoteObject, RemoteError> {
     let size = match entry.name.as_str() {
         "DeleteMarker" => Some(0),
         _ => entry.required("Size")?.trim().parse().ok(),
     };
-    let modified = OffsetDateTime::parse(entry.required("LastModified")?.trim(), &Rfc3339)
-        .map_err(|_| RemoteError::malformed("LastModified is not a date"))?;
-    let millis = u64::try_from(modified.unix_timestamp_nanos() / 1_000_000).unwrap_or_default();
     Ok(RemoteObject {
         key: key(root, entry.required("Key")?)?,
         size: size.ok_or_else(|| RemoteError::malformed("Size is not a number"))?,
         etag: unquote(entry.text_of("ETag").unwrap_or_default()),
-        last_modified: UnixMillis(millis),
+        last_modified: date(entry.required("LastModified")?)?,
         storage_class: entry.text_of("StorageClass").map(str::to_owned),
     })
 }
