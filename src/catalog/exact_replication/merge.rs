@@ -57,6 +57,8 @@ pub(super) struct Incoming {
     /// Whether the change overrides local writes and deletions. This applies to a resync into a
     /// bucket whose own changes go nowhere, so that an operator can repair the destination.
     pub(super) overrides: bool,
+    /// Whether the change must not replace a `null` version.
+    pub(super) retains_versions: bool,
     /// The data, once it has been stored.
     pub(super) body: Option<ReceivedBody>,
 }
@@ -238,6 +240,9 @@ impl Incoming {
             (self.change.state == SourceState::Deleted, &self.change.stamps);
         if is_deletion && stamps.survived.is_some_and(|it| it >= self.aligned(received.data, it)) {
             return Ok(Some(Decision::Keep(ReplicaOutcome::Ignored)));
+        }
+        if self.retains_versions {
+            return Err(CatalogError::Locked);
         }
         let mut missed = object.lock;
         if self.is_from_site() && !received.is_blind {

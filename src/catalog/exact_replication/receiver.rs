@@ -74,6 +74,8 @@ pub struct ReplicaReceiver<'a> {
     pub(super) catalog: Catalog,
     pub(super) bucket: &'a BucketRecord,
     pub(super) sender: &'a ReplicaSender,
+    /// Whether the sender must not remove any version. Its deletions then become withdrawals.
+    pub retains_versions: bool,
 }
 
 impl Catalog {
@@ -97,7 +99,8 @@ impl Catalog {
         self.registry.require(Feature::Outbox, "exact replicas").map_err(CatalogError::from)?;
         let requester = self.context.as_ref().and_then(|context| context.requester.clone());
         let context = WriteContext { requester, ..WriteContext::of(sender.source()) };
-        Ok(ReplicaReceiver { catalog: self.with_context(context), bucket, sender })
+        let catalog = self.with_context(context);
+        Ok(ReplicaReceiver { catalog, bucket, sender, retains_versions: false })
     }
 }
 
@@ -156,6 +159,9 @@ impl ReplicaReceiver<'_> {
             _ => context.clock.wall(),
         };
         admit(&mut change, self.sender, bucket, now)?;
+        if self.retains_versions && change.is_versioned && change.state == SourceState::Deleted {
+            change.state = SourceState::Withdrawn { hides_current: true };
+        }
         let withdraws = matches!(change.state, SourceState::Withdrawn { .. });
         if (withdraws || change.withdrawal.is_some()) && !self.catalog.supports_withdrawals() {
             return Err(ReplicaError::Unready("a node runs an older release; finish the upgrade"));
@@ -186,6 +192,7 @@ impl ReplicaReceiver<'_> {
             lock_time: self.catalog.time_for_locks()?,
             now,
             overrides,
+            retains_versions: self.retains_versions,
             body: None,
         })
     }

@@ -315,7 +315,8 @@ fn check_null_replacement(
 ) -> Result<(), CatalogError> {
     let null = record.and_then(VersionState::of).and_then(|state| state.null());
     let replaces = incoming.change.is_null && null.is_some_and(|it| it != incoming.change.name);
-    match replaces && incoming.lock_rule.is_some() && !incoming.is_from_site() {
+    let is_protected = incoming.lock_rule.is_some() || incoming.retains_versions;
+    match replaces && is_protected && !incoming.is_from_site() {
         true => Err(CatalogError::Locked),
         false => incoming.check_null_saved(record),
     }

@@ -78,8 +78,12 @@ impl ReplicateObject {
             permit.check_action(Action::ListBucketVersions, &untagged)?;
         }
         // A replica must not achieve what a policy denies to an ordinary request.
+        let retains_versions = self.key.is_some()
+            && call.bucket()?.is_versioned()
+            && permit.is_denied(Action::DeleteObject.for_version());
         let ordinary: &[Action] = match self.token.kind {
             RequestKind::Object => &[Action::PutObject],
+            RequestKind::Delete if retains_versions => &[Action::DeleteObject],
             RequestKind::Delete => &[Action::DeleteObject, Action::DeleteObject.for_version()],
             RequestKind::Hello | RequestKind::Compare => &[],
         };
@@ -107,7 +111,8 @@ impl ReplicateObject {
             is_allowed.then_some(()).ok_or(ReplicaError::Denied(action))
         };
         let entries = self.entry_access(&call)?;
-        let sender = SenderAccess { sender: &sender, entries, may_read: &may_read };
+        let sender =
+            SenderAccess { sender: &sender, entries, may_read: &may_read, retains_versions };
         let received =
             receive_with_access(call.catalog(), call.bucket()?, sender, self.token, pieces.boxed());
         let ExactResponse { status, body } = received.await;

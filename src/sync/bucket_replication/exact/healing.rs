@@ -137,8 +137,9 @@ impl ExactTransport for LocalTransport {
             _ => ReplicaSender::Bucket(ReplicaRights { key, ..ReplicaRights::default() }),
         };
         let may_read = |object: &ObjectRecord| self.check_read(&bucket, object);
+        let (entries, retains_versions) = (EntryAccess::Denied, false);
         let access =
-            SenderAccess { sender: &sender, entries: EntryAccess::Denied, may_read: &may_read };
+            SenderAccess { sender: &sender, entries, may_read: &may_read, retains_versions };
         Ok(receive_with_access(&self.catalog, &bucket, access, token, body).await.body)
     }
 }

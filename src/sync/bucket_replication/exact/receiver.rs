@@ -59,6 +59,8 @@ pub struct SenderAccess<'a> {
     pub entries: EntryAccess,
     /// The permission to read an object, whose data the sender needs to heal its own version.
     pub may_read: ReadCheck<'a>,
+    /// Whether a policy forbids the sender to delete the versions of this versioned bucket.
+    pub retains_versions: bool,
 }
 
 /// Handles one request from an authenticated sender. The caller must have checked that the sender
@@ -91,7 +93,7 @@ pub async fn receive_with_entries(
         ReplicaSender::Site(_) => Ok(()),
         ReplicaSender::Bucket(_) => Err(ReplicaError::Denied("s3:GetObjectVersion")),
     };
-    let access = SenderAccess { sender, entries, may_read: &may_read };
+    let access = SenderAccess { sender, entries, may_read: &may_read, retains_versions: false };
     receive_with_access(catalog, bucket, access, token, body).await
 }
 
@@ -162,7 +164,7 @@ const fn classify(error: &ReplicaError) -> (StatusCode, bool) {
 async fn handle(
     catalog: &Catalog,
     bucket: &BucketRecord,
-    SenderAccess { sender, entries: access, may_read }: SenderAccess<'_>,
+    SenderAccess { sender, entries: access, may_read, retains_versions }: SenderAccess<'_>,
     token: RequestToken,
     body: &mut FrameReader,
 ) -> Result<Reply, ReplicaError> {
@@ -173,7 +175,8 @@ async fn handle(
         body.next().await.map_err(CatalogError::from)?;
         body.verify().map_err(CatalogError::from)?;
     }
-    let receiver = catalog.replica_receiver(bucket, sender)?;
+    let mut receiver = catalog.replica_receiver(bucket, sender)?;
+    receiver.retains_versions = retains_versions;
     Ok(match request {
         Request::Hello => Reply::Done,
         Request::Removals(notices) => {
