@@ -6,7 +6,7 @@
 //! 2. An import is idempotent, so an interrupted import is completed by running it again.
 //! 3. An import never replaces a generation of an encryption key or a root credential.
 //! 4. An import never starts replication to a target. That target may be the backup from which the
-//!    objects are about to be restored.
+//!    objects are about to be restored. Nor does it start to expire the objects of such a bucket.
 //! 5. An import never makes a secret valid that this cluster or another of its sites has revoked.
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,9 @@ use super::settings::{Placement, Purpose, SubscriptionRules};
 /// The note for a bucket whose replication rules an import disables.
 const REPLICATION_DISABLED: &str =
     "replication rules are disabled; enable them after the objects are restored and verified";
+/// The note for a bucket whose lifecycle rules it disables too.
+const EXPIRY_DISABLED: &str = "replication rules and lifecycle rules that delete are disabled; \
+                               enable them after the objects are restored and verified";
 /// The note for an entry in which an import retains this cluster's revocations.
 const REVOKED: &str = "revoked secrets and sessions stay invalid, and deleted keys are disabled";
 /// The note for a deleted credential that an import creates again.
@@ -148,6 +151,15 @@ fn disable_new_replication(stored: &StoredEntry, entry: &mut Entry) -> bool {
     has_changed
 }
 
+/// Disables the lifecycle rules that would delete restored versions, which keep their dates. Returns
+/// whether that changed a rule.
+fn disable_expiry(entry: &mut Entry) -> bool {
+    let Entry::Bucket(bucket) = entry else { return false };
+    let rules = bucket.settings.lifecycle.iter_mut();
+    let deleting = rules.filter(|rule| rule.expiration.is_some() || rule.noncurrent.is_some());
+    deleting.fold(false, |has_changed, rule| std::mem::take(&mut rule.enabled) || has_changed)
+}
+
 /// Gives restored identities a revision after the current one, and revokes the account's sessions.
 /// An earlier revision would make revoked sessions valid again.
 fn continue_revisions(current: &CredentialEntry, restored: &mut CredentialEntry) -> Option<()> {
@@ -175,6 +187,7 @@ impl Registry {
             let mut reason = self.withhold_revoked(&stored, &mut entry).unwrap_or_default();
             self.adapt(&stored, &mut entry);
             let is_disabled = disable_new_replication(&stored, &mut entry);
+            let is_expiry_disabled = is_disabled && disable_expiry(&mut entry);
             let action = match (reason_to_keep(&stored, &entry), on_conflict) {
                 _ if stored.entry.as_ref().is_some_and(|it| it.is_equivalent(&entry)) => {
                     if reason.is_empty() { RestoreAction::Unchanged } else { RestoreAction::Keep }
@@ -194,7 +207,8 @@ impl Registry {
             if matches!(action, RestoreAction::Create | RestoreAction::Overwrite) {
                 plan.writes.push((stored.version, entry));
                 if is_disabled {
-                    reason = REPLICATION_DISABLED;
+                    reason =
+                        if is_expiry_disabled { EXPIRY_DISABLED } else { REPLICATION_DISABLED };
                 }
             }
             let reason = reason.to_owned();

@@ -177,7 +177,7 @@ impl ReplicaReceiver<'_> {
 
     /// Returns whether the bucket has only disabled replication rules, as after the import of an
     /// export. The replicas that it receives are then its own objects, which keep their encryption.
-    fn is_being_restored(&self) -> bool {
+    pub(super) fn is_being_restored(&self) -> bool {
         let subscriptions = self.bucket.settings.subscriptions.of(Purpose::Replication);
         let mut rules = subscriptions.flat_map(Subscription::replication_rules).peekable();
         rules.peek().is_some() && rules.all(|rule| !rule.enabled)

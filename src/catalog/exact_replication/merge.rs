@@ -57,6 +57,8 @@ pub(super) struct Incoming {
     /// Whether the change overrides local writes and deletions. This applies to a resync into a
     /// bucket whose own changes go nowhere, so that an operator can repair the destination.
     pub(super) overrides: bool,
+    /// Whether the change brings back a version that was deleted or expired in this bucket.
+    pub(super) restores_versions: bool,
     /// Whether the change must not replace a `null` version.
     pub(super) retains_versions: bool,
     /// The data, once it has been stored.
@@ -190,6 +192,8 @@ impl Incoming {
         }
         let is_deletion = self.change.state == SourceState::Deleted;
         Ok(match row.outbox().and_then(|outbox| outbox.deleted.as_deref()) {
+            // A received deletion may have overtaken the change, so its tombstone stays.
+            deleted if self.restores_versions && deleted.is_none_or(|it| !it.is_replica) => STORE,
             Some(deleted) if self.change.name == VersionName::FIRST => {
                 self.against_deletion(Some(deleted))?
             }
@@ -203,9 +207,7 @@ impl Incoming {
             Some(_) => Decision::Keep(ReplicaOutcome::Ignored),
             // A tombstone without a source only restates that the row is absent. Any other one is a
             // local deletion that no other cluster learns about.
-            None if row.source == Version::unminted().order() || self.overrides || is_deletion => {
-                STORE
-            }
+            None if row.source == Version::unminted().order() || is_deletion => STORE,
             None => Decision::Keep(ReplicaOutcome::Ignored),
         })
     }

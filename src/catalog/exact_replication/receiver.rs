@@ -176,9 +176,11 @@ impl ReplicaReceiver<'_> {
         now: UnixMillis,
     ) -> Result<Incoming, CatalogError> {
         let bucket = self.bucket;
-        let overrides = change.kind == EventKind::Existing
-            && matches!(self.sender, ReplicaSender::Bucket(_))
-            && !is_replicated(bucket);
+        let is_resync =
+            change.kind == EventKind::Existing && matches!(self.sender, ReplicaSender::Bucket(_));
+        let overrides = is_resync && !is_replicated(bucket);
+        let is_restore =
+            is_resync && self.is_being_restored() && !bucket.settings.has_site_copies();
         let to_sender = match self.sender {
             ReplicaSender::Site(name) => bucket.settings.subscriptions.find(Purpose::Site, name),
             ReplicaSender::Bucket(_) => None,
@@ -192,6 +194,7 @@ impl ReplicaReceiver<'_> {
             lock_time: self.catalog.time_for_locks()?,
             now,
             overrides,
+            restores_versions: overrides || is_restore,
             retains_versions: self.retains_versions,
             body: None,
         })

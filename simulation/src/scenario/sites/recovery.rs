@@ -149,9 +149,7 @@ impl Run {
         caught_up.context("I8: the new cluster does not catch up")?;
         self.call_ok(backup, &format!("VERIFY_REPLICATION {BUCKET} {{}}")).await?;
         let report = self.demand(backup, &format!("REPLICATION_VERIFICATION {BUCKET}")).await?;
-        // The restored lifecycle rule expires objects at once.
-        let may_differ = self.features.has(Feature::Lifecycle);
-        ensure!(may_differ || report["in_sync"] == true, "I14: caught up, but {report}");
+        ensure!(report["in_sync"] == true, "I14: caught up, but {report}");
         self.demand(backup, &format!("DeleteBucketReplication {BUCKET}?replication")).await?;
         self.demand(backup, "REMOVE_TARGET peer").await.map(drop)
     }
