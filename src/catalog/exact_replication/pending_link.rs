@@ -48,7 +48,8 @@ impl Catalog {
             None => ReplicaSender::Bucket(ReplicaRights::default()),
         };
         let catalog = self.with_context(WriteContext::of(sender.source()));
-        let receiver = ReplicaReceiver { catalog, bucket, sender: &sender };
+        let receiver =
+            ReplicaReceiver { catalog, bucket, sender: &sender, retains_versions: false };
         // A site that no longer accepts the sender's writes has not acknowledged this one.
         let is_accepted = bucket.settings.write_refusal(&sender.source()).is_none();
         if let Some(stored) = row.stored.as_ref().filter(|_| is_accepted) {

@@ -127,6 +127,8 @@ features! {
     ReservedVersions = 13,
     /// Writes of a value that replace all siblings without a context.
     Overwrites = 13,
+    /// The record of the bucket that a replication target leads to.
+    DestinationRecords = 13,
 }
 
 impl Feature {

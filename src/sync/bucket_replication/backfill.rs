@@ -37,6 +37,7 @@ use quorate_registry::{BucketRecord, Registry, RegistryError};
 
 use super::differences::{DIFFERENCES_PREFIX, KnownDifferences};
 use super::entry_coverage::EntryCoverage;
+use super::incarnation::{INCARNATION_PREFIX, incarnation_document};
 use super::metrics::BACKFILL_QUEUED;
 use super::plain_copies::{PLAIN_COPIES_PREFIX, PlainCopies};
 use super::rejections::{REJECTIONS_PREFIX, Rejections};
@@ -187,6 +188,7 @@ impl Backfill {
             REJECTIONS_PREFIX,
             DIFFERENCES_PREFIX,
             DAMAGE_PREFIX,
+            INCARNATION_PREFIX,
             PLAIN_COPIES_PREFIX,
         ];
         let checkpoints = prefixes.map(|it| registry.document_names(it)).concat();
@@ -212,6 +214,7 @@ impl Backfill {
                     KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
                 needed.extend([entries.document_name(), differences.document_name()]);
                 needed.insert(damage_document(&bucket, subscription));
+                needed.insert(incarnation_document(&bucket, subscription));
                 needed.insert(Rejections::of(&registry, &bucket, subscription).name);
                 let copies = PlainCopies { registry: &registry, bucket: &bucket, subscription };
                 needed.insert(copies.document_name());

@@ -24,6 +24,7 @@ pub(super) const DIFFERENCES_PREFIX: &str = "local/replica-differences:";
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Document {
+    /// The number of differences, or 0 if the destination was replaced and is not compared yet.
     count: u64,
     /// The number of automatic comparisons that are left.
     rechecks: u8,
@@ -59,6 +60,13 @@ impl KnownDifferences<'_> {
     /// Returns the message for the operator, if differences are known.
     pub(super) fn describe(self) -> Option<String> {
         let Document { count, rechecks, .. } = self.stored()?;
+        if count == 0 {
+            return Some(format!(
+                "the destination is not the bucket that received the earlier writes; run 'quorate \
+                 replication verify {} --repair'",
+                self.bucket.name
+            ));
+        }
         let next = match rechecks {
             // Only the home may replace the writes of a removed site.
             _ if !self.bucket.settings.is_home() => format!(
@@ -97,6 +105,11 @@ impl KnownDifferences<'_> {
             OtherSites::Present => stored.map_or(0, |it| it.after_return),
         };
         self.store(Some(Document { count, rechecks, after_return })).await
+    }
+
+    /// Records that the destination is another bucket than before, and schedules a comparison.
+    pub(super) async fn record_replacement(self) -> Result<(), RegistryError> {
+        self.store(Some(Document { count: 0, rechecks: 1, after_return: 0 })).await
     }
 
     /// Schedules a comparison, if differences are known.

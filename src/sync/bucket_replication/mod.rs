@@ -13,6 +13,7 @@ mod backfill;
 mod differences;
 mod entry_coverage;
 pub mod exact;
+mod incarnation;
 mod listing_cursor;
 mod metrics;
 mod plain;

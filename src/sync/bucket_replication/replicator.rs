@@ -21,11 +21,13 @@ use quorate_network::client::s3::S3Client;
 use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, RegistryError, Target};
 
+use super::differences::KnownDifferences;
 use super::entry_coverage::EntryCoverage;
 use super::exact::{
     EntryObstacle, ExactError, ExactPeer, SentEntry, SiteKnowledge, exchange_notices,
     probe_entries, send_change, send_entry,
 };
+use super::incarnation::record_incarnation;
 use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
 use super::plain_copies::PlainCopies;
 use super::rejections::Rejections;
@@ -103,6 +105,12 @@ impl Replicator {
         *destination.support.lock() = support;
         if let Some(sites) = self.sites.get() {
             exchange_notices(&self.catalog, &destination.peer, &**sites).await?;
+        }
+        if let Some(reported) = destination.peer.incarnation() {
+            let differences = KnownDifferences { catalog: &self.catalog, bucket, subscription };
+            let recorded = record_incarnation(differences, reported).boxed().await;
+            recorded
+                .map_err(|error| format!("cannot record that the destination is new: {error}"))?;
         }
         if !is_exact {
             return Ok((destination, ReplicationMode::Plain));

@@ -191,5 +191,8 @@ pub(super) struct Response {
     /// The notices for removed sites, if the receiver is a replication target that can store them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) removals: Option<Vec<RemovalNotice>>,
+    /// A text that changes if the receiving bucket is replaced by another one with the same name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) incarnation: Option<String>,
     pub(super) reply: Reply,
 }

@@ -119,6 +119,7 @@ pub struct ExactPeer {
     pub(super) chunk_bytes: u64,
     session: Mutex<Option<Session>>,
     removals: Mutex<Option<Vec<RemovalNotice>>>,
+    incarnation: Mutex<Option<String>>,
 }
 
 impl ExactPeer {
@@ -130,6 +131,7 @@ impl ExactPeer {
             chunk_bytes: CHUNK_BYTES,
             session: Mutex::default(),
             removals: Mutex::default(),
+            incarnation: Mutex::default(),
         }
     }
 
@@ -193,6 +195,11 @@ impl ExactPeer {
         self.removals.lock().clone()
     }
 
+    /// Returns the incarnation of the bucket in the latest response. An older release reports none.
+    pub(crate) fn incarnation(&self) -> Option<String> {
+        self.incarnation.lock().clone()
+    }
+
     #[boxed]
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
         let now = catalog.coordinator().context().clock.monotonic();
@@ -217,6 +224,7 @@ impl ExactPeer {
         let body = self.transport.exchange(request).await?;
         let response = decode_response(&body).ok_or_else(ExactError::invalid_response)?;
         *self.removals.lock() = response.removals;
+        *self.incarnation.lock() = response.incarnation;
         *self.session.lock() = Some(Session {
             info: PeerInfo { is_versioned: response.is_versioned },
             kv: response.kv,

@@ -131,7 +131,14 @@ pub async fn receive_with_access(
         ReplicaSender::Bucket(_) => removals::stored(catalog, bucket),
         ReplicaSender::Site(_) => None,
     };
+    // All sites of a bucket share its creation time, but not its ID.
+    let incarnation = match (sender.sender, bucket.settings.has_site_copies()) {
+        (ReplicaSender::Site(_), _) => None,
+        (ReplicaSender::Bucket(_), true) => Some(bucket.created.0.to_string()),
+        (ReplicaSender::Bucket(_), false) => Some(bucket.id.to_string()),
+    };
     match encode_response(&Response {
+        incarnation,
         removals,
         ticket,
         kv,
