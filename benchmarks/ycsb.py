@@ -32,6 +32,8 @@ PHASES = ["Healthy", "Frozen", "Resumed", "Slowed", "Recovered", "Killed", "Rest
 WINDOW_SECONDS = 5
 # A store is warm once its rate has grown by less than this factor in two successive steps.
 LEVEL_GROWTH = 1.03
+# On a noisy machine, the rate can look level while the JIT compiler is still at work.
+JVM_WARM_UP_SECONDS = 480
 CHART = contenders.ROOT / "docs/images/benchmark-faults.svg"
 
 
@@ -114,6 +116,10 @@ def inflict(phase: str, store: Store, end: float) -> None:
     time.sleep(max(0, end - time.monotonic()))
 
 
+def is_level(rates: list[float]) -> bool:
+    return len(rates) >= 3 and max(rates[-2:]) <= LEVEL_GROWTH * max(rates[:-2])
+
+
 def measure(generator: Path, store: Store, options: argparse.Namespace) -> Result:
     def run(workload: str, seconds: float) -> Any:
         return finish_load(start_load(generator, store, {"workload": workload, "duration": f"{seconds}s"}))
@@ -121,7 +127,8 @@ def measure(generator: Path, store: Store, options: argparse.Namespace) -> Resul
     run("load", 0)
     rates: list[float] = []
     deadline = time.monotonic() + options.warm_up
-    while time.monotonic() < deadline and (len(rates) < 3 or max(rates[-2:]) > LEVEL_GROWTH * max(rates[:-2])):
+    earliest = time.monotonic() + (JVM_WARM_UP_SECONDS if store.kind == "cassandra" else 0)
+    while time.monotonic() < deadline and (time.monotonic() < earliest or not is_level(rates)):
         rates.append(run("a", options.seconds * (2 if store.kind == "cassandra" else 0.25))["per_second"])
     print(f"{store.kind}: requests per second while warming up: {[round(it) for it in rates]}", flush=True)
     workloads = {workload: run(workload, options.seconds) for workload in WORKLOADS}
