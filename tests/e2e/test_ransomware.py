@@ -160,6 +160,7 @@ def test_a_restore_follows_undeletions_and_survives_the_lifecycle_rule(
     assert contents(restored, source) == GOOD
 
 
+@pytest.mark.lengthy
 def test_a_recreated_backup_is_not_caught_up(backup: Backup) -> None:
     node, source, remote = backup.node, backup.source, backup.account.s3
     for key, version in versions(remote, backup.copy):

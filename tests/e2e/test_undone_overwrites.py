@@ -52,8 +52,9 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
 
     # The deletions may have been malicious instead.
     now = end_second()
-    for time, flags, expected in ((now, [], b"good"), (now, ["--include-deleted"], b"2")):
-        assert restore(node, restored, time, *flags) == 0
+    # The last restore is repeated, as after an interruption.
+    for flags, expected in (([], b"good"), *[(["--include-deleted"], b"2")] * 2):
+        assert restore(node, restored, now, *flags) == 0
         assert s3.get_object(Bucket=restored, Key="k")["Body"].read() == expected
     assert restore(node, backup, before_deletions) == 0
     assert s3.get_object(Bucket=backup, Key="k")["Body"].read() == b"2"

@@ -32,10 +32,8 @@ pub(super) fn add(
     args: &RestoreArgs,
 ) {
     let history = histories.last_mut().filter(|it| it.current.object.key == version.object.key);
-    // In a backup, the versions that its source has deleted can precede the current one.
-    let precedes_current = history.as_ref().is_none_or(|it| !it.current.is_latest);
     let has_happened = |event: UnixMillis| event.0 / 1_000 <= time;
-    let was_gone = deleted.is_some_and(has_happened) && !(precedes_current && args.include_deleted);
+    let was_gone = deleted.is_some_and(has_happened) && !args.include_deleted;
     let past = (has_happened(version.object.last_modified) && !was_gone).then(|| version.clone());
     let was_deleted_later = deleted.is_some();
     let Some(history) = history else {
@@ -48,7 +46,8 @@ pub(super) fn add(
     };
     if version.is_latest {
         (history.current, history.replaced) = (version, None);
-        // An earlier release does not report the time of a deletion.
+        // In a backup, deleted versions can precede the current one. An earlier release does not report
+        // the time of their deletion.
         history.past.take_if(|_| !history.was_deleted_later && !args.include_deleted);
     } else {
         history.replaced.get_or_insert(version.version_id);

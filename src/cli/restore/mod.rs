@@ -58,8 +58,8 @@ pub(super) struct RestoreArgs {
     /// Also add delete markers to the keys that have no version from that time
     #[arg(long)]
     delete: bool,
-    /// Also restore the versions that a backup has retained above the current one although they
-    /// were deleted before that time, such as undone overwrites
+    /// Also restore the versions that a backup has retained although they were deleted before that
+    /// time, such as undone overwrites
     #[arg(long)]
     include_deleted: bool,
     /// Skip the confirmation of a --delete that hides most objects; a script needs this flag only
