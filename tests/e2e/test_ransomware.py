@@ -126,7 +126,8 @@ def test_the_source_cannot_replace_a_null_version_of_the_backup(backup: Backup) 
 
     backup.replicate()
 
-    await_state(backup.node, source, lambda found: found["condition"] == "incomplete")
+    found = await_state(backup.node, source, lambda found: found["condition"] == "incomplete")
+    assert "s3:DeleteObjectVersion" in found["last_error"]
     assert contents(backup.account.s3, backup.copy) == GOOD
 
 

@@ -109,6 +109,9 @@ impl KnownDifferences<'_> {
 
     /// Records that the destination is another bucket than before, and schedules a comparison.
     pub(super) async fn record_replacement(self) -> Result<(), RegistryError> {
+        if self.stored().is_some_and(|it| it.count == 0) {
+            return Ok(());
+        }
         self.store(Some(Document { count: 0, rechecks: 1, after_return: 0 })).await
     }
 

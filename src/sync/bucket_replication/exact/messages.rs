@@ -13,6 +13,8 @@ use quorate_catalog::{
 };
 use quorate_registry::settings::KvMode;
 
+use crate::bucket_replication::incarnation::Incarnation;
+
 use super::frame::RequestKind;
 use super::removals::RemovalNotice;
 
@@ -191,8 +193,8 @@ pub(super) struct Response {
     /// The notices for removed sites, if the receiver is a replication target that can store them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) removals: Option<Vec<RemovalNotice>>,
-    /// A text that changes if the receiving bucket is replaced by another one with the same name.
+    /// The identity of the receiving bucket, if it is a replication target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) incarnation: Option<String>,
+    pub(super) incarnation: Option<Incarnation>,
     pub(super) reply: Reply,
 }

@@ -15,6 +15,8 @@ use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
 
+use crate::bucket_replication::incarnation::Incarnation;
+
 use super::entries::EntryObstacle;
 use super::frame::{Data, RequestToken, decode_response, encode_request};
 use super::messages::{Reply, Request};
@@ -119,7 +121,7 @@ pub struct ExactPeer {
     pub(super) chunk_bytes: u64,
     session: Mutex<Option<Session>>,
     removals: Mutex<Option<Vec<RemovalNotice>>>,
-    incarnation: Mutex<Option<String>>,
+    incarnation: Mutex<Option<Incarnation>>,
 }
 
 impl ExactPeer {
@@ -196,7 +198,7 @@ impl ExactPeer {
     }
 
     /// Returns the incarnation of the bucket in the latest response. An older release reports none.
-    pub(crate) fn incarnation(&self) -> Option<String> {
+    pub(in crate::bucket_replication) fn incarnation(&self) -> Option<Incarnation> {
         self.incarnation.lock().clone()
     }
 

@@ -17,6 +17,8 @@ use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::ChangeSource;
 
+use crate::bucket_replication::incarnation::Incarnation;
+
 use super::frame::{FrameReader, RequestToken, encode_response};
 use super::messages::{DataLocation, DataRequest, Reply, Request, Response};
 use super::removals;
@@ -31,6 +33,10 @@ static RECEIVED: PerNode<IntCounterVec> = PerNode::new(|| {
         &["result"],
     )
 });
+
+const NULL_IS_RETAINED: ReplicaError = ReplicaError::Invalid(
+    "it would replace a null version, and the target's access key is denied s3:DeleteObjectVersion",
+);
 
 /// An encoded response. The sender needs only the body.
 #[derive(Clone, Debug)]
@@ -131,12 +137,8 @@ pub async fn receive_with_access(
         ReplicaSender::Bucket(_) => removals::stored(catalog, bucket),
         ReplicaSender::Site(_) => None,
     };
-    // All sites of a bucket share its creation time, but not its ID.
-    let incarnation = match (sender.sender, bucket.settings.has_site_copies()) {
-        (ReplicaSender::Site(_), _) => None,
-        (ReplicaSender::Bucket(_), true) => Some(bucket.created.0.to_string()),
-        (ReplicaSender::Bucket(_), false) => Some(bucket.id.to_string()),
-    };
+    let is_target = matches!(sender.sender, ReplicaSender::Bucket(_));
+    let incarnation = is_target.then(|| Incarnation::of(bucket));
     match encode_response(&Response {
         incarnation,
         removals,
@@ -220,7 +222,12 @@ async fn handle(
         }
         Request::Apply { change, ticket, data } => {
             let data = data_at(data, body);
-            Reply::Applied(receiver.apply_change(*change, ticket, data).await?)
+            let applied = receiver.apply_change(*change, ticket, data).await;
+            let is_retained = retains_versions && bucket.lock.is_none();
+            Reply::Applied(applied.map_err(|error| match error {
+                ReplicaError::Catalog(CatalogError::Locked) if is_retained => NULL_IS_RETAINED,
+                error => error,
+            })?)
         }
         Request::Stage { change, chunk_bytes } => {
             Reply::Staged(Box::pin(receiver.stage(*change, chunk_bytes)).await?)
