@@ -155,9 +155,13 @@ fn disable_new_replication(stored: &StoredEntry, entry: &mut Entry) -> bool {
 /// whether that changed a rule.
 fn disable_expiry(entry: &mut Entry) -> bool {
     let Entry::Bucket(bucket) = entry else { return false };
-    let rules = bucket.settings.lifecycle.iter_mut();
-    let deleting = rules.filter(|rule| rule.expiration.is_some() || rule.noncurrent.is_some());
-    deleting.fold(false, |has_changed, rule| std::mem::take(&mut rule.enabled) || has_changed)
+    let mut has_changed = false;
+    for rule in &mut bucket.settings.lifecycle {
+        if rule.expiration.is_some() || rule.noncurrent.is_some() {
+            has_changed |= std::mem::take(&mut rule.enabled);
+        }
+    }
+    has_changed
 }
 
 /// Gives restored identities a revision after the current one, and revokes the account's sessions.
@@ -187,7 +191,10 @@ impl Registry {
             let mut reason = self.withhold_revoked(&stored, &mut entry).unwrap_or_default();
             self.adapt(&stored, &mut entry);
             let is_disabled = disable_new_replication(&stored, &mut entry);
-            let is_expiry_disabled = is_disabled && disable_expiry(&mut entry);
+            let note = match is_disabled && disable_expiry(&mut entry) {
+                true => EXPIRY_DISABLED,
+                false => REPLICATION_DISABLED,
+            };
             let action = match (reason_to_keep(&stored, &entry), on_conflict) {
                 _ if stored.entry.as_ref().is_some_and(|it| it.is_equivalent(&entry)) => {
                     if reason.is_empty() { RestoreAction::Unchanged } else { RestoreAction::Keep }
@@ -207,8 +214,7 @@ impl Registry {
             if matches!(action, RestoreAction::Create | RestoreAction::Overwrite) {
                 plan.writes.push((stored.version, entry));
                 if is_disabled {
-                    reason =
-                        if is_expiry_disabled { EXPIRY_DISABLED } else { REPLICATION_DISABLED };
+                    reason = note;
                 }
             }
             let reason = reason.to_owned();
