@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
+use quorate_network::signature::dates::parse_iso_millis;
 use quorate_registry::{LockRule, Retention, RetentionMode};
 
 use crate::error::CatalogError;
@@ -44,6 +45,31 @@ pub enum Bypass {
 }
 
 impl ObjectLock {
+    /// Returns the lock in the headers of an S3 response, or `None` if it is malformed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_headers(headers: &[(String, String)]) -> Option<Self> {
+        let value = |name: &str| headers.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
+        let until = || parse_iso_millis(value("x-amz-object-lock-retain-until-date")?);
+        let retention = match value("x-amz-object-lock-mode") {
+            None => None,
+            Some("GOVERNANCE") => {
+                Some(Retention { mode: RetentionMode::Governance, until: until()? })
+            }
+            Some("COMPLIANCE") => {
+                Some(Retention { mode: RetentionMode::Compliance, until: until()? })
+            }
+            Some(_) => return None,
+        };
+        let hold = match value("x-amz-object-lock-legal-hold") {
+            None => None,
+            Some("ON") => Some(LegalHold::On),
+            Some("OFF") => Some(LegalHold::Off),
+            Some(_) => return None,
+        };
+        Some(Self { retention, hold })
+    }
+
     /// Applies the bucket's default retention to a version that is written at `now` without its own
     /// retention.
     #[must_use]

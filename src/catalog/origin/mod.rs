@@ -40,7 +40,7 @@ pub struct OriginObject {
     pub etag: String,
     /// The last modification time.
     pub modified: UnixMillis,
-    /// The stored headers, as in [`NewObject::headers`](crate::NewObject::headers).
+    /// The [stored headers](crate::NewObject::headers), and those of an object lock.
     pub headers: Vec<(String, String)>,
     /// The tags.
     pub tags: Tags,
@@ -61,7 +61,9 @@ impl OriginObject {
     }
 
     /// Returns the metadata in its stored form, without data.
-    pub(super) fn into_stored(self, class: StorageClass) -> StoredObject {
+    pub(super) fn into_stored(mut self, class: StorageClass) -> StoredObject {
+        let lock = ObjectLock::of_headers(&self.headers).unwrap_or_default();
+        self.headers.retain(|(name, _)| !name.starts_with("x-amz-object-lock-"));
         let (checksums, later_checksums) = split_by_compatibility(self.checksums);
         let part = |(number, size)| PartMetadata::new(number, size, Vec::new());
         let written = Some(self.modified);
@@ -74,7 +76,7 @@ impl OriginObject {
             parts: (1..=u16::MAX).zip(self.parts).map(part).collect(),
             body: BodyLocation::Extents(Vec::new()),
             upload: None,
-            lock: ObjectLock::default(),
+            lock,
             settings: ObjectSettings { tags: self.tags, written, ..ObjectSettings::default() },
             data_write: None,
             stamps: None,

@@ -129,6 +129,8 @@ features! {
     Overwrites = 13,
     /// The record of the bucket that a replication target leads to.
     DestinationRecords = 13,
+    /// Imports into a bucket with object lock.
+    ImportedLocks = 13,
 }
 
 impl Feature {

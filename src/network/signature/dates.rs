@@ -64,6 +64,14 @@ pub fn parse_iso(text: &str) -> Option<i64> {
     OffsetDateTime::parse(text.trim(), &Rfc3339).ok().map(OffsetDateTime::unix_timestamp)
 }
 
+/// Parses an RFC 3339 date. Milliseconds are preserved, so a date from an earlier response parses
+/// to the same value.
+pub fn parse_iso_millis(text: &str) -> Option<UnixMillis> {
+    let date = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?;
+    let seconds = u64::try_from(date.unix_timestamp()).ok()?;
+    Some(UnixMillis(seconds.checked_mul(1_000)?.checked_add(date.millisecond().into())?))
+}
+
 /// Parses a signature date such as `20151021T072800Z` into Unix seconds.
 pub fn parse_basic(text: &str) -> Option<i64> {
     PrimitiveDateTime::parse(text, BASIC).ok().map(|date| date.assume_utc().unix_timestamp())

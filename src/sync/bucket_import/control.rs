@@ -7,7 +7,8 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{deadline_in, log, timeout_at};
-use quorate_catalog::{ImportState, import_of};
+use quorate_catalog::{Catalog, ImportState, import_of};
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ListQuery, S3Request};
@@ -50,12 +51,12 @@ pub struct CancelReport {
     pub loss: ImportLoss,
 }
 
-fn check_bucket(bucket: &BucketRecord) -> Result<(), ImportError> {
+fn check_bucket(catalog: &Catalog, bucket: &BucketRecord) -> Result<(), ImportError> {
     let name = &bucket.name;
     let problem = if bucket.level != Level::Strong {
         format!("its level is not 'strong'; run 'quorate bucket set {name} --level strong'")
-    } else if bucket.lock.is_some() {
-        "it has object lock, and an import keeps neither retention periods nor legal holds".into()
+    } else if bucket.lock.is_some() && !catalog.coordinator().supports(Feature::ImportedLocks) {
+        "it has object lock; upgrade all nodes, and finalize a held upgrade".into()
     } else if !bucket.settings.is_writable_home() {
         "another site is its home; run the command there".to_owned()
     } else {
@@ -78,7 +79,7 @@ impl Importer {
         let versioning = origin.0.document(request, "VersioningConfiguration").await;
         let is_versioned = versioning.is_ok_and(|(_, it)| it.text_of("Status").is_some());
         let warning = "the origin is versioned; only current objects are imported, without their \
-                       version IDs, retention periods and legal holds";
+                       version IDs, and they keep their locks only in a bucket with object lock";
         let hides_keys = origin.hides_keys().await == Ok(true);
         let warnings = [(is_versioned, warning), (hides_keys, HIDDEN_KEYS)];
         Ok(warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect())
@@ -97,7 +98,7 @@ impl Importer {
         target: &str,
         options: ImportOptions,
     ) -> Result<ImportStatus, ImportError> {
-        check_bucket(bucket)?;
+        check_bucket(&self.catalog, bucket)?;
         let conflict = |other: &str| {
             format!("the bucket '{}' is already being imported from '{other}'", bucket.name)
         };

@@ -183,7 +183,7 @@ impl Importer {
 
     async fn copy_now(&self, bucket: &BucketRecord, key: &Key) -> CopyResult {
         let (origin, clock) = (self.origin_of(bucket)?, Arc::clone(self.clock()));
-        let Some((object, mut body)) = origin.download(key, clock).await? else {
+        let Some((object, mut body)) = origin.download(bucket, key, clock).await? else {
             return Ok(CopyOutcome::Absent);
         };
         let size = object.size;
@@ -204,7 +204,9 @@ impl Importer {
         key: &Key,
     ) -> Result<OriginRead, ImportError> {
         let origin = self.origin_of(bucket)?;
-        let Some(mut object) = origin.head(key).await? else { return Ok(OriginRead::Absent) };
+        let Some(mut object) = origin.head(bucket, key).await? else {
+            return Ok(OriginRead::Absent);
+        };
         let size = Some(object.size);
         if object.size > AWAITED_BYTES_MAX {
             // The scan copies the object if this node is too busy now.
@@ -241,7 +243,7 @@ impl Importer {
         key: &Key,
     ) -> Result<Option<OriginObject>, ImportError> {
         let origin = self.origin_of(bucket)?;
-        let Some(object) = origin.head(key).await? else { return Ok(None) };
+        let Some(object) = origin.head(bucket, key).await? else { return Ok(None) };
         // A small object must be copied anyway, and a listing can cost the origin more than that copy.
         let is_copied = object.size <= AWAITED_BYTES_MAX
             && self.copy_for_read(bucket, key, object.size).await == Ok(CopyOutcome::Copied);

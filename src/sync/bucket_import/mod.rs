@@ -29,6 +29,7 @@ mod control;
 mod error;
 mod importer;
 mod listing;
+mod locks;
 mod metrics;
 mod pass;
 mod progress;

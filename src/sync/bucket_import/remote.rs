@@ -15,6 +15,7 @@ use quorate_base::types::{BucketId, Key, SortSmall};
 use quorate_catalog::{CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject};
 use quorate_network::client::outbound::OutboundBody;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client, S3Request};
+use quorate_registry::BucketRecord;
 use quorate_registry::settings::Tags;
 
 use super::body::{EtagKind, OriginBody};
@@ -144,7 +145,11 @@ pub(super) struct RemoteOrigin(pub(super) S3Client);
 
 impl RemoteOrigin {
     /// Returns the metadata of an object without its tags, or `None` if the key does not exist.
-    pub(super) async fn head(&self, key: &Key) -> Result<Option<OriginObject>, ImportError> {
+    pub(super) async fn head(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<OriginObject>, ImportError> {
         if self.is_alias(key).await? {
             return Ok(None);
         }
@@ -160,7 +165,10 @@ impl RemoteOrigin {
             }
             Err(error) => return Err(error.into()),
         };
-        head.as_ref().map(object_of).transpose()
+        let Some(head) = head else { return Ok(None) };
+        let mut object = object_of(&head)?;
+        object.headers.extend(self.lock_headers(bucket, key, &head).await?);
+        Ok(Some(object))
     }
 
     /// Returns whether the origin could answer for `key` only with the object of another key, such as
@@ -200,6 +208,7 @@ impl RemoteOrigin {
     /// Starts the download of a whole object, or returns `None` if the key does not exist.
     pub(super) async fn download(
         &self,
+        bucket: &BucketRecord,
         key: &Key,
         clock: Arc<dyn Clock>,
     ) -> Result<Option<(OriginObject, OriginBody)>, ImportError> {
@@ -221,6 +230,7 @@ impl RemoteOrigin {
             (head, body) = again;
         }
         let mut object = OriginObject { parts, ..object_of(&head)? };
+        object.headers.extend(self.lock_headers(bucket, key, &head).await?);
         // Some stores never send the count, and S3 omits it if the caller may not read the tags.
         let count = head.header("x-amz-tagging-count");
         if count != Some("0") {

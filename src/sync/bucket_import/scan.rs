@@ -299,7 +299,7 @@ impl Scan {
         if cost(listed_size) <= UNCONFIRMED_COST_MAX {
             return cost(listed_size);
         }
-        let head = async { self.importer.origin_of(bucket)?.head(key).await };
+        let head = async { self.importer.origin_of(bucket)?.head(bucket, key).await };
         // After an error, the listed size keeps the copy within the limit.
         cost(head.await.map_or(listed_size, |object| object.map_or(0, |object| object.size)))
     }

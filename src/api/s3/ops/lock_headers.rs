@@ -1,9 +1,6 @@
 //! Object Lock in requests and responses: the `x-amz-object-lock-*` headers and the values that
 //! they share with XML documents.
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::permission::Action;
 use crate::s3::call::Call;
@@ -49,7 +46,10 @@ pub(in crate::s3) fn from_headers(request: &Request) -> Result<ObjectLock, S3Err
                 invalid(UNTIL, until, "The retain until date must be provided in ISO 8601 format")
             };
             let mode = parse_mode(mode).ok_or_else(unknown)?;
-            Some(Retention { mode, until: parse_date(until).ok_or_else(invalid_date)? })
+            Some(Retention {
+                mode,
+                until: dates::parse_iso_millis(until).ok_or_else(invalid_date)?,
+            })
         }
         (Some(_), None) | (None, Some(_)) => {
             let message = "x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must \
@@ -153,12 +153,4 @@ pub(in crate::s3) const fn hold_name(hold: LegalHold) -> &'static str {
         LegalHold::On => "ON",
         LegalHold::Off => "OFF",
     }
-}
-
-/// Parses an RFC 3339 date. Milliseconds are preserved, so a date from an earlier response parses
-/// to the same value.
-pub(super) fn parse_date(text: &str) -> Option<UnixMillis> {
-    let date = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?;
-    let seconds = u64::try_from(date.unix_timestamp()).ok()?;
-    Some(UnixMillis(seconds.checked_mul(1_000)?.checked_add(date.millisecond().into())?))
 }

@@ -158,7 +158,7 @@ pub(super) fn parse_retention(document: &[u8]) -> Result<Option<Retention>, S3Er
         (None, None) => Ok(None),
         (Some(mode), Some(until)) => {
             let mode = lock_headers::parse_mode(mode.trim()).ok_or_else(malformed)?;
-            let until = lock_headers::parse_date(until).ok_or_else(malformed)?;
+            let until = dates::parse_iso_millis(until).ok_or_else(malformed)?;
             Ok(Some(Retention { mode, until }))
         }
         _ => Err(malformed()),

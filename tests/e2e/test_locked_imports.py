@@ -1,0 +1,85 @@
+"""Imports into a bucket with object lock, from Quorate and from MinIO."""
+
+import datetime
+from typing import Any
+
+import pytest
+
+from cluster import Cluster
+from content import MIB, data
+from iam_accounts import Account, allow
+from programs import stored
+from refusals import refused
+from test_bucket_import import STALLED, Migration, minio  # noqa: F401 (fixture)
+
+UNTIL = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)).replace(microsecond=0)
+LOCKS: dict[str, dict[str, Any]] = {
+    "compliance": {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": UNTIL},
+    "held": {"ObjectLockLegalHoldStatus": "ON"},
+    "large": {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": UNTIL, "ObjectLockLegalHoldStatus": "ON"},
+    "unlocked": {},
+}
+MINIO = pytest.param("minio", marks=[pytest.mark.lengthy, pytest.mark.needs("minio")])
+BODIES = {key: data(1, 5 * MIB) if key == "large" else key.encode() * 200 for key in LOCKS}
+
+
+def locked_origin(cluster: Cluster, endpoint: str, key: Any) -> Migration:
+    m = Migration(cluster, endpoint, key)
+    m.old.delete_bucket(Bucket=m.name)
+    m.old.create_bucket(Bucket=m.name, ObjectLockEnabledForBucket=True)
+    for name, lock in LOCKS.items():
+        m.old.put_object(**m.at(name, Body=BODIES[name], **lock))
+    return m
+
+
+def locks(s3: Any, m: Migration) -> dict[str, dict[str, Any]]:
+    heads = {key: s3.head_object(**m.at(key)) for key in LOCKS}
+    return {key: {name: head[name] for name in head if name.startswith("ObjectLock")} for key, head in heads.items()}
+
+
+@pytest.mark.parametrize("store", ["quorate", MINIO])
+def test_locks_are_kept_and_enforced(cluster: Cluster, new_cluster: Any, request: Any, store: str) -> None:
+    if store == "minio":
+        server = request.getfixturevalue("minio")
+        m = locked_origin(cluster, server.endpoint, server.key)
+    else:
+        origin = new_cluster(1)
+        m = locked_origin(cluster, origin.nodes[0].endpoint, origin.key)
+    m.new.create_bucket(Bucket=m.name, ObjectLockEnabledForBucket=True)
+    assert locks(m.old, m) == LOCKS
+    m.start(*STALLED)
+
+    with refused("AccessDenied"):
+        m.new.delete_object(**m.at("compliance", VersionId="null"))
+    # The large object is still in the origin.
+    assert locks(m.new, m) == LOCKS
+    m.finish()
+
+    assert locks(m.new, m) == LOCKS and stored(m.new, m.name) == BODIES
+    for key in ("compliance", "held", "large"):
+        with refused("AccessDenied"):
+            m.new.delete_object(**m.at(key, VersionId="null"))
+    m.new.delete_object(**m.at("unlocked", VersionId="null"))
+
+
+def test_a_bucket_without_object_lock_receives_no_locks(cluster: Cluster, new_cluster: Any) -> None:
+    origin = new_cluster(1)
+    m = locked_origin(cluster, origin.nodes[0].endpoint, origin.key)
+
+    assert "object lock" in m.start(*STALLED)["warnings"][0]
+    m.finish()
+
+    assert not any(locks(m.new, m).values())
+
+
+def test_an_object_is_not_copied_if_its_lock_is_withheld(cluster: Cluster, new_cluster: Any) -> None:
+    account = Account(new_cluster(1).nodes[0])
+    m = locked_origin(cluster, account.node.endpoint, account.key)
+    key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject", "s3:GetObjectTagging"]))
+    m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
+    m.new.create_bucket(Bucket=m.name, ObjectLockEnabledForBucket=True)
+    m.start()
+
+    status = m.command("wait", m.name, "--timeout", "60", code=3)
+
+    assert "needs s3:GetObjectRetention" in str(status) and status["state"] != "finished"
