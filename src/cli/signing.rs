@@ -1,11 +1,15 @@
 //! Credential and TLS flags for commands that call an S3 or key-value endpoint.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::Args;
 
-use quorate_network::client::{Authorization, Credentials, Signer, Trust};
+use quorate_base::env::Clock;
+use quorate_network::client::s3::S3Client;
+use quorate_network::client::{Authorization, Credentials, Signer, Trust, outbound};
 
+use super::endpoints::parse_endpoint;
 use super::value_parsers;
 
 /// Options shared by all commands that sign requests.
@@ -60,6 +64,20 @@ impl SigningArgs {
         });
         let session_token = self.session_token.clone().filter(|token| !token.is_empty());
         signer.with_session_token(session_token)
+    }
+
+    /// Returns a client for one bucket of the S3 API at `url`.
+    pub(super) fn s3_client(
+        &self,
+        url: &str,
+        bucket: &str,
+        clock: &Arc<dyn Clock>,
+    ) -> anyhow::Result<S3Client> {
+        let endpoint = parse_endpoint(url)?;
+        let trust = if endpoint.is_encrypted() { self.trust() } else { Trust::Nobody };
+        let outbound = outbound::trusting(&trust, Arc::clone(clock))?;
+        let signer = Arc::new(Arc::new(self.signer()));
+        Ok(S3Client::signed_by(outbound, Arc::clone(clock), endpoint, bucket, signer))
     }
 
     /// Returns the TLS trust policy that the flags select.

@@ -22,6 +22,7 @@ def write_profile(file: pathlib.Path, node: Node, key: tuple[str, str]) -> None:
     variables = {
         "QUORATE_ADMIN_URL": node.admin_url,
         "QUORATE_ADMIN_TOKEN": node.cluster.token,
+        "QUORATE_KV_URL": node.kv_url,
         "AWS_ENDPOINT_URL": node.endpoint,
         "AWS_ACCESS_KEY_ID": key[0],
         "AWS_SECRET_ACCESS_KEY": key[1],
@@ -123,3 +124,9 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     new.s3(key).put_object(**BUCKET, Key="later", Body=b"later")
     catch_up(new, "photos")
     assert backup.s3().get_object(**BUCKET, Key="later")["Body"].read() == b"later"
+
+    write_profile(tmp_path / "production.env", new, key)
+    kv(new, key, "delete", "photos", "--all", "--force")
+    catch_up(new, "photos")
+    follow("Restoring earlier key-value entries", tmp_path)
+    assert len(kv(new, key, "export", "photos").splitlines()) == 3

@@ -31,7 +31,7 @@ pub(super) struct ClientArgs {
     )]
     endpoint: String,
     #[command(flatten)]
-    signing: SigningArgs,
+    pub(super) signing: SigningArgs,
 }
 
 /// Error response from the key-value API.

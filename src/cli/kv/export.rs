@@ -1,6 +1,7 @@
 //! The `quorate kv export` command, which writes the keys of a bucket as JSON Lines. It holds one
 //! page of a scan in memory.
 
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -24,6 +25,7 @@ use quorate_macros::boxed;
 use quorate_network::client::KvPrecondition;
 
 use super::client::{ClientArgs, KvApiError, KvClient, KvRequest};
+use super::history::History;
 use super::records::{MergedType, Record, Sibling};
 
 /// Maximum number of attempts for a request that had no effect because the cluster was busy.
@@ -45,6 +47,14 @@ pub(crate) struct ExportArgs {
     /// Consistency level of the reads: eventual, quorum, strict or all [default: the bucket's level]
     #[arg(long)]
     level: Option<Level>,
+    /// Export the values that a backup had at this time, such as "2 hours ago", and the first value of
+    /// each newer key
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    at: Option<String>,
+    /// URL of the S3 API, from which --at reads the history
+    #[arg(long, env = "AWS_ENDPOINT_URL", value_name = "URL")]
+    #[arg(default_value = "http://127.0.0.1:9000")]
+    s3_endpoint: String,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -142,14 +152,20 @@ async fn send_to_bucket(
 /// Writes all records to `out` and returns their number.
 async fn write_records(args: &ExportArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<u64> {
     let (client, mut out) = (KvClient::new(&args.client)?, BufWriter::new(out));
-    let (mut keys, mut token) = (0, None);
+    let mut changed = BTreeSet::new();
+    if let Some(time) = &args.at {
+        let endpoint = args.s3_endpoint.trim();
+        let history = History::after(time, &args.bucket, endpoint, &args.client.signing).await?;
+        changed = history.write_records(&args.prefix, &mut out).await?;
+    }
+    let (mut keys, mut token) = (changed.len() as u64, None);
     loop {
         let mut query = vec![("values", "true".to_owned()), ("limit", "1000".to_owned())];
         query.extend(Some(("prefix", args.prefix.clone())).filter(|(_, it)| !it.is_empty()));
         query.extend(args.level.map(|level| ("level", level.to_string())));
         query.extend(token.map(|token| ("token", token)));
         let page: Page = call_bucket(&client, &args.bucket, &query, Bytes::new()).await?;
-        for entry in page.entries {
+        for entry in page.entries.into_iter().filter(|it| !changed.contains(&it.key)) {
             let line = serde_json::to_string(&entry.into_record()?)?;
             writeln!(out, "{line}").context("cannot write the export")?;
             keys += 1;

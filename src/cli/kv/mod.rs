@@ -3,6 +3,7 @@
 mod client;
 mod documents;
 mod export;
+mod history;
 mod import;
 mod operations;
 pub(super) mod records;

@@ -8,7 +8,7 @@
 //! 3. Memory use does not depend on the number of keys or versions.
 
 mod history;
-mod point_in_time;
+pub(super) mod point_in_time;
 mod summary;
 mod writes;
 
@@ -24,10 +24,9 @@ use http::Method;
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::{ByteCount, ExponentialBackoff};
 use quorate_macros::boxed;
+use quorate_network::client::TransportError;
 use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
-use quorate_network::client::{TransportError, Trust, outbound};
 
-use super::endpoints::parse_endpoint;
 use super::node::confirm;
 use super::report::{Exit, Report};
 use super::signing::SigningArgs;
@@ -104,11 +103,7 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
     let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
     let now = i64::try_from(clock.wall().0 / 1_000)?;
     let time = point_in_time::parse(&args.to, now, point_in_time::local_offset)?;
-    let endpoint = parse_endpoint(&args.endpoint)?;
-    let trust = if endpoint.is_encrypted() { args.signing.trust() } else { Trust::Nobody };
-    let outbound = outbound::trusting(&trust, Arc::clone(&clock))?;
-    let signer = Arc::new(Arc::new(args.signing.signer()));
-    let client = S3Client::signed_by(outbound, Arc::clone(&clock), endpoint, &args.name, signer);
+    let client = args.signing.s3_client(&args.endpoint, &args.name, &clock)?;
     let (restore, to) = (Restore { args, client, clock, time }, format_time(time * 1_000));
 
     show(&format!("Comparing bucket {} with its state at {to}.", args.name));

@@ -10,7 +10,7 @@ type Zone = fn(i64) -> Option<i64>;
 const DAY: i64 = 86_400;
 
 /// Returns the Unix time in seconds that `text` names, which must not be after `now`.
-pub(super) fn parse(text: &str, now: i64, zone: Zone) -> anyhow::Result<u64> {
+pub(crate) fn parse(text: &str, now: i64, zone: Zone) -> anyhow::Result<u64> {
     let lower = text.trim().to_ascii_lowercase();
     let seconds = match lower.strip_prefix('@') {
         Some(unix) => unix.parse().ok(),
@@ -96,7 +96,7 @@ fn utc_offset(text: &str) -> Option<i64> {
 }
 
 /// Returns the offset of this machine's time zone at `time`.
-pub(super) fn local_offset(time: i64) -> Option<i64> {
+pub(crate) fn local_offset(time: i64) -> Option<i64> {
     let time = jiff::Timestamp::from_second(time).ok()?;
     Some(jiff::tz::TimeZone::system().to_offset(time).seconds().into())
 }

@@ -21,6 +21,7 @@ mod plain_copies;
 mod rejections;
 mod replicator;
 mod reports;
+mod saved_body;
 mod status;
 mod target_damage;
 mod upload_probe;
@@ -37,5 +38,6 @@ pub use reports::{
     ReplicationCondition, ReplicationMode, ReplicationReport, ReplicationState, ResyncRequest,
     VerifyReplicasRequest,
 };
+pub(crate) use saved_body::SavedBody;
 pub use status::ReplicatorError;
 pub use target_damage::recorded_damage;

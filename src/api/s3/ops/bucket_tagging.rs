@@ -8,7 +8,32 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX, DOCUMENT_BYTES_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
+use quorate_registry::BucketRecord;
 use quorate_registry::settings::{SettingsChange, Tags};
+use quorate_sync::bucket_replication::exact::ENTRY_HISTORY_TAG;
+
+/// Lets only the owner's own keys choose the history bucket of `bucket`, or of a new bucket, because
+/// S3 permissions suffice to read the key-value entries in it.
+///
+/// # Errors
+/// Returns `AccessDenied` if `tags` would let another caller choose it.
+pub(super) fn check_history_tag(
+    call: &Call,
+    bucket: Option<&BucketRecord>,
+    tags: &Tags,
+) -> Result<(), S3Error> {
+    let (old, new) = (
+        bucket.and_then(|it| it.settings.tags.get(ENTRY_HISTORY_TAG)),
+        tags.get(ENTRY_HISTORY_TAG),
+    );
+    let is_owner = call.caller.principal().is_some_and(|caller| caller.has_all_rights())
+        && bucket.is_none_or(|it| call.caller.owner() == Some(&it.owner));
+    if new.is_none() || new == old || is_owner {
+        return Ok(());
+    }
+    let message = format!("Only the bucket owner's own key may set the tag {ENTRY_HISTORY_TAG}.");
+    Err(S3Error::with(Code::AccessDenied, message))
+}
 
 /// The GetBucketTagging operation, which has no parameters.
 #[derive(Debug)]
@@ -40,6 +65,7 @@ impl PutBucketTagging {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let tags = tagging::from_document(&document, BUCKET_TAGS_MAX)?;
+        check_history_tag(&call, Some(call.bucket()?), &tags)?;
         call.registry().change_settings(call.bucket()?, SettingsChange::Tags(tags)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }

@@ -20,7 +20,7 @@ use quorate_registry::{
     BucketName, CreateBucket as BucketRequest, ObjectLocking, OwnerId, Registry, RegistryError,
 };
 
-use super::ownership_controls;
+use super::{bucket_tagging, ownership_controls};
 
 const OWNERSHIP: &str = "x-amz-object-ownership";
 /// Size limit for a `CreateBucketConfiguration`, which is normally a few lines.
@@ -112,6 +112,7 @@ impl CreateBucket {
         let Configuration { tags, location } =
             configuration(&document, site.as_deref().or(signed).unwrap_or(local_region))?;
         call.access.check_new_bucket(location.as_deref(), &tags)?;
+        bucket_tagging::check_history_tag(&call, None, &tags)?;
         let placement = placements.and_then(|it| it.initial_placement(site.as_deref()));
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;

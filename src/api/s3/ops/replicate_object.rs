@@ -16,8 +16,8 @@ use quorate_registry::identities::CallContext;
 use quorate_registry::settings::Right;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_sync::bucket_replication::exact::{
-    EntryAccess, ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender, RequestKind,
-    RequestToken, SenderAccess, receive_with_access,
+    ENTRY_HISTORY_TAG, EntryAccess, ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender,
+    RequestKind, RequestToken, SenderAccess, receive_with_access,
 };
 
 use super::version;
@@ -65,9 +65,17 @@ impl ReplicateObject {
         let context = context.with_request(&call.request).with_resource_account(&bucket.owner.0);
         let key = self.key.as_ref().map(|key| format!("/{}", key.as_str())).unwrap_or_default();
         let resource = format!("{S3_ARN_PREFIX}{}{key}", bucket.name);
+        let has_history = bucket.settings.tags.get(ENTRY_HISTORY_TAG).is_some();
         let is_allowed = call.caller.principal().is_some_and(|caller| {
+            let allows = |action| caller.allows_iam(action, &resource, &context);
+            // Unlike the ordinary actions, this one cannot bypass the history with the key-value API.
+            let may_replicate = || {
+                has_history
+                    && allows("kv:Replicate")
+                    && !caller.denies_iam(action, &resource, &context)
+            };
             bucket.allows(caller.account(), right)
-                && (caller.has_all_rights() || caller.allows_iam(action, &resource, &context))
+                && (caller.has_all_rights() || allows(action) || may_replicate())
         });
         Ok(if is_allowed { EntryAccess::Allowed } else { EntryAccess::Denied })
     }

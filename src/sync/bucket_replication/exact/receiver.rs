@@ -21,8 +21,8 @@ use crate::bucket_replication::incarnation::Incarnation;
 
 use super::frame::{FrameReader, RequestToken, encode_response};
 use super::messages::{DataLocation, DataRequest, Reply, Request, Response};
-use super::removals;
 use super::sender::EAGER_BYTES_MAX;
+use super::{entry_history, removals};
 
 static RECEIVED: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
@@ -205,7 +205,7 @@ async fn handle(
             let (source, _permit) = (entry_source(sender, &key)?, catalog.kv().reserve_body()?);
             let state = read_entry(body).await?;
             let entry = ReceivedEntry { source, ticket, is_deletion, is_encrypted, state };
-            Reply::Applied(outcome_of(catalog.kv().apply_entry(bucket, &key, entry).await?)?)
+            Reply::Applied(apply_entry(catalog, bucket, &key, entry).await?)
         }
         Request::DigestEntries(query) => {
             Box::pin(receiver.serve_entry_digests(&query)).await?.into()
@@ -221,13 +221,8 @@ async fn handle(
             Reply::Inspected(statuses)
         }
         Request::Apply { change, ticket, data } => {
-            let data = data_at(data, body);
-            let applied = receiver.apply_change(*change, ticket, data).await;
-            let is_retained = retains_versions && bucket.lock.is_none();
-            Reply::Applied(applied.map_err(|error| match error {
-                ReplicaError::Catalog(CatalogError::Locked) if is_retained => NULL_IS_RETAINED,
-                error => error,
-            })?)
+            let applied = receiver.apply_change(*change, ticket, data_at(data, body)).await;
+            Reply::Applied(applied.map_err(|error| explain_lock(error, bucket, retains_versions))?)
         }
         Request::Stage { change, chunk_bytes } => {
             Reply::Staged(Box::pin(receiver.stage(*change, chunk_bytes)).await?)
@@ -249,6 +244,16 @@ async fn handle(
             Reply::Inspected(statuses)
         }
     })
+}
+
+/// Names the policy as the cause if it has protected a version in a bucket without object lock.
+fn explain_lock(
+    error: ReplicaError,
+    bucket: &BucketRecord,
+    retains_versions: bool,
+) -> ReplicaError {
+    let is_locked = matches!(error, ReplicaError::Catalog(CatalogError::Locked));
+    if is_locked && retains_versions && bucket.lock.is_none() { NULL_IS_RETAINED } else { error }
 }
 
 fn data_at(location: DataLocation, body: &mut FrameReader) -> ReplicaData<'_> {
@@ -311,8 +316,16 @@ async fn read_entry(body: &mut FrameReader) -> Result<Bytes, ReplicaError> {
     Ok(state.into())
 }
 
-const fn outcome_of(outcome: EntryOutcome) -> Result<ReplicaOutcome, ReplicaError> {
-    match outcome {
+async fn apply_entry(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    key: &Key,
+    entry: ReceivedEntry,
+) -> Result<ReplicaOutcome, ReplicaError> {
+    if entry.source == ChangeSource::Replication {
+        entry_history::save(catalog, bucket, key).await?;
+    }
+    match catalog.kv().apply_entry(bucket, key, entry).await? {
         EntryOutcome::Applied => Ok(ReplicaOutcome::Applied),
         EntryOutcome::Ignored => Ok(ReplicaOutcome::Ignored),
         EntryOutcome::Conflict => Ok(ReplicaOutcome::Conflict),

@@ -6,22 +6,21 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::codec::Md5;
 use quorate_base::env::log;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    BodyError, BodyMd5, BodySource, ByteStream, CatalogError, DeletionRequest, DeliveryRequest,
-    ListEntry, ListObjects, MasterKeyRef, NewEncryption, NewObject, ObjectReader, ObjectRecord,
-    VerifiedBody, VersionId, WriteCondition,
+    ByteStream, CatalogError, DeletionRequest, DeliveryRequest, ListEntry, ListObjects,
+    MasterKeyRef, NewEncryption, NewObject, ObjectReader, ObjectRecord, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::settings::Tags;
 use quorate_registry::{BucketRecord, CreateBucket, InvalidBucketName, OwnerId, RegistryError};
+
+use crate::bucket_replication::SavedBody;
 
 use super::queries::{CONFLICTS, QUERY_TIMEOUT};
 use super::{PlacementError, Placements};
@@ -140,31 +139,6 @@ pub(super) struct SavedData {
     pub(super) tags: Tags,
 }
 
-/// The data of an object as the body of a new object. Reads verify the stored checksums.
-struct SavedBody {
-    bytes: ByteStream,
-    length: u64,
-    md5: Md5,
-}
-
-#[boxed]
-impl BodySource for SavedBody {
-    fn length(&self) -> Option<u64> {
-        Some(self.length)
-    }
-
-    async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        let next = self.bytes.try_next().await;
-        let next = next.map_err(|error| BodyError::Broken { reason: error.to_string() })?;
-        next.iter().for_each(|bytes| self.md5.update(bytes));
-        Ok(next)
-    }
-
-    fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        Ok(VerifiedBody { md5: BodyMd5::Known(self.md5.clone().finish()), checksums: Vec::new() })
-    }
-}
-
 impl Placements {
     /// Returns this site's conflict bucket, if it exists.
     fn conflict_bucket(&self) -> Option<Arc<BucketRecord>> {
@@ -253,7 +227,7 @@ impl Placements {
         let (store, saved) = self.saved_location(saved).await?;
         let replica = self.catalog.read_replica(request).await?.ok_or(CatalogError::NoSuchKey)?;
         let length = replica.change.data_length();
-        let mut body = SavedBody { bytes: replica.read(0..length), length, md5: Md5::default() };
+        let mut body = SavedBody::new(replica.read(0..length), length);
         let stored =
             self.catalog.save_ciphertext((&store, saved), replica.change.clone(), &mut body);
         stored.await.map_err(|error| PlacementError::unavailable(error.to_string()))?;
@@ -283,11 +257,10 @@ impl Placements {
         let (store, saved) = self
             .saved_location(saved_key(bucket.name.as_str(), (time, id), kind, key.as_str()))
             .await?;
-        let bytes = futures_util::stream::empty().boxed();
-        let mut body = SavedBody { bytes, length: 0, md5: Md5::default() };
+        let mut body = SavedBody::new(futures_util::stream::empty().boxed(), 0);
         let mut object = NewObject::default();
         if let Some(data) = data {
-            (body.bytes, body.length) = (data.bytes, data.length);
+            body = SavedBody::new(data.bytes, data.length);
             if data.is_encrypted {
                 let encryption =
                     self.catalog.new_encryption(&store, &saved, &NewEncryption::Cluster);
