@@ -155,6 +155,10 @@ fn render_status(report: &ReplicationReport) -> String {
             let retry = if is_failing { " failed and will retry" } else { "" };
             let _ = writeln!(notes, "{} to {}{retry}: {error}", state.bucket, state.target);
         }
+        if let Some(cause) = &state.erasable {
+            let (bucket, target) = (&state.bucket, &state.target);
+            let _ = writeln!(notes, "{bucket} to {target} is no backup against attackers: {cause}");
+        }
     }
     if report.unresponsive_nodes > 0 {
         let nodes = counted(report.unresponsive_nodes, "node");

@@ -106,6 +106,7 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     backup.cli("encryption", "create", "hr")
 
     follow("Setting up a backup", tmp_path)
+    assert state(production, "photos")["erasable"] is None
     original, saved = snapshot(production.s3()), snapshot(backup.s3())
     created = production.s3().list_buckets()["Buckets"][0]["CreationDate"]
     production.kill()

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from cluster import Node, until
-from iam_accounts import Account, allow, client, deny
+from iam_accounts import Account, allow, client, deny, policy
+from kv import Kv
 from replicas import (
     ENABLED,
     PATIENCE_SECONDS,
@@ -178,3 +179,20 @@ def test_a_recreated_backup_is_not_caught_up(backup: Backup) -> None:
     assert verify(node, source, "--repair")[0] == 1
     catch_up(node, source)
     assert contents(remote, backup.copy) == GOOD
+
+
+def test_the_status_names_each_way_to_erase_a_backup(backup: Backup) -> None:
+    node, source, account = backup.node, backup.source, backup.account
+
+    def expect(cause: str | None, *statements: dict[str, Any]) -> None:
+        document = policy(allow(["s3:Replicate*", "s3:List*", "kv:ListKeys"]), *statements)
+        account.iam.put_user_policy(UserName="writer", PolicyName="main", PolicyDocument=document)
+        await_state(node, source, lambda found: cause in (found["erasable"] or "") if cause else not found["erasable"])
+
+    retain = deny("s3:DeleteObjectVersion", f"arn:aws:s3:::{backup.copy}/*")
+    expect("deny s3:DeleteObjectVersion", deny("s3:DeleteObjectVersion", f"arn:aws:s3:::{backup.copy}/some/*"))
+    assert "no backup against attackers" in node.cli("replication", "status").stdout
+    expect("lifecycle rules", retain, allow("s3:PutLifecycleConfiguration", f"arn:aws:s3:::{backup.copy}"))
+    expect(None, retain, allow("kv:*"))
+    Kv(node).put(source, "entry", b"value")
+    expect("kv:Replicate", retain, allow("kv:*"))

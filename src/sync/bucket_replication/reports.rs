@@ -79,6 +79,9 @@ pub struct ReplicationState {
     /// Whether sites were removed, and the target has confirmed that it tells them to stop writing.
     #[serde(default)]
     pub stops_removed_sites: bool,
+    /// Why an attacker in this cluster could erase a Quorate destination; `null` if no cause is known.
+    #[serde(default)]
+    pub erasable: Option<String>,
 }
 
 impl ReplicationState {

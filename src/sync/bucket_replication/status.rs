@@ -17,7 +17,7 @@ use quorate_registry::{BucketRecord, RegistryError};
 use super::backfill::BackfillProgress;
 use super::differences::KnownDifferences;
 use super::entry_coverage::EntryCoverage;
-use super::exact::{EntryObstacle, has_notices};
+use super::exact::{EntryObstacle, Exposure, has_notices};
 use super::metrics::PROBLEMS;
 use super::rejections::describe_rejections;
 use super::replicator::Replicator;
@@ -95,6 +95,7 @@ impl Replicator {
         let stops_removed_sites = destination
             .zip(self.sites.get())
             .is_some_and(|(it, removals)| has_notices(&it.0.peer, &**removals));
+        let exposure = destination.and_then(|it| it.0.peer.exposure());
         let (mode, probe_error) = match connected {
             Some(Ok((_, mode))) => (Some(mode), None),
             Some(Err(error)) => (None, Some(error)),
@@ -129,6 +130,7 @@ impl Replicator {
             condition: Condition::CaughtUp,
             damaged,
             stops_removed_sites,
+            erasable: describe_exposure(exposure, has_entries),
         };
         let problems = [
             (Condition::Failing, backlog.and_then(|it| it.error.clone()).or(probe_error)),
@@ -269,6 +271,11 @@ async fn entry_condition(
         None => Some(Condition::Replicating),
         Some(silent) => (silent >= fewest_holders).then_some(Condition::Unknown),
     }
+}
+
+fn describe_exposure(exposure: Option<Exposure>, has_entries: Option<bool>) -> Option<String> {
+    let exposure = exposure.filter(|it| *it != Exposure::Entries || has_entries != Some(false))?;
+    Some(exposure.describe().to_owned())
 }
 
 fn describe_damage(ReplicationState { bucket, damaged, .. }: &ReplicationState) -> Option<String> {

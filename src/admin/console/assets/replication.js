@@ -10,7 +10,7 @@ import { actions, badge, button, card, note, table } from './widgets.js';
 /**
  * @typedef {{ name: string }} Bucket
  * @typedef {{ scanned: number }} Backfill
- * @typedef {{ target: string, mode?: string, rules: number, pending: number, lag_seconds: number, last_error?: string, backfill?: Backfill, condition: string }} State
+ * @typedef {{ target: string, mode?: string, rules: number, pending: number, lag_seconds: number, last_error?: string, erasable?: string, backfill?: Backfill, condition: string }} State
  * @typedef {{ key: string, version_id?: string, kind: string }} Difference
  * @typedef {{ healed: number, versions: { key: string, version_id?: string, side: string }[], error?: string }} DataCheck
  * @typedef {{ target: string, source_objects: number, differing: number, pending: number, queued: number, differences: Difference[], data?: ?DataCheck, error?: string, objects_only: boolean }} Comparison
@@ -93,6 +93,7 @@ async function status(bucket, reload) {
     { title: 'Pending', kind: 'number', cell: (/** @type {State} */ it) => String(it.pending) },
     { title: 'Lag', kind: 'number', cell: (/** @type {State} */ it) => span(it.lag_seconds) },
   ], states), states.map((it) => it.last_error && note(`${it.target}${it.condition === 'failing' ? ' failed and will be retried' : ''}: ${it.last_error}`)),
+  states.map((it) => it.erasable && note(`${it.target} is no backup against attackers: ${it.erasable}`)),
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }
 

@@ -136,6 +136,19 @@ impl Permit {
         self.context.is_denied(action, object) || self.context.lacks_minio_allow(action, object)
     }
 
+    /// Returns whether a policy denies `action` on every key, as [`Permit::is_denied`] defines it. Only
+    /// a resource that covers all keys matches the empty one.
+    pub(crate) fn is_always_denied(&self, action: Action) -> bool {
+        let (context, untagged) = (self.context.for_key("", None), ObjectSettings::default());
+        let object = ObjectState::Found(&untagged);
+        context.is_denied(action, object) || context.lacks_minio_allow(action, object)
+    }
+
+    /// Returns whether the caller may perform `action` on the bucket itself.
+    pub(crate) fn allows_on_bucket(&self, action: Action) -> bool {
+        AccessContext { key: None, ..(*self.context).clone() }.allows(action, ObjectState::Absent)
+    }
+
     /// Returns the effective owner of the object.
     pub(crate) fn owner_of<'a>(&'a self, found: &'a ObjectSettings) -> &'a OwnerId {
         let bucket = &self.context.bucket;

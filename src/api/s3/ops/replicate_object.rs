@@ -12,12 +12,13 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::types::Key;
 use quorate_catalog::{BodySource, CatalogError, ObjectRecord, ObjectSettings, ReplicaError};
+use quorate_registry::BucketRecord;
 use quorate_registry::identities::CallContext;
 use quorate_registry::settings::Right;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_sync::bucket_replication::exact::{
-    ENTRY_HISTORY_TAG, EntryAccess, ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender,
-    RequestKind, RequestToken, SenderAccess, receive_with_access,
+    ENTRY_HISTORY_TAG, EntryAccess, ExactResponse, Exposure, QUERY_PARAMETER, ReplicaRights,
+    ReplicaSender, RequestKind, RequestToken, SenderAccess, receive_with_access,
 };
 
 use super::version;
@@ -28,6 +29,36 @@ pub(crate) struct ReplicateObject {
     token: RequestToken,
     /// The key that the request changes, if any.
     key: Option<Key>,
+}
+
+fn call_context(call: &Call, bucket: &BucketRecord) -> CallContext {
+    let context = CallContext::new(call.shared.clock.wall(), call.peer);
+    context.with_request(&call.request).with_resource_account(&bucket.owner.0)
+}
+
+/// Returns the way in which the caller could erase the history of the bucket, if one is known.
+fn exposure(call: &Call) -> Result<Option<Exposure>, S3Error> {
+    const SETTINGS: [Action; 3] =
+        [Action::PutLifecycleConfiguration, Action::PutBucketVersioning, Action::PutBucketPolicy];
+    let (bucket, permit) = (call.bucket()?, call.access.target()?);
+    let may_write_entries = || {
+        let (keys, context) =
+            (format!("{S3_ARN_PREFIX}{}/", bucket.name), call_context(call, bucket));
+        call.caller.principal().is_some_and(|caller| {
+            ["kv:PutValue", "kv:DeleteValue"]
+                .iter()
+                .any(|it| caller.allows_iam(it, &keys, &context))
+        })
+    };
+    Ok(if !bucket.is_versioned() {
+        Some(Exposure::Unversioned)
+    } else if !permit.is_always_denied(Action::DeleteObject.for_version()) {
+        Some(Exposure::Versions)
+    } else if SETTINGS.into_iter().any(|action| permit.allows_on_bucket(action)) {
+        Some(Exposure::Settings)
+    } else {
+        may_write_entries().then_some(Exposure::Entries)
+    })
 }
 
 impl ReplicateObject {
@@ -60,9 +91,8 @@ impl ReplicateObject {
             RequestKind::Delete => (Right::Write, "kv:DeleteValue"),
             RequestKind::Hello | RequestKind::Compare => (Right::Read, "kv:ListKeys"),
         };
-        let (bucket, context) =
-            (call.bucket()?, CallContext::new(call.shared.clock.wall(), call.peer));
-        let context = context.with_request(&call.request).with_resource_account(&bucket.owner.0);
+        let bucket = call.bucket()?;
+        let context = call_context(call, bucket);
         let key = self.key.as_ref().map(|key| format!("/{}", key.as_str())).unwrap_or_default();
         let resource = format!("{S3_ARN_PREFIX}{}{key}", bucket.name);
         let has_history = bucket.settings.tags.get(ENTRY_HISTORY_TAG).is_some();
@@ -118,9 +148,14 @@ impl ReplicateObject {
             let is_allowed = permit.is_ok_and(|it| it.check_object(&object.settings).is_ok());
             is_allowed.then_some(()).ok_or(ReplicaError::Denied(action))
         };
-        let entries = self.entry_access(&call)?;
-        let sender =
-            SenderAccess { sender: &sender, entries, may_read: &may_read, retains_versions };
+        let (entries, exposure) = (self.entry_access(&call)?, exposure(&call)?);
+        let sender = SenderAccess {
+            sender: &sender,
+            entries,
+            may_read: &may_read,
+            retains_versions,
+            exposure,
+        };
         let received =
             receive_with_access(call.catalog(), call.bucket()?, sender, self.token, pieces.boxed());
         let ExactResponse { status, body } = received.await;

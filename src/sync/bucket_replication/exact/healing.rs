@@ -138,8 +138,13 @@ impl ExactTransport for LocalTransport {
         };
         let may_read = |object: &ObjectRecord| self.check_read(&bucket, object);
         let (entries, retains_versions) = (EntryAccess::Denied, false);
-        let access =
-            SenderAccess { sender: &sender, entries, may_read: &may_read, retains_versions };
+        let access = SenderAccess {
+            sender: &sender,
+            entries,
+            may_read: &may_read,
+            retains_versions,
+            exposure: None,
+        };
         Ok(receive_with_access(&self.catalog, &bucket, access, token, body).await.body)
     }
 }

@@ -15,6 +15,7 @@ use quorate_registry::settings::KvMode;
 
 use crate::bucket_replication::incarnation::Incarnation;
 
+use super::exposure::Exposure;
 use super::frame::RequestKind;
 use super::removals::RemovalNotice;
 
@@ -196,5 +197,8 @@ pub(super) struct Response {
     /// The identity of the receiving bucket, if it is a replication target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) incarnation: Option<Incarnation>,
+    /// The way in which the sender could erase the receiving bucket's history, if one is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) exposure: Option<Exposure>,
     pub(super) reply: Reply,
 }

@@ -23,6 +23,7 @@
 mod comparison;
 mod entries;
 mod entry_history;
+mod exposure;
 mod frame;
 mod healing;
 mod messages;
@@ -37,6 +38,7 @@ pub(crate) use comparison::{compare_available, count_unreplicated};
 pub(crate) use entries::probe_entries;
 pub use entries::{EntryObstacle, SentEntry, send_entry};
 pub use entry_history::{ENTRY_HISTORY_TAG, entry_history_position};
+pub use exposure::Exposure;
 pub use frame::{RequestKind, RequestToken};
 pub use healing::{DamagedVersion, DataReport, DataSide};
 pub(crate) use healing::{DataOptions, OLDER_RELEASE, check_data};

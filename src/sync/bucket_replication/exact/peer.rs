@@ -18,6 +18,7 @@ use quorate_registry::settings::KvMode;
 use crate::bucket_replication::incarnation::Incarnation;
 
 use super::entries::EntryObstacle;
+use super::exposure::Exposure;
 use super::frame::{Data, RequestToken, decode_response, encode_request};
 use super::messages::{Reply, Request};
 use super::removals::RemovalNotice;
@@ -122,6 +123,7 @@ pub struct ExactPeer {
     session: Mutex<Option<Session>>,
     removals: Mutex<Option<Vec<RemovalNotice>>>,
     incarnation: Mutex<Option<Incarnation>>,
+    exposure: Mutex<Option<Exposure>>,
 }
 
 impl ExactPeer {
@@ -134,6 +136,7 @@ impl ExactPeer {
             session: Mutex::default(),
             removals: Mutex::default(),
             incarnation: Mutex::default(),
+            exposure: Mutex::default(),
         }
     }
 
@@ -202,6 +205,11 @@ impl ExactPeer {
         self.incarnation.lock().clone()
     }
 
+    /// Returns the exposure of the bucket in the latest response.
+    pub(crate) fn exposure(&self) -> Option<Exposure> {
+        *self.exposure.lock()
+    }
+
     #[boxed]
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
         let now = catalog.coordinator().context().clock.monotonic();
@@ -227,6 +235,7 @@ impl ExactPeer {
         let response = decode_response(&body).ok_or_else(ExactError::invalid_response)?;
         *self.removals.lock() = response.removals;
         *self.incarnation.lock() = response.incarnation;
+        *self.exposure.lock() = response.exposure;
         *self.session.lock() = Some(Session {
             info: PeerInfo { is_versioned: response.is_versioned },
             kv: response.kv,

@@ -19,6 +19,7 @@ use quorate_registry::settings::ChangeSource;
 
 use crate::bucket_replication::incarnation::Incarnation;
 
+use super::exposure::Exposure;
 use super::frame::{FrameReader, RequestToken, encode_response};
 use super::messages::{DataLocation, DataRequest, Reply, Request, Response};
 use super::sender::EAGER_BYTES_MAX;
@@ -67,6 +68,8 @@ pub struct SenderAccess<'a> {
     pub may_read: ReadCheck<'a>,
     /// Whether a policy forbids the sender to delete the versions of this versioned bucket.
     pub retains_versions: bool,
+    /// The way in which the sender could erase the bucket's history, if one is known.
+    pub exposure: Option<Exposure>,
 }
 
 /// Handles one request from an authenticated sender. The caller must have checked that the sender
@@ -99,7 +102,13 @@ pub async fn receive_with_entries(
         ReplicaSender::Site(_) => Ok(()),
         ReplicaSender::Bucket(_) => Err(ReplicaError::Denied("s3:GetObjectVersion")),
     };
-    let access = SenderAccess { sender, entries, may_read: &may_read, retains_versions: false };
+    let access = SenderAccess {
+        sender,
+        entries,
+        may_read: &may_read,
+        retains_versions: false,
+        exposure: None,
+    };
     receive_with_access(catalog, bucket, access, token, body).await
 }
 
@@ -141,6 +150,7 @@ pub async fn receive_with_access(
     let incarnation = is_target.then(|| Incarnation::of(bucket));
     match encode_response(&Response {
         incarnation,
+        exposure: sender.exposure,
         removals,
         ticket,
         kv,
@@ -173,7 +183,7 @@ const fn classify(error: &ReplicaError) -> (StatusCode, bool) {
 async fn handle(
     catalog: &Catalog,
     bucket: &BucketRecord,
-    SenderAccess { sender, entries: access, may_read, retains_versions }: SenderAccess<'_>,
+    SenderAccess { sender, entries: access, may_read, retains_versions, .. }: SenderAccess<'_>,
     token: RequestToken,
     body: &mut FrameReader,
 ) -> Result<Reply, ReplicaError> {
@@ -222,7 +232,7 @@ async fn handle(
         }
         Request::Apply { change, ticket, data } => {
             let applied = receiver.apply_change(*change, ticket, data_at(data, body)).await;
-            Reply::Applied(applied.map_err(|error| explain_lock(error, bucket, retains_versions))?)
+            Reply::Applied(applied.map_err(|error| explain_lock(error, bucket, &receiver))?)
         }
         Request::Stage { change, chunk_bytes } => {
             Reply::Staged(Box::pin(receiver.stage(*change, chunk_bytes)).await?)
@@ -250,10 +260,14 @@ async fn handle(
 fn explain_lock(
     error: ReplicaError,
     bucket: &BucketRecord,
-    retains_versions: bool,
+    receiver: &ReplicaReceiver<'_>,
 ) -> ReplicaError {
     let is_locked = matches!(error, ReplicaError::Catalog(CatalogError::Locked));
-    if is_locked && retains_versions && bucket.lock.is_none() { NULL_IS_RETAINED } else { error }
+    if is_locked && receiver.retains_versions && bucket.lock.is_none() {
+        NULL_IS_RETAINED
+    } else {
+        error
+    }
 }
 
 fn data_at(location: DataLocation, body: &mut FrameReader) -> ReplicaData<'_> {
