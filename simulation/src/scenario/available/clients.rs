@@ -71,12 +71,17 @@ fn put(key: &str, size: usize) -> S3Request {
     S3Request::new(Method::PUT, key).bytes(vec![b'x'; size])
 }
 
-/// Requires a success. A read at `eventual` may also miss the write.
-fn check(response: anyhow::Result<HttpResponse>, may_miss: bool) -> anyhow::Result<()> {
+/// Requires a success.
+fn check(response: anyhow::Result<HttpResponse>) -> anyhow::Result<()> {
     let HttpResponse { status, body, .. } = response?;
-    let is_miss = may_miss && status == StatusCode::NOT_FOUND;
-    ensure!(status.is_success() || is_miss, "{status}: {body:?}");
+    ensure!(status.is_success(), "{status}: {body:?}");
     Ok(())
+}
+
+/// Works like [`check`], but a read at `eventual` may also miss the write.
+fn check_read(response: anyhow::Result<HttpResponse>, level: &str) -> anyhow::Result<()> {
+    let is_miss = response.as_ref().is_ok_and(|it| it.status == StatusCode::NOT_FOUND);
+    if is_miss && level == "eventual" { Ok(()) } else { check(response) }
 }
 
 impl<'a> Clients<'a> {
@@ -87,12 +92,12 @@ impl<'a> Clients<'a> {
         for level in LEVELS {
             let create = S3Request::bucket(Method::PUT).header("x-quorate-level", level);
             if level == "strong" {
-                check(client.kv((Method::PUT, "strong?kv=strong"), &[], "").await, false)?;
+                check(client.kv((Method::PUT, "strong?kv=strong"), &[], "").await)?;
             } else {
                 client.s3_ok(level, create).await?;
             }
             client.s3_ok(level, put("shared", 1)).await?;
-            check(client.kv((Method::PUT, &format!("{level}/value")), &[], "0").await, false)?;
+            check(client.kv((Method::PUT, &format!("{level}/value")), &[], "0").await)?;
         }
         time.sleep(Duration::from_secs(10)).await;
         let (is_stopping, started, increments, fault, succeeded, violations) = <_>::default();
@@ -148,9 +153,9 @@ impl<'a> Clients<'a> {
         number: u64,
     ) -> anyhow::Result<()> {
         let (level, size) = (LEVELS[bucket], SIZES[number as usize % SIZES.len()]);
-        let (key, may_miss) = (format!("key-{number}"), level == "eventual");
-        let s3 = async |request| check(client.s3(level, request).await, false);
-        let read = async |request| check(client.s3(level, request).await, may_miss);
+        let key = format!("key-{number}");
+        let s3 = async |request| check(client.s3(level, request).await);
+        let read = async |request| check_read(client.s3(level, request).await, level);
         let kv = async |method, path: &str, body: &str| {
             let path = format!("{level}{path}");
             client.kv((method, &path), &[("x-quorate-level", level)], body).await
@@ -167,19 +172,21 @@ impl<'a> Clients<'a> {
             }
             Operation::Upload => {
                 let create = S3Request::new(Method::POST, &key);
-                check(upload(client, (level, &key), create, "x".repeat(size)).await, false)
+                check(upload(client, (level, &key), create, "x".repeat(size)).await)
             }
             Operation::List => s3(S3Request::bucket(Method::GET).query("prefix", "s")).await,
             Operation::PutShared => s3(put("shared", size)).await,
             Operation::GetShared => read(S3Request::new(Method::GET, "shared")).await,
-            Operation::PutValue => check(kv(Method::PUT, "/value?resolve=lww", &key).await, false),
-            Operation::GetValue => check(kv(Method::GET, "/value?resolve=lww", "").await, may_miss),
+            Operation::PutValue => check(kv(Method::PUT, "/value?resolve=lww", &key).await),
+            Operation::GetValue => {
+                check_read(kv(Method::GET, "/value?resolve=lww", "").await, level)
+            }
             Operation::Increment => {
-                check(kv(Method::POST, "/counter", r#"{"increment": 1}"#).await, false)?;
+                check(kv(Method::POST, "/counter", r#"{"increment": 1}"#).await)?;
                 self.increments[bucket].update(|count| count + 1);
                 Ok(())
             }
-            Operation::Scan => check(kv(Method::GET, "", "").await, false),
+            Operation::Scan => check(kv(Method::GET, "", "").await),
             Operation::NewBucket => use_new_bucket(client, &format!("new-{number}")).await,
         }
     }
