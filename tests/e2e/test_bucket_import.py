@@ -358,6 +358,7 @@ def test_another_node_continues_the_scan_of_a_killed_node(cluster, migration):
 
 
 @pytest.mark.lengthy
+@pytest.mark.needs("chromium")
 def test_the_console_starts_and_cancels_an_import(migration, request):
     m = migration
     m.fill("<b>unread</b>")

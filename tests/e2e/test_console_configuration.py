@@ -9,7 +9,7 @@ from cluster import Cluster
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 from test_settings import configure
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium")]
 
 
 def test_an_operator_reloads_and_compares_settings(

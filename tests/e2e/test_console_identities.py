@@ -13,6 +13,8 @@ from identities import Account, allow, trust
 from refusals import refused
 from test_console import MARKUP, ask, at, chromium, new_tab, web  # noqa: F401 (chromium and new_tab are fixtures)
 
+pytestmark = pytest.mark.needs("chromium")
+
 
 @pytest.fixture
 def account(cluster, tmp_path):

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from cluster import Cluster
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium")]
 
 
 def test_the_matrix_shows_round_trips_and_finds_a_fault_among_hundreds_of_nodes(

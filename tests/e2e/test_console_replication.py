@@ -7,7 +7,7 @@ from programs import stored
 from replicas import add_target, catch_up, new_bucket
 from test_console import MARKUP, chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium")]
 
 
 def test_an_operator_adds_a_rule_and_repairs_a_replica(request, cluster, s3):

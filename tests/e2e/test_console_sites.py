@@ -6,7 +6,7 @@ from playwright.sync_api import expect
 from site_pair import SitePair
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium")]
 
 
 def test_an_operator_adds_and_promotes_a_site_and_sees_it_fail(request, new_cluster):

@@ -7,7 +7,7 @@ from cluster import Cluster
 from receivers import Webhook, target
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium")]
 
 
 def test_an_operator_adds_a_target_and_a_rule_and_sees_the_backlog(request, cluster, s3, bucket):

@@ -8,7 +8,7 @@ from cluster import FEW_PARTITIONS, Cluster
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 from test_time import await_findings, restart_with_clock, set_clock
 
-pytestmark = [pytest.mark.lengthy, pytest.mark.needs("faketime")]
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium", "faketime")]
 
 
 def test_the_operator_resumes_deletions(request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]) -> None:

@@ -207,6 +207,7 @@ def test_a_late_hold_promises_no_rollback(new_cluster: Callable[..., Cluster]) -
 
 
 @pytest.mark.lengthy
+@pytest.mark.needs("chromium")
 def test_the_console_holds_and_finalizes(request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]) -> None:
     (node,) = new_cluster(1).nodes
     tab = request.getfixturevalue("new_tab")(node.admin_url).as_operator(node.cluster.token)
