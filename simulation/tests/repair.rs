@@ -18,8 +18,8 @@ use quorate_catalog::{
     WriteCondition,
 };
 use quorate_cluster::tables::{
-    Inventory, Level, OperatorCommand, RedundancySummary, RepairSettings, ReplicationError, RowKey,
-    RowWrite, TableId, WritePurpose, leaf_key,
+    Inventory, Level, OperatorCommand, REPAIR_SERVICE, RedundancySummary, RepairSettings,
+    ReplicationError, RowKey, RowWrite, TableId, WritePurpose, leaf_key,
 };
 use quorate_macros::boxed;
 use quorate_node::Node;
@@ -365,6 +365,29 @@ fn restarted_replica_fetches_little_more_than_its_missed_writes() {
         let moved = nodes[&TestCluster::id(3)].rows_pulled;
         assert!((50..=75).contains(&moved), "{moved} rows were transferred for 50 missed writes");
         harness.wait_until_in_sync(30).await;
+        harness.shut_down();
+    })
+    .unwrap();
+}
+
+#[test]
+fn quick_restart_is_repaired_although_its_first_announcement_is_lost() {
+    simulate(async {
+        let harness = TestCluster::start(4, 3, Level::Strict, RepairSettings::default()).await;
+        harness.repair_all().await;
+        harness.sleep(30).await;
+        let (network, restart) =
+            (harness.cluster.world().network(), harness.node(1).repair.present());
+        network.block_service(Some(REPAIR_SERVICE));
+        harness.cluster.crash(TestCluster::id(3));
+        harness.cluster.start(TestCluster::id(3));
+        harness.sleep(15).await;
+        network.block_service(None);
+
+        // The next routine round would start after ten minutes.
+        harness.sleep(90).await;
+
+        assert!(harness.node(1).repair.is_proven_since(restart).await.unwrap());
         harness.shut_down();
     })
     .unwrap();

@@ -47,6 +47,7 @@
 //! - *A peer sends rows of another partition, or invalid data.* They are rejected. Each record is
 //!   validated like a client write.
 
+mod announcement;
 mod backlog;
 mod bucket_view;
 mod catch_up;

@@ -251,28 +251,6 @@ impl Repair {
         futures_util::future::try_join_all(raised).await.map(drop)
     }
 
-    /// Notifies all other members that this node has started and may have missed writes.
-    fn announce_restart(self: &Arc<Self>, layout: &Arc<Layout>) {
-        for member in layout.members().iter().filter(|member| member.node != self.me()) {
-            let (repair, peer) = (Arc::downgrade(self), member.node);
-            let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0) };
-            let announce = async move {
-                let Some(repair) = repair.upgrade() else { return };
-                if let Err(error) =
-                    repair.call(&scope, peer, RepairOperation::Restarted, Bytes::new()).await
-                {
-                    log::debug!(
-                        %peer,
-                        %error,
-                        "failed to announce this node's restart to a peer"
-                    );
-                }
-            };
-            self.context().tasks.spawn("repair hello", announce.boxed()).detach();
-        }
-        self.expedite_shared_with(self.me());
-    }
-
     /// Updates the verification gauges for this node's partitions.
     fn update_gauges(&self) {
         let Ok(layout) = self.coordinator.layout() else { return };

@@ -1,0 +1,50 @@
+//! The notice that this node has restarted and may have missed writes.
+//!
+//! Gossip does not notice a quick restart. If the notice were lost too, the node would stay behind
+//! until the routine repair of each partition.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use quorate_base::env::log;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::{ExponentialBackoff, NodeId};
+
+use super::message::RepairOperation;
+use super::service::{PartitionScope, Repair};
+
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(30));
+
+/// Repeats the notice until `peer` has it or is no member. A peer that is down gets no repetition.
+async fn announce_to(repair: Weak<Repair>, peer: NodeId) -> Option<()> {
+    for retries in 0.. {
+        let repair = repair.upgrade()?;
+        let layout = repair.coordinator.layout().ok().filter(|it| it.member(peer).is_some())?;
+        if retries == 0 || repair.is_up(peer) {
+            let scope = PartitionScope { layout, partition: Partition(0) };
+            let error =
+                repair.call(&scope, peer, RepairOperation::Restarted, Bytes::new()).await.err()?;
+            log::debug!(%peer, %error, "failed to announce this node's restart to a peer");
+        }
+        // The pause must not keep the service alive.
+        let clock = Arc::clone(&repair.context().clock);
+        drop(repair);
+        clock.sleep(BACKOFF.delay(retries)).await;
+    }
+    None
+}
+
+impl Repair {
+    /// Notifies all other members, and schedules the rounds that this node drives itself.
+    pub(super) fn announce_restart(self: &Arc<Self>, layout: &Layout) {
+        for member in layout.members().iter().filter(|member| member.node != self.me()) {
+            let announce = announce_to(Arc::downgrade(self), member.node).map(drop);
+            self.context().tasks.spawn("repair hello", announce.boxed()).detach();
+        }
+        self.expedite_shared_with(self.me());
+    }
+}
