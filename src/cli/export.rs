@@ -65,7 +65,7 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn passphrase(file: Option<&Path>) -> anyhow::Result<Option<String>> {
+pub(super) fn passphrase(file: Option<&Path>) -> anyhow::Result<Option<String>> {
     let text = match file {
         Some(file) => String::from_utf8(read(file)?).ok(),
         None => match std::env::var_os(PASSPHRASE_VARIABLE) {
@@ -152,15 +152,15 @@ pub(super) async fn import(
     Ok(Report::formatted(output, &report, render)?.exit(exit))
 }
 
-fn render(report: &RestoreReport) -> String {
+/// Returns a table of the entries that do not match already, or nothing if there are none.
+pub(super) fn render_entries(report: &RestoreReport) -> String {
+    if report.entries.iter().all(|it| it.action == RestoreAction::Unchanged) {
+        return String::new();
+    }
     let mut table = Table::new(&["Action", "Entry", "Note"]);
-    let mut unchanged = 0;
     for entry in &report.entries {
         let action = match entry.action {
-            RestoreAction::Unchanged => {
-                unchanged += 1;
-                continue;
-            }
+            RestoreAction::Unchanged => continue,
             RestoreAction::Create => "create",
             RestoreAction::Overwrite => "overwrite",
             RestoreAction::Keep => "keep",
@@ -168,8 +168,13 @@ fn render(report: &RestoreReport) -> String {
         };
         table.row([action.to_owned(), entry.entry.clone(), entry.reason.clone()]);
     }
-    let table =
-        if unchanged < report.entries.len() { table.render() + "\n" } else { String::new() };
+    table.render() + "\n"
+}
+
+fn render(report: &RestoreReport) -> String {
+    let table = render_entries(report);
+    let unchanged =
+        report.entries.iter().filter(|it| it.action == RestoreAction::Unchanged).count();
     let result = match report.dry_run {
         true => "This was a dry run, and nothing was changed.",
         false => "The import is complete.",

@@ -10,6 +10,7 @@
 //!    stream their output instead, with one value on each line.
 //! 4. An error message names the operation, the object and the command to run next.
 
+mod backup;
 mod bench;
 mod bucket;
 mod bucket_import;
@@ -218,6 +219,9 @@ enum Command {
     /// Show, verify or resync the replication of buckets to other S3 endpoints
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
+    /// Set up a backup in a second cluster, or restore from it
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Manage the webhooks, brokers and S3 endpoints that receive events and replicas
     #[command(subcommand)]
     Target(target::TargetCommand),
@@ -345,6 +349,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
         Command::Replication(command) => replication::run(&admin()?, command, output).await,
+        Command::Backup(command) => backup::run(admin()?, command, output).await,
         Command::Target(command) => target::run(&admin()?, command, output).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,

@@ -74,13 +74,7 @@ pub(super) async fn run(
         }
         ReplicationCommand::Verify { bucket, target, repair, deep } => {
             let request = VerifyReplicasRequest { target, repair, deep };
-            let mut report = admin.call(endpoints::VERIFY_REPLICATION, [&bucket], &request).await?;
-            let (clock, mut pause) = (OsClock::new(), POLL_BACKOFF.first());
-            while report.running {
-                clock.sleep(pause).await;
-                pause = POLL_BACKOFF.after(pause);
-                report = admin.call(endpoints::REPLICATION_VERIFICATION, [&bucket], &()).await?;
-            }
+            let report = verify(admin, &bucket, &request).await?;
             let has_failed = |it: &ReplicaComparison| it.error.is_some() || it.differing > 0;
             let exit = match report.in_sync {
                 true => Exit::Ok,
@@ -99,6 +93,23 @@ pub(super) async fn run(
             })
         }
     }
+}
+
+/// Starts a verification or joins the running one, and waits for its result.
+#[boxed]
+pub(super) async fn verify(
+    admin: &AdminClient,
+    bucket: &str,
+    request: &VerifyReplicasRequest,
+) -> anyhow::Result<ReplicaVerification> {
+    let mut report = admin.call(endpoints::VERIFY_REPLICATION, [bucket], request).await?;
+    let (clock, mut pause) = (OsClock::new(), POLL_BACKOFF.first());
+    while report.running {
+        clock.sleep(pause).await;
+        pause = POLL_BACKOFF.after(pause);
+        report = admin.call(endpoints::REPLICATION_VERIFICATION, [bucket], &()).await?;
+    }
+    Ok(report)
 }
 
 const fn mode_name(mode: ReplicationMode) -> &'static str {
@@ -167,7 +178,7 @@ fn render_status(report: &ReplicationReport) -> String {
     table.render() + &notes
 }
 
-fn render_verification(report: &ReplicaVerification) -> String {
+pub(super) fn render_verification(report: &ReplicaVerification) -> String {
     report.targets.iter().map(|it| render_comparison(&report.bucket, it)).collect()
 }
 

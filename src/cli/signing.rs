@@ -50,6 +50,23 @@ pub(super) struct SigningArgs {
 }
 
 impl SigningArgs {
+    /// Returns the options for a permanent access key.
+    pub(super) const fn new(
+        access_key_id: String,
+        secret_access_key: String,
+        region: String,
+        ca_file: Option<PathBuf>,
+    ) -> Self {
+        Self {
+            access_key_id,
+            secret_access_key,
+            session_token: None,
+            region,
+            ca_file,
+            insecure: false,
+        }
+    }
+
     /// Returns an authorization that signs requests with these credentials.
     pub(super) fn authorization(&self) -> Authorization {
         Authorization::Signature(self.signer())

@@ -158,7 +158,7 @@ enum OverflowArg {
     Drop,
 }
 
-fn read_text(path: &Path) -> anyhow::Result<String> {
+pub(super) fn read_text(path: &Path) -> anyhow::Result<String> {
     let context = || format!("cannot read '{}'", path.display());
     let text = decode_text(std::fs::read(path).with_context(context)?).with_context(context)?;
     ensure!(!text.trim().is_empty(), "'{}' is empty", path.display());

@@ -12,7 +12,7 @@ import pytest
 
 from cluster import REGION, Node
 from programs import run
-from replicas import MIB, catch_up, put_parts, state
+from replicas import MIB, catch_up, end_second, put_parts, state
 
 MANUAL = pathlib.Path(__file__).parents[2] / "docs/operations/backup-and-restore.md"
 BUCKET = {"Bucket": "photos"}
@@ -30,18 +30,18 @@ def write_profile(file: pathlib.Path, node: Node, key: tuple[str, str]) -> None:
     file.write_text("".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()))
 
 
-def follow(heading: str, directory: pathlib.Path, omit: str | None = None) -> None:
-    """Runs the shell commands of one section of the manual in a new shell, except those that start with `omit`."""
+def follow(heading: str, directory: pathlib.Path, **variables: str) -> None:
+    """Runs the shell commands of one section of the manual in a new shell."""
     section = MANUAL.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = [textwrap.dedent(block) for block in re.findall(r"```sh\n(.*?) *```", section, re.DOTALL)]
     assert blocks
-    lines = [line for line in "".join(blocks).splitlines() if not (omit and line.startswith(omit))]
     run(
-        ["bash", "-euc", "\n".join(["cd", *lines])],
+        ["bash", "-euc", "\n".join(["cd", *blocks])],
         HOME=directory,
         PATH=f"{directory}:{os.environ['PATH']}",
         AWS_DEFAULT_REGION=REGION,
         AWS_EC2_METADATA_DISABLED="true",
+        **variables,
     )
 
 
@@ -110,7 +110,7 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     original, saved = snapshot(production.s3()), snapshot(backup.s3())
     created = production.s3().list_buckets()["Buckets"][0]["CreationDate"]
     production.kill()
-    follow("Restoring into a new cluster", tmp_path)
+    follow("Restoring a backup", tmp_path, TIME=end_second())
 
     assert snapshot(new.s3(key)) == original
     assert kv(new, key, "export", "photos") == entries and len(entries.splitlines()) == 3
@@ -125,9 +125,3 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     new.s3(key).put_object(**BUCKET, Key="later", Body=b"later")
     catch_up(new, "photos")
     assert backup.s3().get_object(**BUCKET, Key="later")["Body"].read() == b"later"
-
-    write_profile(tmp_path / "production.env", new, key)
-    kv(new, key, "delete", "photos", "--all", "--force")
-    catch_up(new, "photos")
-    follow("Restoring earlier key-value entries", tmp_path)
-    assert len(kv(new, key, "export", "photos").splitlines()) == 3

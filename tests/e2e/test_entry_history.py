@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import pathlib
+import urllib.parse
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from cluster import Cluster, Node
 from iam_accounts import Account, Key, allow, client, deny
 from kv import Kv
 from refusals import refused
-from replicas import add_target, await_state, catch_up, end_second, replicate, rule, verify
+from replicas import Relay, add_target, await_state, catch_up, end_second, replicate, rule, verify
 from test_kv_features import MODES, create_bucket, update
 
 TAG = "quorate:entry-history"
@@ -118,3 +119,27 @@ def test_the_replicate_action_needs_a_history_and_yields_to_a_deny(cluster: Clus
 
     await_state(backup.node, backup.source, lambda found: found["condition"] == "objects_only")
     assert not backup.export().stdout
+
+
+def test_an_export_fails_if_the_history_may_be_incomplete(cluster: Cluster) -> None:
+    backup = Backup.of(cluster, "strong", RIGHTS)
+    node, s3 = backup.node, backup.account.s3
+    Kv(node).put(backup.source, "key", b"good")
+    catch_up(node, backup.source)
+    history = s3.get_bucket_tagging(Bucket=backup.copy)["TagSet"][0]["Value"]
+    expiry = {"Status": "Enabled", "Filter": {"Prefix": backup.copy}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket=history, LifecycleConfiguration={"Rules": [expiry]})
+
+    assert "expires after 1 day" in backup.export("--at", "25h", check=False).stderr
+
+    def delete_before_the_scan(_method: str, _path: str) -> None:
+        Kv(node).delete(backup.source, "key")
+        catch_up(node, backup.source)
+
+    relay = Relay(urllib.parse.urlsplit(node.kv_url).port)
+    relay.fault = delete_before_the_scan
+    key = backup.account.key
+    flags = ["--access-key-id", key[0], f"--secret-access-key={key[1]}", "--s3-endpoint", node.endpoint]
+    result = node.cli("kv", "export", backup.copy, "--at", "1h", "--endpoint", relay.url, *flags, check=False)
+    relay.close()
+    assert result.returncode == 1 and "changed during the export" in result.stderr

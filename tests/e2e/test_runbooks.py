@@ -380,7 +380,7 @@ def test_recovering_lost_data_from_a_backup(small_cluster: NewCluster) -> None:
         assert "photos" in steps.run("loss list")
         steps.run("put-bucket-replication")
         backup.s3().delete_bucket_policy(Bucket="photos")
-        follow("Restoring into a new cluster", directory, omit="quorate cluster import")
+        follow("Restoring by hand", directory)
         steps.run("object list")
         for it in lost:
             s3.put_object(Bucket="photos", Key=it["key"], Body=read(backup.s3(), "photos", it["key"]))

@@ -29,7 +29,7 @@ pub(super) struct ClientArgs {
         default_value = "http://127.0.0.1:9004",
         value_name = "URL"
     )]
-    endpoint: String,
+    pub(super) endpoint: String,
     #[command(flatten)]
     pub(super) signing: SigningArgs,
 }

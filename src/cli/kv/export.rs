@@ -1,14 +1,13 @@
 //! The `quorate kv export` command, which writes the keys of a bucket as JSON Lines. It holds one
 //! page of a scan in memory.
 
-use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use http::Method;
@@ -18,6 +17,7 @@ use serde_json::json;
 
 use crate::OutputFormat;
 use crate::report::Report;
+use crate::restore::point_in_time;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_cluster::tables::Level;
@@ -149,33 +149,51 @@ async fn send_to_bucket(
     }
 }
 
+pub(super) fn write_record(out: &mut dyn Write, record: &Record) -> anyhow::Result<()> {
+    writeln!(out, "{}", serde_json::to_string(record)?).context("cannot write the export")
+}
+
 /// Writes all records to `out` and returns their number.
 async fn write_records(args: &ExportArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<u64> {
     let (client, mut out) = (KvClient::new(&args.client)?, BufWriter::new(out));
-    let mut changed = BTreeSet::new();
+    let (mut keys, mut earlier) = (0, None);
     if let Some(time) = &args.at {
-        let endpoint = args.s3_endpoint.trim();
-        let history = History::after(time, &args.bucket, endpoint, &args.client.signing).await?;
-        changed = history.write_records(&args.prefix, &mut out).await?;
+        let (second, url) = (point_in_time::parse_now(time)?, args.s3_endpoint.trim());
+        let mut history = History::after(second, &args.bucket, url, &args.client.signing).await?;
+        while let Some(records) = history.next_records().await? {
+            for record in records.iter().filter(|it| it.key.starts_with(&args.prefix)) {
+                write_record(&mut out, record)?;
+                keys += 1;
+            }
+        }
+        earlier = Some(history);
     }
-    let (mut keys, mut token) = (changed.len() as u64, None);
+    let mut token = None;
     loop {
         let mut query = vec![("values", "true".to_owned()), ("limit", "1000".to_owned())];
         query.extend(Some(("prefix", args.prefix.clone())).filter(|(_, it)| !it.is_empty()));
         query.extend(args.level.map(|level| ("level", level.to_string())));
         query.extend(token.map(|token| ("token", token)));
         let page: Page = call_bucket(&client, &args.bucket, &query, Bytes::new()).await?;
-        for entry in page.entries.into_iter().filter(|it| !changed.contains(&it.key)) {
-            let line = serde_json::to_string(&entry.into_record()?)?;
-            writeln!(out, "{line}").context("cannot write the export")?;
+        let has_changed = |key: &str| earlier.as_ref().is_some_and(|it| it.changed.contains(key));
+        for entry in page.entries.into_iter().filter(|it| !has_changed(&it.key)) {
+            write_record(&mut out, &entry.into_record()?)?;
             keys += 1;
         }
         token = page.next;
         if token.is_none() {
-            out.flush().context("cannot write the export")?;
-            return Ok(keys);
+            break;
         }
     }
+    // The scan misses a key that was deleted after the history was read.
+    if let Some(history) = &mut earlier {
+        ensure!(
+            history.next_records().await?.is_none(),
+            "the backup changed during the export; disable its source's replication, and retry"
+        );
+    }
+    out.flush().context("cannot write the export")?;
+    Ok(keys)
 }
 
 /// Exports into a temporary file and renames it, so that a failed export cannot be mistaken for a

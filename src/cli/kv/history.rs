@@ -2,33 +2,35 @@
 //! that were saved after the chosen time, and holds the keys that have changed since then in memory.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, ensure};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Method};
 use http_body_util::BodyExt as _;
 
 use quorate_base::env::{Clock, OsClock, UnixMillis};
+use quorate_base::types::counted;
 use quorate_macros::boxed;
-use quorate_network::client::s3::{ListQuery, S3Client, S3Request};
+use quorate_network::client::s3::{ListQuery, S3Client, S3Request, XmlElement};
 use quorate_sync::bucket_replication::exact::{ENTRY_HISTORY_TAG, entry_history_position};
 
-use crate::restore::point_in_time;
 use crate::signing::SigningArgs;
 
 use super::records::Record;
 
 /// Maximum size of a saved entry, in bytes. It covers the largest replicated entry in Base64.
 const RECORD_BYTES_MAX: u64 = 24 << 20;
+const PAGE_RECORDS: usize = 128;
 const CONCURRENT_READS: usize = 16;
 
 /// The part of a bucket's history that was saved after some time.
-pub(super) struct History {
+pub(crate) struct History {
     client: S3Client,
     prefix: String,
     start_after: String,
+    /// The keys whose earliest state has been returned.
+    pub(super) changed: BTreeSet<String>,
 }
 
 async fn history_bucket(client: &S3Client) -> anyhow::Result<String> {
@@ -50,25 +52,50 @@ async fn history_bucket(client: &S3Client) -> anyhow::Result<String> {
     })
 }
 
+/// Returns the shortest age at which a lifecycle rule expires the objects below `prefix`.
+#[boxed]
+async fn retention_days(client: &S3Client, prefix: &str) -> anyhow::Result<Option<u64>> {
+    let request = S3Request::bucket(Method::GET).query("lifecycle", "");
+    let (_, lifecycle) = match client.document(request, "LifecycleConfiguration").await {
+        Err(error) if error.code() == "NoSuchLifecycleConfiguration" => return Ok(None),
+        result => {
+            result.with_context(|| format!("cannot read the rules of {}", client.bucket()))?
+        }
+    };
+    let applies = |rule: &&XmlElement| {
+        let selected = rule.all("Filter").next().unwrap_or(rule).text_of("Prefix");
+        rule.text_of("Status") == Some("Enabled") && prefix.starts_with(selected.unwrap_or(""))
+    };
+    let expirations = lifecycle.all("Rule").filter(applies).flat_map(|it| it.all("Expiration"));
+    Ok(expirations.filter_map(|it| it.text_of("Days")?.parse().ok()).min())
+}
+
 impl History {
-    /// Finds the history of `bucket` after the whole second that `time` names.
+    /// Finds the history of `bucket` after the end of `second`.
     #[boxed]
-    pub(super) async fn after(
-        time: &str,
+    pub(crate) async fn after(
+        second: u64,
         bucket: &str,
         endpoint: &str,
         signing: &SigningArgs,
     ) -> anyhow::Result<Self> {
         let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
-        let now = i64::try_from(clock.wall().0 / 1_000)?;
-        let second = point_in_time::parse(time, now, point_in_time::local_offset)?;
         let name = history_bucket(&signing.s3_client(endpoint, bucket, &clock)?)
             .await
             .with_context(|| format!("cannot find the history of bucket {bucket} at {endpoint}"))?;
+        let (client, prefix) = (signing.s3_client(endpoint, &name, &clock)?, format!("{bucket}/"));
+        if let Some(days) = retention_days(&client, &prefix).await? {
+            ensure!(
+                clock.wall().0 / 1_000 <= second.saturating_add(days.saturating_mul(86_400)),
+                "the history of bucket {bucket} expires after {}; choose a later time",
+                counted(days, "day")
+            );
+        }
         Ok(Self {
-            client: signing.s3_client(endpoint, &name, &clock)?,
-            prefix: format!("{bucket}/"),
+            client,
+            prefix,
             start_after: entry_history_position(bucket, UnixMillis((second + 1) * 1_000)),
+            changed: BTreeSet::new(),
         })
     }
 
@@ -84,34 +111,23 @@ impl History {
         read.await.with_context(|| format!("cannot read {}/{name}", self.client.bucket()))
     }
 
-    /// Writes the earliest saved state of each key that starts with `key_prefix`, and returns those keys.
-    pub(super) async fn write_records(
-        &self,
-        key_prefix: &str,
-        out: &mut (dyn Write + Send),
-    ) -> anyhow::Result<BTreeSet<String>> {
-        let (mut keys, mut token) = (BTreeSet::new(), None);
-        loop {
-            let query = ListQuery {
-                prefix: &self.prefix,
-                start_after: Some(&self.start_after),
-                continuation: token.as_deref(),
-                ..ListQuery::default()
-            };
-            let page = self.client.list_objects(query).await;
-            let page = page.with_context(|| format!("cannot list {}", self.client.bucket()))?;
-            let reads: Vec<_> = page.objects.into_iter().map(|it| self.read(it.key)).collect();
-            let mut records = stream::iter(reads).buffered(CONCURRENT_READS);
-            while let Some(record) = records.next().await.transpose()? {
-                if record.key.starts_with(key_prefix) && keys.insert(record.key.clone()) {
-                    let line = serde_json::to_string(&record)?;
-                    writeln!(out, "{line}").context("cannot write the export")?;
-                }
-            }
-            token = page.next;
-            if token.is_none() {
-                return Ok(keys);
-            }
-        }
+    /// Returns the earliest saved state of some more keys, or `None` at the end of the history.
+    #[boxed]
+    pub(super) async fn next_records(&mut self) -> anyhow::Result<Option<Vec<Record>>> {
+        let query = ListQuery {
+            prefix: &self.prefix,
+            start_after: Some(&self.start_after),
+            max_keys: Some(PAGE_RECORDS),
+            ..ListQuery::default()
+        };
+        let page = self.client.list_objects(query).await;
+        let page = page.with_context(|| format!("cannot list {}", self.client.bucket()))?;
+        let Some(last) = page.objects.last().map(|it| it.key.clone()) else { return Ok(None) };
+        let reads: Vec<_> = page.objects.into_iter().map(|it| self.read(it.key)).collect();
+        let mut records: Vec<Record> =
+            stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+        records.retain(|record| self.changed.insert(record.key.clone()));
+        self.start_after = last;
+        Ok(Some(records))
     }
 }

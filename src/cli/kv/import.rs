@@ -20,13 +20,15 @@ use serde_json::{Value as Json, json};
 
 use crate::OutputFormat;
 use crate::report::{Exit, Report};
+use crate::signing::SigningArgs;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::counted;
 use quorate_macros::boxed;
 use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient};
-use super::export::{ATTEMPTS_MAX, back_off, call_bucket};
+use super::export::{ATTEMPTS_MAX, back_off, call_bucket, write_record};
+use super::history::History;
 use super::records::{Lines, Record, Write};
 
 /// Maximum number of keys in a batch.
@@ -116,6 +118,8 @@ struct Importer<'a> {
     args: &'a ImportArgs,
     client: KvClient,
     mode: KvMode,
+    /// Whether a key is deleted if its record has expired.
+    deletes_expired: bool,
     clock: OsClock,
     batch: Vec<Pending>,
     batch_keys: BTreeSet<String>,
@@ -159,6 +163,7 @@ impl Importer<'_> {
         };
         let is_put = first["op"] == "put";
         match (self.mode, &found.context) {
+            _ if first["op"] == "delete" => return Ok(exists),
             _ if exists && !self.args.overwrite => return Ok(false),
             (KvMode::Strong, _) if !self.args.overwrite => first["if_none_match"] = json!("*"),
             (KvMode::Strong, _) if is_put => {}
@@ -225,6 +230,10 @@ impl Importer<'_> {
                 writes.len()
             ));
         }
+        if writes.is_empty() && self.deletes_expired {
+            let operation = json!({ "op": "delete", "key": record.key });
+            writes.push(Write { operation, expires: None });
+        }
         writes.reverse();
         Ok((record.key, writes))
     }
@@ -267,6 +276,42 @@ fn render(totals: &Totals) -> String {
     text
 }
 
+async fn connect(args: &ImportArgs) -> anyhow::Result<Importer<'_>> {
+    let client = KvClient::new(&args.client)?;
+    let query = [("limit", "1".to_owned())];
+    let BucketMode { kv } = call_bucket(&client, &args.bucket, &query, Bytes::new()).await?;
+    Ok(Importer {
+        args,
+        client,
+        mode: kv,
+        deletes_expired: false,
+        clock: OsClock::new(),
+        batch: Vec::new(),
+        batch_keys: BTreeSet::new(),
+        batch_bytes: 0,
+        totals: Totals::default(),
+    })
+}
+
+/// Replaces each key of `bucket` that has changed in `history`, and returns the number of those keys.
+#[boxed]
+pub(crate) async fn rewind(
+    mut history: History,
+    bucket: &str,
+    endpoint: &str,
+    signing: SigningArgs,
+) -> anyhow::Result<u64> {
+    let client = ClientArgs { endpoint: endpoint.to_owned(), signing };
+    let args = ImportArgs { bucket: bucket.to_owned(), file: None, overwrite: true, client };
+    let mut importer = Importer { deletes_expired: true, ..connect(&args).await? };
+    while let Some(records) = history.next_records().await? {
+        let mut lines = Vec::new();
+        records.iter().try_for_each(|record| write_record(&mut lines, record))?;
+        importer.import(Lines::new(lines.as_slice())).await?;
+    }
+    Ok(importer.totals.imported)
+}
+
 /// Runs `quorate kv import`.
 #[boxed]
 pub(super) async fn run(args: &ImportArgs, output: OutputFormat) -> anyhow::Result<Report> {
@@ -276,19 +321,7 @@ pub(super) async fn run(args: &ImportArgs, output: OutputFormat) -> anyhow::Resu
         }
         None => Box::new(std::io::stdin()),
     };
-    let client = KvClient::new(&args.client)?;
-    let query = [("limit", "1".to_owned())];
-    let BucketMode { kv } = call_bucket(&client, &args.bucket, &query, Bytes::new()).await?;
-    let mut importer = Importer {
-        args,
-        client,
-        mode: kv,
-        clock: OsClock::new(),
-        batch: Vec::new(),
-        batch_keys: BTreeSet::new(),
-        batch_bytes: 0,
-        totals: Totals::default(),
-    };
+    let mut importer = connect(args).await?;
     importer.import(Lines::new(BufReader::new(input))).await?;
     let exit = if importer.totals.existing > 0 { Exit::Warn } else { Exit::Ok };
     Ok(Report::formatted(output, &importer.totals, render)?.exit(exit))

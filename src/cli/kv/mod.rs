@@ -3,10 +3,12 @@
 mod client;
 mod documents;
 mod export;
-mod history;
+pub(super) mod history;
 mod import;
 mod operations;
 pub(super) mod records;
+
+pub(super) use import::rewind;
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;

@@ -39,6 +39,8 @@ use writes::VersionCopy;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::uncapped(Duration::from_millis(200));
 const RETRIES_MAX: u32 = 6;
+const CONCURRENCY_DEFAULT: u8 = 16;
+const PART_BYTES_MAX: u64 = 5 << 30;
 
 #[derive(Args, Debug)]
 pub(super) struct RestoreArgs {
@@ -66,7 +68,7 @@ pub(super) struct RestoreArgs {
     #[arg(short, long)]
     yes: bool,
     /// Number of keys to restore at once
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u8).range(1..))]
     concurrency: u8,
     /// Copy larger objects in parts of this size, from 5MiB to 5GiB
     #[arg(long, value_name = "BYTES", default_value = "5GiB")]
@@ -96,13 +98,50 @@ struct Restore<'a> {
 /// Runs `quorate bucket restore`.
 #[boxed]
 pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Result<Report> {
+    let summary = execute(args).await?;
+    let exit = match summary.failed {
+        0 if summary.has_found_nothing() => Exit::Warn,
+        0 => Exit::Ok,
+        _ => Exit::Failed,
+    };
+    Ok(Report::formatted(output, &summary, Summary::render)?.exit(exit))
+}
+
+/// Returns a whole bucket to the end of `second`, and hides the newer keys.
+#[boxed]
+pub(super) async fn rewind(
+    bucket: &str,
+    second: u64,
+    endpoint: &str,
+    signing: SigningArgs,
+) -> anyhow::Result<()> {
+    let args = RestoreArgs {
+        name: bucket.to_owned(),
+        to: format!("@{second}"),
+        prefix: String::new(),
+        dry_run: false,
+        delete: true,
+        include_deleted: false,
+        yes: true,
+        concurrency: CONCURRENCY_DEFAULT,
+        part_size: ByteCount(PART_BYTES_MAX),
+        endpoint: endpoint.to_owned(),
+        signing,
+    };
+    let summary = execute(&args).await?;
+    show(summary.render().trim_end());
+    ensure!(summary.failed == 0, "some objects could not be returned to that time");
+    Ok(())
+}
+
+#[boxed]
+async fn execute(args: &RestoreArgs) -> anyhow::Result<Summary> {
     ensure!(
-        (5 << 20..=5 << 30).contains(&args.part_size.0),
+        (5 << 20..=PART_BYTES_MAX).contains(&args.part_size.0),
         "--part-size must be from 5MiB to 5GiB"
     );
     let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
-    let now = i64::try_from(clock.wall().0 / 1_000)?;
-    let time = point_in_time::parse(&args.to, now, point_in_time::local_offset)?;
+    let time = point_in_time::parse_now(&args.to)?;
     let client = args.signing.s3_client(&args.endpoint, &args.name, &clock)?;
     let (restore, to) = (Restore { args, client, clock, time }, format_time(time * 1_000));
 
@@ -129,12 +168,7 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
             result.with_context(|| format!("the restore stopped (to resume it, {resume})"))?;
     }
     summary.to = to;
-    let exit = match summary.failed {
-        0 if summary.has_found_nothing() => Exit::Warn,
-        0 => Exit::Ok,
-        _ => Exit::Failed,
-    };
-    Ok(Report::formatted(output, &summary, Summary::render)?.exit(exit))
+    Ok(summary)
 }
 
 fn show(progress: &str) {

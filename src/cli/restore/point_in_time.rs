@@ -4,13 +4,20 @@ use anyhow::{Context, ensure};
 use time::macros::format_description;
 use time::{Date, OffsetDateTime, Time};
 
+use quorate_base::env::{Clock as _, OsClock};
+
 /// A function that returns the local offset from UTC at a Unix time. Both are in seconds.
 type Zone = fn(i64) -> Option<i64>;
 
 const DAY: i64 = 86_400;
 
+/// Works like [`parse`], with this machine's clock and time zone.
+pub(crate) fn parse_now(text: &str) -> anyhow::Result<u64> {
+    parse(text, i64::try_from(OsClock::new().wall().0 / 1_000)?, local_offset)
+}
+
 /// Returns the Unix time in seconds that `text` names, which must not be after `now`.
-pub(crate) fn parse(text: &str, now: i64, zone: Zone) -> anyhow::Result<u64> {
+fn parse(text: &str, now: i64, zone: Zone) -> anyhow::Result<u64> {
     let lower = text.trim().to_ascii_lowercase();
     let seconds = match lower.strip_prefix('@') {
         Some(unix) => unix.parse().ok(),
@@ -96,7 +103,7 @@ fn utc_offset(text: &str) -> Option<i64> {
 }
 
 /// Returns the offset of this machine's time zone at `time`.
-pub(crate) fn local_offset(time: i64) -> Option<i64> {
+fn local_offset(time: i64) -> Option<i64> {
     let time = jiff::Timestamp::from_second(time).ok()?;
     Some(jiff::tz::TimeZone::system().to_offset(time).seconds().into())
 }

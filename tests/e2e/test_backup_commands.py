@@ -1,0 +1,163 @@
+"""`quorate backup setup` and `quorate backup restore`, against an attacker with all credentials of the source."""
+
+import dataclasses
+import json
+import pathlib
+import subprocess
+import time
+from typing import Any
+
+import pytest
+
+from cluster import Node, clean_environment
+from kv import Kv
+from replicas import ENABLED, catch_up, end_second, state
+from test_backup_manual import write_profile
+from test_entry_history import kv, values
+from test_ransomware import GOOD, contents, versions
+
+BUCKET = {"Bucket": "photos"}
+EXPIRY = {**ENABLED, "ID": "short", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+
+
+@dataclasses.dataclass
+class Clusters:
+    """Production, with the bucket `photos`, and the cluster for its backup."""
+
+    production: Node
+    backup: Node
+    folder: pathlib.Path
+
+    def start(self, node: Node, *arguments: str) -> subprocess.Popen[str]:
+        files = ["--backup", self.folder / "backup.env", "--passphrase-file", self.folder / "passphrase"]
+        variables = clean_environment(
+            QUORATE_ADMIN_URL=node.admin_url,
+            QUORATE_ADMIN_TOKEN=node.cluster.token,
+            # Another node than that of the admin API must accept the keys that the command creates.
+            AWS_ENDPOINT_URL=node.cluster.nodes[-1].endpoint,
+            QUORATE_KV_URL=node.kv_url,
+        )
+        command = [node.binary, "backup", *arguments, *files]
+        return subprocess.Popen(command, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+    def run(self, node: Node, *arguments: str, code: int = 0) -> str:
+        with self.start(node, *arguments) as process:
+            output = process.communicate()[0]
+        assert process.returncode == code, output
+        return output
+
+    def protect(self) -> str:
+        """Sets up the backup, and returns a time at which it was complete."""
+        self.run(self.production, "setup", "photos")
+        assert catch_up(self.production, "photos")["erasable"] is None
+        return end_second()
+
+    def attack(self) -> None:
+        node, s3 = self.production, self.production.s3()
+        for key in [*GOOD, "note"]:
+            s3.put_object(**BUCKET, Key=key, Body=b"ransom")
+        for key in ("text", "lease"):
+            Kv(node).put("photos", key, b"ransom")
+        catch_up(node, "photos")
+        Kv(node).delete("photos", "text")
+        for key, version in versions(s3, "photos"):
+            s3.delete_object(**BUCKET, Key=key, VersionId=version)
+        catch_up(node, "photos")
+
+
+@pytest.fixture
+def clusters(new_cluster: Any, tmp_path: pathlib.Path) -> Clusters:
+    production, backup = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    write_profile(tmp_path / "backup.env", backup, backup.cluster.key)
+    (tmp_path / "passphrase").write_text("correct horse battery")
+    production.cli("bucket", "create", "photos", "--kv", "strong", "--owner", production.cluster.key[0])
+    s3 = production.s3()
+    s3.put_bucket_versioning(**BUCKET, VersioningConfiguration=ENABLED)
+    for key, body in GOOD.items():
+        s3.put_object(**BUCKET, Key=key, Body=body)
+    Kv(production).put("photos", "text", b"good")
+    return Clusters(production, backup, tmp_path)
+
+
+def entries(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
+    return values(kv(node, key, "export", bucket).stdout)
+
+
+def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None:
+    node, key = clusters.production, clusters.production.cluster.key
+    good = entries(node, key, "photos")
+    # Whether or not this value expires in the backup before the attack, it has expired at the restore.
+    Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "5"})
+    expiry, before = time.time() + 5, clusters.protect()
+    clusters.attack()
+    was_saved = time.time() < expiry - 1
+    time.sleep(max(0, expiry + 0.5 - time.time()))
+
+    assert "--as" in clusters.run(node, "restore", "photos", "--to", before, code=1)
+    assert "starts at" in clusters.run(node, "restore", "photos", "--as", "again", "--to", "1d", code=1)
+    assert "Would restore" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, "--dry-run")
+    assert len(node.s3().list_buckets()["Buckets"]) == 1
+    clusters.run(node, "restore", "photos", "--as", "again", "--to", before)
+
+    restored = entries(node, key, "again")
+    if not was_saved:
+        restored.pop("lease", None)
+    assert contents(node.s3(), "again") == GOOD and restored == good
+    assert not contents(node.s3(), "photos")
+    # The restore leaves no key or target behind, and the backup continues.
+    assert json.loads(node.cli("user", "key", "list", "--account", key[0], "-o", "json").stdout) == []
+    assert json.loads(clusters.backup.cli("target", "list", "-o", "json").stdout) == []
+    node.s3().put_object(**BUCKET, Key="later", Body=b"later")
+    catch_up(node, "photos")
+
+
+@pytest.mark.lengthy
+def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_cluster: Any) -> None:
+    old, key = clusters.production, clusters.production.cluster.key
+    old.s3().put_bucket_lifecycle_configuration(**BUCKET, LifecycleConfiguration={"Rules": [EXPIRY]})
+    old.s3().create_bucket(Bucket="scratch")
+    good, before = entries(old, key, "photos"), clusters.protect()
+    clusters.attack()
+    planted = old.cluster.create_key("planted")
+    clusters.run(old, "setup", "photos")
+    old.kill()
+    new = new_cluster(3).nodes[0]
+
+    for step in ("To resume", "verifying the copy", "Plan for"):
+        with clusters.start(new, "restore", "--to", before) as process:
+            assert process.stdout and any(step in line for line in process.stdout), step
+            process.kill()
+    output = clusters.run(new, "restore", "--to", before, code=3)
+
+    assert "bucket scratch has no backup" in output
+    restored = entries(new, key, "photos")
+    assert contents(new.s3(key), "photos") == GOOD and restored["text"] == good["text"]
+    assert [it["Status"] for it in new.s3(key).get_bucket_lifecycle_configuration(**BUCKET)["Rules"]] == ["Disabled"]
+    assert planted[0] not in new.cli("key", "list").stdout
+    assert "another time" in clusters.run(new, "restore", "--to", end_second(), code=1)
+    clusters.run(new, "setup", "photos")
+    catch_up(new, "photos")
+    assert contents(clusters.backup.s3(), "photos") == GOOD
+
+
+def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_cluster: Any) -> None:
+    node, backup = clusters.production, clusters.backup.s3()
+    for name in ("taken", "unversioned"):
+        node.s3().create_bucket(Bucket=name)
+    node.s3().put_bucket_versioning(Bucket="taken", VersioningConfiguration=ENABLED)
+    backup.create_bucket(Bucket="taken")
+
+    output = clusters.run(node, "setup", code=1)
+
+    assert "did not create" in output and "put-bucket-versioning --bucket unversioned" in output
+    assert state(node, "photos")["mode"] == "exact" and "Status" not in backup.get_bucket_versioning(Bucket="taken")
+    coverage = json.load(backup.get_object(Bucket="quorate-backup", Key="buckets/photos")["Body"])
+    aged = json.dumps({**coverage, "since": coverage["since"] - 10 * 86_400})
+    backup.put_object(Bucket="quorate-backup", Key="buckets/photos", Body=aged)
+    assert "--force" in clusters.run(node, "setup", "photos", "--retention-days", "3", code=1)
+    assert " 3d " in clusters.run(node, "setup", "photos", "--retention-days", "3", "--force")
+
+    other = new_cluster(1).nodes[0]
+    other.s3().create_bucket(**BUCKET, ObjectLockEnabledForBucket=True)
+    assert "holds the bucket of cluster" in clusters.run(other, "setup", code=1)
+    assert "this cluster itself" in clusters.run(clusters.backup, "setup", code=1)
