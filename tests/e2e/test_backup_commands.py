@@ -5,13 +5,14 @@ import json
 import pathlib
 import subprocess
 import time
+import urllib.parse
 from typing import Any
 
 import pytest
 
 from cluster import Node, clean_environment
 from kv import Kv
-from replicas import ENABLED, catch_up, end_second, state
+from replicas import ENABLED, Relay, catch_up, end_second, state
 from test_backup_manual import write_profile
 from test_entry_history import kv, values
 from test_ransomware import GOOD, contents, versions
@@ -86,7 +87,7 @@ def entries(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
 def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None:
     node, key = clusters.production, clusters.production.cluster.key
     good = entries(node, key, "photos")
-    # Whether or not this value expires in the backup before the attack, it has expired at the restore.
+    # This value has expired at the restore. It is in the history only if it lives until the attack.
     Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "5"})
     expiry, before = time.time() + 5, clusters.protect()
     clusters.attack()
@@ -110,12 +111,36 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None
     node.s3().put_object(**BUCKET, Key="later", Body=b"later")
     catch_up(node, "photos")
 
+    for name, version in versions(node.s3(), "again"):
+        node.s3().delete_object(Bucket="again", Key=name, VersionId=version)
+    kv(node, key, "delete", "again", "--all", "--force")
+    node.s3().delete_bucket(Bucket="again")
+    node.s3().create_bucket(Bucket="again")
+    assert "again exists" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, code=1)
+
+
+def test_a_backup_whose_setup_did_not_finish_is_reported_as_incomplete(clusters: Clusters) -> None:
+    node, backup, profile = clusters.production, clusters.backup, clusters.folder / "backup.env"
+    relay, direct = Relay(urllib.parse.urlsplit(backup.endpoint).port), profile.read_text()
+    relay.fault = lambda _method, path: "reject" if "key-0?quorate-replication" in path else None
+    profile.write_text(direct.replace(backup.endpoint, relay.url))
+    with clusters.start(node, "setup") as process:
+        assert process.stdout and any("Waiting for the copies" in line for line in process.stdout)
+        process.kill()
+
+    output = clusters.run(node, "restore", "photos", "--as", "part", "--to", end_second(), code=3)
+
+    relay.close()
+    assert "may lack data" in output and "key-0" not in contents(node.s3(), "part")
+
 
 @pytest.mark.lengthy
 def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_cluster: Any) -> None:
     old, key = clusters.production, clusters.production.cluster.key
     old.s3().put_bucket_lifecycle_configuration(**BUCKET, LifecycleConfiguration={"Rules": [EXPIRY]})
     old.s3().create_bucket(Bucket="scratch")
+    # This quota fits the attack, but not the restore.
+    old.cli("bucket", "set", "photos", "--max-objects", "15")
     good, before = entries(old, key, "photos"), clusters.protect()
     clusters.attack()
     planted = old.cluster.create_key("planted")
@@ -125,7 +150,8 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
 
     for step in ("To resume", "verifying the copy", "Plan for"):
         with clusters.start(new, "restore", "--to", before) as process:
-            assert process.stdout and any(step in line for line in process.stdout), step
+            # A kill that comes late lets a run pass the next step too.
+            next((line for line in process.stdout or () if step in line), None)
             process.kill()
     output = clusters.run(new, "restore", "--to", before, code=3)
 
@@ -133,6 +159,7 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     restored = entries(new, key, "photos")
     assert contents(new.s3(key), "photos") == GOOD and restored["text"] == good["text"]
     assert [it["Status"] for it in new.s3(key).get_bucket_lifecycle_configuration(**BUCKET)["Rules"]] == ["Disabled"]
+    assert json.loads(new.cli("bucket", "info", "photos", "-o", "json").stdout)["quota"] == {"objects": 15}
     assert planted[0] not in new.cli("key", "list").stdout
     assert "another time" in clusters.run(new, "restore", "--to", end_second(), code=1)
     clusters.run(new, "setup", "photos")
@@ -156,6 +183,10 @@ def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_clust
     backup.put_object(Bucket="quorate-backup", Key="buckets/photos", Body=aged)
     assert "--force" in clusters.run(node, "setup", "photos", "--retention-days", "3", code=1)
     assert " 3d " in clusters.run(node, "setup", "photos", "--retention-days", "3", "--force")
+
+    (clusters.folder / "passphrase").write_text("mistyped horse battery")
+    assert "does not open" in clusters.run(node, "setup", "photos", code=1)
+    clusters.run(node, "setup", "photos", "--force")
 
     other = new_cluster(1).nodes[0]
     other.s3().create_bucket(**BUCKET, ObjectLockEnabledForBucket=True)

@@ -1,26 +1,20 @@
 //! The steps that fill one restored bucket from its backup, and return it to the chosen time.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, bail, ensure};
+use anyhow::bail;
 
 use quorate_admin::admin_api::{DeleteQuery, ErrorKind, SetUserRequest, endpoints};
-use quorate_base::types::{ExponentialBackoff, counted};
+use quorate_base::types::counted;
 use quorate_macros::boxed;
-use quorate_sync::bucket_replication::{ReplicationCondition, VerifyReplicasRequest};
+use quorate_sync::bucket_replication::VerifyReplicasRequest;
 
 use crate::kv::history::History;
 use crate::{kv, replication, restore};
 
+use super::backlog::await_backlog;
 use super::cluster::{AccessKey, NewTarget, replication_rule, set_rule, unless};
 use super::inventory::label;
 use super::{Pair, show};
 
-const POLL: ExponentialBackoff =
-    ExponentialBackoff::new(Duration::from_millis(100), Duration::from_secs(2));
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// The time after which a replication that fails without any progress ends the command.
-const STALL_MAX: Duration = Duration::from_secs(60);
 /// The number of verifications, each of which repairs the differences that it finds.
 const VERIFICATIONS_MAX: usize = 3;
 
@@ -48,45 +42,12 @@ impl Transfer<'_> {
 
     /// Keeps the source from changing the backup. Its changes stay pending meanwhile.
     pub(super) async fn suspend_source(&self) -> anyhow::Result<()> {
+        show(&format!("The backup of {} accepts no changes until its restore ends.", self.from));
         self.change_sender(SetUserRequest { enabled: Some(false), ..<_>::default() }).await
     }
 
     pub(super) async fn resume_source(&self) -> anyhow::Result<()> {
         self.change_sender(SetUserRequest { enabled: Some(true), ..<_>::default() }).await
-    }
-
-    #[boxed]
-    async fn await_backlog(&self, target: &str) -> anyhow::Result<()> {
-        let backup = &self.pair.backup;
-        let (mut pause, mut progress) = (POLL.first(), String::new());
-        let (mut advanced, mut shown) = (backup.clock.monotonic(), backup.clock.monotonic());
-        loop {
-            let report = backup.admin.call(endpoints::BUCKET_REPLICATION, [self.from], &()).await?;
-            let state = report.replications.into_iter().find(|it| it.target == target);
-            let state = state.context("the backup's replication rule was removed")?;
-            let (now, cause) = (backup.clock.monotonic(), state.last_error.unwrap_or_default());
-            let queued = state.backfill.map(|it| format!(", {} scanned", it.scanned));
-            let current = format!("{} pending{}", state.pending, queued.unwrap_or_default());
-            if current != progress {
-                (progress, advanced) = (current, now);
-            }
-            match state.condition {
-                ReplicationCondition::Backfilling | ReplicationCondition::Replicating => {}
-                ReplicationCondition::Failing | ReplicationCondition::Unknown => ensure!(
-                    now.since(advanced) < STALL_MAX,
-                    "the backup cannot replicate to {}: {cause}",
-                    self.pair.local.addresses.s3_url
-                ),
-                // The verification decides about every other condition.
-                _ => return Ok(()),
-            }
-            if now.since(shown) >= PROGRESS_INTERVAL {
-                show(format!("{}: {progress}. {cause}", self.into).trim_end());
-                shown = now;
-            }
-            backup.clock.sleep(pause).await;
-            pause = POLL.after(pause);
-        }
     }
 
     /// Replicates all versions and entries, reads them on both sides, and returns their number.
@@ -102,7 +63,8 @@ impl Transfer<'_> {
             VerifyReplicasRequest { target: Some(name.clone()), repair: true, deep: true };
         let mut differences = String::new();
         for _ in 0..VERIFICATIONS_MAX {
-            self.await_backlog(name).await?;
+            // The verification decides about any condition that remains.
+            await_backlog(backup, from, name).await?;
             show(&format!("{into}: verifying the copy."));
             let report = replication::verify(&backup.admin, from, &request).await?;
             if report.in_sync {

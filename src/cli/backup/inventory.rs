@@ -13,10 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::Md5;
 use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ListQuery, S3Client, S3Request};
 use quorate_network::signature::dates;
 use quorate_registry::ExportFile;
+use quorate_registry::settings::Quota;
 
 use super::cluster::{AccessKey, BucketShape, Cluster, create_bucket, read};
 
@@ -32,6 +34,8 @@ pub(super) struct Coverage {
     /// The second before which the history is incomplete, in Unix time.
     pub(super) since: u64,
     pub(super) retention_days: u32,
+    /// Whether the objects that were older than the backup are known to have arrived.
+    pub(super) is_filled: bool,
 }
 
 impl Coverage {
@@ -59,6 +63,10 @@ pub(super) struct Restoration {
     /// The second to restore, in Unix time.
     pub(super) to: u64,
     pub(super) step: Step,
+    /// The ID of the new bucket, once it exists.
+    pub(super) id: Option<BucketId>,
+    /// The bucket's quota, which is lifted until the restore has finished.
+    pub(super) quota: Quota,
 }
 
 /// Returns the name of the history bucket, the user and the target that belong to the backup of
@@ -146,10 +154,10 @@ impl Inventory {
 
     /// Returns the latest export that is not after `second`.
     #[boxed]
-    pub(super) async fn export_at(&self, second: u64) -> anyhow::Result<ExportFile> {
+    pub(super) async fn export_at(&self, second: u64) -> anyhow::Result<Option<ExportFile>> {
         let time = dates::iso(UnixMillis(second * 1_000));
         let name = self.names("exports/").await?.into_iter().rfind(|name| *name <= time);
-        let missing = "the backup has no settings from that time; name the buckets to restore";
-        self.get(&format!("exports/{}", name.context(missing)?)).await?.context(missing)
+        let Some(name) = name else { return Ok(None) };
+        self.get(&format!("exports/{name}")).await
     }
 }

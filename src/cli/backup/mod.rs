@@ -7,6 +7,7 @@
 //!    in the inventory before they create it.
 //! 3. The backup holds all progress, so repeating an interrupted command completes it.
 
+mod backlog;
 mod cluster;
 mod copy;
 mod inventory;
@@ -34,7 +35,7 @@ pub(super) enum BackupCommand {
     /// erase
     Setup(setup::SetupArgs),
     /// Restore buckets or a whole cluster from a backup, as they were at some time (exit code 3 if
-    /// something has no backup)
+    /// the backup is incomplete)
     Restore(restore::RestoreArgs),
 }
 

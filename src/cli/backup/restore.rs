@@ -6,19 +6,22 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use quorate_admin::admin_api::{BucketInfo, DEFAULT_ACCOUNT, RestoreRequest, endpoints};
+use quorate_admin::admin_api::{
+    BucketInfo, DEFAULT_ACCOUNT, RestoreRequest, SetBucketRequest, endpoints,
+};
 use quorate_base::types::counted;
 use quorate_macros::boxed;
 use quorate_registry::OnConflict;
+use quorate_registry::settings::Quota;
 
 use crate::report::{Exit, Report};
 use crate::restore::point_in_time;
 use crate::table::format_time;
 use crate::{OutputFormat, export};
 
-use super::cluster::{BucketShape, create_bucket};
+use super::cluster::create_bucket;
 use super::copy::Transfer;
-use super::inventory::{Restoration, Step, label};
+use super::inventory::{Coverage, Restoration, Step, label};
 use super::{Pair, PairArgs, show};
 
 #[derive(Args, Debug)]
@@ -51,7 +54,7 @@ struct Job {
     #[serde(flatten)]
     state: Restoration,
     #[serde(skip)]
-    shape: BucketShape,
+    coverage: Coverage,
 }
 
 #[derive(Default, Serialize)]
@@ -63,6 +66,8 @@ struct Summary {
     buckets: Vec<Job>,
     /// The buckets and entries of the registry of which the backup has nothing from that time.
     without_backup: Vec<String>,
+    /// The buckets whose first copy is not known to have finished.
+    incomplete: Vec<String>,
 }
 
 fn render(summary: &Summary) -> String {
@@ -77,10 +82,13 @@ fn render(summary: &Summary) -> String {
     for name in &summary.without_backup {
         let _ = writeln!(text, "Warning: {name} has no backup from that time.");
     }
+    for name in &summary.incomplete {
+        let _ = writeln!(text, "Warning: {name} may lack data, because its setup did not finish.");
+    }
     text + &match (summary.dry_run, &summary.settings_from) {
         (true, _) => format!("Next: repeat the command with --to '{to}' and without --dry-run\n"),
         (false, Some(_)) => "Lifecycle rules that delete are disabled.\n\
-                             Next: replace exposed keys, and run 'quorate backup setup'\n"
+                             Next: stop the old cluster, replace exposed keys, and run 'quorate backup setup'\n"
             .to_owned(),
         (false, None) => "The bucket has no policy, lifecycle rules or backup yet.\n".to_owned(),
     }
@@ -98,17 +106,18 @@ impl Restore<'_> {
     /// Returns the job for one bucket, or the earliest second of its backup if that is too late.
     #[boxed]
     async fn plan(&self, from: &str, existing: &[BucketInfo]) -> anyhow::Result<Result<Job, u64>> {
-        let Pair { local, inventory, .. } = self.pair;
-        let coverage = inventory.coverage(from).await?;
+        let coverage = self.pair.inventory.coverage(from).await?;
         let coverage = coverage.with_context(|| format!("the backup has no bucket '{from}'"))?;
         if self.to < coverage.earliest(self.now) {
             return Ok(Err(coverage.earliest(self.now)));
         }
         let bucket = self.args.new_name.as_deref().unwrap_or(from).to_owned();
-        let mut state = Restoration { from: from.to_owned(), to: self.to, step: Step::Planned };
-        if existing.iter().any(|it| it.name == bucket) {
-            let earlier = inventory.restoration(local, &bucket).await?;
-            let earlier = earlier.filter(|it| it.from == from).with_context(|| {
+        let (id, quota) = (None, Quota::default());
+        let mut state =
+            Restoration { from: from.to_owned(), to: self.to, step: Step::Planned, id, quota };
+        if let Some(existing) = existing.iter().find(|it| it.name == bucket) {
+            let earlier = self.earlier_restore(existing).await?.filter(|it| it.from == from);
+            let earlier = earlier.with_context(|| {
                 format!("bucket {bucket} exists; restore beside it with '{from} --as NAME'")
             })?;
             ensure!(
@@ -117,9 +126,28 @@ impl Restore<'_> {
                  restore beside it with '{from} --as NAME'",
                 format_time(earlier.to * 1_000)
             );
-            state.step = earlier.step;
+            state = Restoration { to: self.to, ..earlier };
         }
-        Ok(Ok(Job { bucket, state, shape: coverage.shape }))
+        Ok(Ok(Job { bucket, state, coverage }))
+    }
+
+    /// Returns the restore that has created `bucket`. One that stopped before it could record the ID
+    /// has stored nothing yet.
+    #[boxed]
+    async fn earlier_restore(&self, bucket: &BucketInfo) -> anyhow::Result<Option<Restoration>> {
+        let Pair { local, inventory, .. } = self.pair;
+        let Some(earlier) = inventory.restoration(local, &bucket.name).await? else {
+            return Ok(None);
+        };
+        let is_own = match earlier.id {
+            Some(id) => id == bucket.id,
+            None => {
+                let details =
+                    local.admin.json(endpoints::GET_BUCKET.operation, &[&bucket.name]).await?;
+                details["holds"]["objects"] == 0
+            }
+        };
+        Ok(is_own.then_some(earlier))
     }
 
     /// Plans all buckets, and returns the request that restores the registry, if it is wanted.
@@ -134,6 +162,7 @@ impl Restore<'_> {
             return Ok(None);
         }
         let file = inventory.export_at(self.to).await?;
+        let file = file.context("the backup has no settings from that time; name a bucket")?;
         for entry in &file.contents {
             let Some(name) = entry.strip_prefix("bucket ") else { continue };
             match names.iter().any(|it| it == name) {
@@ -163,19 +192,39 @@ impl Restore<'_> {
         self.pair.inventory.set_restoration(&self.pair.local, &job.bucket, &job.state).await
     }
 
+    async fn set_quota(&self, bucket: &str, quota: Quota) -> anyhow::Result<()> {
+        let (max_bytes, max_objects) = (quota.bytes.or(Some(0)), quota.objects.or(Some(0)));
+        let request = SetBucketRequest { level: None, class: None, max_bytes, max_objects };
+        self.pair.local.admin.call(endpoints::SET_BUCKET, [bucket], &request).await.map(drop)
+    }
+
+    /// Records the new bucket, and lifts its quota, because a backup can be larger than its source.
+    #[boxed]
+    async fn claim(&self, transfer: &Transfer<'_>, job: &mut Job) -> anyhow::Result<()> {
+        let local = &self.pair.local;
+        if self.args.bucket.is_some() {
+            create_bucket(&local.s3(transfer.key, &job.bucket)?, Some(job.coverage.shape)).await?;
+        }
+        if job.state.id.is_none() {
+            let bucket = local.buckets().await?.into_iter().find(|it| it.name == job.bucket);
+            let bucket = bucket.context("the bucket was not created")?;
+            (job.state.id, job.state.quota) = (Some(bucket.id), bucket.quota);
+            self.record(job, Step::Planned).await?;
+        }
+        self.set_quota(&job.bucket, Quota::default()).await
+    }
+
     #[boxed]
     async fn advance(&self, transfer: &Transfer<'_>, job: &mut Job) -> anyhow::Result<()> {
+        self.claim(transfer, job).await?;
         if job.state.step == Step::Planned {
-            if self.args.bucket.is_some() {
-                create_bucket(&self.pair.local.s3(transfer.key, &job.bucket)?, Some(job.shape))
-                    .await?;
-            }
             let copied = transfer.copy().await?;
             show(&format!("{}: copied and verified {}.", job.bucket, counted(copied, "version")));
             self.record(job, Step::Copied).await?;
         }
         transfer.disconnect().await?;
-        transfer.rewind(self.to).await
+        transfer.rewind(self.to).await?;
+        self.set_quota(&job.bucket, job.state.quota).await
     }
 
     #[boxed]
@@ -186,9 +235,12 @@ impl Restore<'_> {
         let transfer = Transfer { pair, from: &from, into: &into, key: &key };
         transfer.suspend_source().await?;
         let result = self.advance(&transfer, job).await;
-        // A failed restore must neither stop the backup nor leave a key behind.
-        let released =
-            [transfer.resume_source().await, pair.local.delete_keys(&owner, &loan).await];
+        // A failed restore must neither stop the backup nor leave a rule or a key behind.
+        let released = [
+            transfer.resume_source().await,
+            transfer.disconnect().await,
+            pair.local.delete_keys(&owner, &loan).await,
+        ];
         result?;
         released.into_iter().collect::<anyhow::Result<()>>()?;
         self.record(job, Step::Finished).await
@@ -224,6 +276,9 @@ pub(super) async fn run(
             restore.restore(job).await.context(failure)?;
         }
     }
-    let exit = if summary.without_backup.is_empty() { Exit::Ok } else { Exit::Warn };
+    let unfilled = summary.buckets.iter().filter(|it| !it.coverage.is_filled);
+    summary.incomplete = unfilled.map(|it| it.state.from.clone()).collect();
+    let is_complete = summary.without_backup.is_empty() && summary.incomplete.is_empty();
+    let exit = if is_complete { Exit::Ok } else { Exit::Warn };
     Ok(Report::formatted(output, &summary, render)?.exit(exit))
 }

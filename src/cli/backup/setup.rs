@@ -10,19 +10,22 @@ use serde_json::json;
 
 use quorate_admin::admin_api::{
     BucketInfo, CreateAccessKeyRequest, CreateUserRequest, ErrorKind, ExportRequest, InlinePolicy,
-    OPERATOR_OWNER_ID, PolicyChanges, SetAccessKeyRequest, SetUserRequest, endpoints,
+    OPERATOR_OWNER_ID, PolicyChanges, RestoreRequest, SetAccessKeyRequest, SetUserRequest,
+    endpoints,
 };
+use quorate_base::types::with_causes;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{S3Client, S3Request};
-use quorate_sync::bucket_replication::ReplicationMode;
+use quorate_registry::OnConflict;
 use quorate_sync::bucket_replication::exact::ENTRY_HISTORY_TAG;
+use quorate_sync::bucket_replication::{ReplicationCondition as Condition, ReplicationMode};
 
 use crate::OutputFormat;
 use crate::report::{Exit, Report};
 use crate::table::{Table, format_time};
 use crate::terminal::escape;
-use quorate_base::types::with_causes;
 
+use super::backlog::await_backlog;
 use super::cluster::{
     AccessKey, BucketShape, NewTarget, configure, create_bucket, read, replication_rule, set_rule,
     unless,
@@ -41,7 +44,7 @@ pub(crate) struct SetupArgs {
     /// retention, or 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     retention_days: Option<u32>,
-    /// Shorten the retention, although that deletes history
+    /// Change the passphrase, or shorten the retention although that deletes history
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -69,6 +72,12 @@ struct Summary {
     omitted: Vec<String>,
 }
 
+impl Summary {
+    fn fail(&mut self, bucket: &str, error: &anyhow::Error) {
+        self.failed.push(Failure { bucket: bucket.to_owned(), error: with_causes(error.as_ref()) });
+    }
+}
+
 fn render(summary: &Summary) -> String {
     let mut table = Table::new(&["Bucket", ">Retention", "Restorable from"]);
     for Protected { bucket, retention_days, earliest_unix_ms } in &summary.protected {
@@ -82,8 +91,7 @@ fn render(summary: &Summary) -> String {
         let _ = writeln!(text, "FAILED {}: the node cannot decrypt it", escape(entry));
     }
     text + "Keep the passphrase and the file of --backup away from this cluster. Repeat the command \
-            after you change buckets, identities or keys.\n\
-            Next: wait until 'quorate replication status' shows 'caught up'\n"
+            after you change buckets, identities or keys.\n"
 }
 
 /// Returns the policy of the source's user. It can add to the bucket's history, but not shorten it.
@@ -150,7 +158,13 @@ impl Setup<'_> {
                 );
             }
             let retention_days = days.unwrap_or(RETENTION_DAYS_DEFAULT);
-            return Ok(Coverage { source, shape, since: self.now, retention_days });
+            return Ok(Coverage {
+                source,
+                shape,
+                since: self.now,
+                retention_days,
+                is_filled: false,
+            });
         };
         if old.source != source {
             let restored = inventory.restoration(local, name).await?;
@@ -162,11 +176,10 @@ impl Setup<'_> {
         }
         ensure!(old.shape.kv == shape.kv, "its backup has another key-value mode");
         let retention_days = days.unwrap_or(old.retention_days);
-        let since = match self.taken.iter().any(|it| it.name == name) {
-            true => old.earliest(self.now),
-            false => self.now,
-        };
-        let new = Coverage { source, shape, since, retention_days };
+        let exists = self.taken.iter().any(|it| it.name == name);
+        let since = if exists { old.earliest(self.now) } else { self.now };
+        let new =
+            Coverage { source, shape, since, retention_days, is_filled: exists && old.is_filled };
         ensure!(
             new.earliest(self.now) == since || self.args.force,
             "the shorter retention would delete the history from {} to {}; confirm with --force",
@@ -244,6 +257,42 @@ impl Setup<'_> {
         Ok(coverage)
     }
 
+    /// Waits for the copy of a bucket. Its history starts when it is first complete.
+    #[boxed]
+    async fn fill(&self, bucket: &str, mut coverage: Coverage) -> anyhow::Result<Protected> {
+        let Pair { local, inventory, .. } = self.pair;
+        let state = await_backlog(local, bucket, &label(bucket)).await?;
+        ensure!(
+            matches!(state.condition, Condition::CaughtUp | Condition::Replicating),
+            "the backup is incomplete: {}",
+            state.last_error.unwrap_or_default()
+        );
+        let now = local.clock.wall().0 / 1_000;
+        if !coverage.is_filled {
+            (coverage.since, coverage.is_filled) = (now, true);
+            inventory.set_coverage(bucket, &coverage).await?;
+        }
+        Ok(Protected {
+            bucket: bucket.to_owned(),
+            retention_days: coverage.retention_days,
+            earliest_unix_ms: coverage.earliest(now) * 1_000,
+        })
+    }
+
+    /// Refuses a mistyped passphrase, which would otherwise be noticed only by a restore.
+    #[boxed]
+    async fn check_passphrase(&self, passphrase: Option<String>) -> anyhow::Result<()> {
+        let Pair { local, inventory, .. } = self.pair;
+        let earlier = inventory.export_at(self.now).await?.filter(|_| !self.args.force);
+        let Some(file) = earlier else { return Ok(()) };
+        let request =
+            RestoreRequest { file, passphrase, on_conflict: OnConflict::Keep, dry_run: true };
+        let plan = local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await;
+        let failure =
+            "the passphrase does not open the backup's last export; to change it, add --force";
+        unless(ErrorKind::Invalid, plan)?.map(drop).context(failure)
+    }
+
     async fn protect_as_owner(&self, bucket: &BucketInfo) -> anyhow::Result<Coverage> {
         let (local, owner, loan) = (&self.pair.local, &bucket.owner_id, label(&bucket.name));
         ensure!(owner != OPERATOR_OWNER_ID, "it has no owner; run 'quorate bucket set-owner'");
@@ -276,24 +325,26 @@ pub(super) async fn run(
     let (now, taken) = (local.clock.wall().0 / 1_000, backup.buckets().await?);
     let (setup, mut summary) = (Setup { pair, args, now, taken }, Summary::default());
     inventory.create().await?;
-    for info in &buckets {
-        show(&format!("Setting up the backup of {}.", info.name));
-        let bucket = info.name.clone();
-        match setup.protect_as_owner(info).await {
-            Ok(coverage) => summary.protected.push(Protected {
-                bucket,
-                retention_days: coverage.retention_days,
-                earliest_unix_ms: coverage.earliest(now) * 1_000,
-            }),
-            Err(error) => {
-                summary.failed.push(Failure { bucket, error: with_causes(error.as_ref()) })
-            }
+    setup.check_passphrase(request.passphrase.clone()).await?;
+    let mut started = Vec::new();
+    for bucket in &buckets {
+        show(&format!("Setting up the backup of {}.", bucket.name));
+        match setup.protect_as_owner(bucket).await {
+            Ok(coverage) => started.push((&bucket.name, coverage)),
+            Err(error) => summary.fail(&bucket.name, &error),
         }
     }
     // The export must include the new rules, because an import pauses expiry only where it finds one.
     let file = export().await?;
     inventory.add_export(now, &file).await?;
     summary.omitted = file.omitted;
+    show("Waiting for the copies. After an interruption, repeat the command.");
+    for (bucket, coverage) in started {
+        match setup.fill(bucket, coverage).await {
+            Ok(protected) => summary.protected.push(protected),
+            Err(error) => summary.fail(bucket, &error),
+        }
+    }
     let is_complete = summary.failed.is_empty() && summary.omitted.is_empty();
     Ok(Report::formatted(output, &summary, render)?.exit(if is_complete {
         Exit::Ok
