@@ -65,6 +65,7 @@ def test_locks_are_kept_and_enforced(cluster: Cluster, new_cluster: Any, request
 def test_a_bucket_without_object_lock_receives_no_locks(cluster: Cluster, new_cluster: Any) -> None:
     origin = new_cluster(1)
     m = locked_origin(cluster, origin.nodes[0].endpoint, origin.key)
+    m.new.create_bucket(Bucket=m.name)
 
     assert "object lock" in m.start(*STALLED)["warnings"][0]
     m.finish()
