@@ -178,9 +178,6 @@ def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_clust
 
     assert "did not create" in output and "put-bucket-versioning --bucket unversioned" in output
     assert state(node, "photos")["mode"] == "exact" and "Status" not in backup.get_bucket_versioning(Bucket="taken")
-    coverage = json.load(backup.get_object(Bucket="quorate-backup", Key="buckets/photos")["Body"])
-    aged = json.dumps({**coverage, "since": coverage["since"] - 10 * 86_400})
-    backup.put_object(Bucket="quorate-backup", Key="buckets/photos", Body=aged)
     assert "--force" in clusters.run(node, "setup", "photos", "--retention-days", "3", code=1)
     assert " 3d " in clusters.run(node, "setup", "photos", "--retention-days", "3", "--force")
 

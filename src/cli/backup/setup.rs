@@ -177,16 +177,20 @@ impl Setup<'_> {
         ensure!(old.shape.kv == shape.kv, "its backup has another key-value mode");
         let retention_days = days.unwrap_or(old.retention_days);
         let exists = self.taken.iter().any(|it| it.name == name);
-        let since = if exists { old.earliest(self.now) } else { self.now };
-        let new =
-            Coverage { source, shape, since, retention_days, is_filled: exists && old.is_filled };
         ensure!(
-            new.earliest(self.now) == since || self.args.force,
-            "the shorter retention would delete the history from {} to {}; confirm with --force",
-            format_time(since * 1_000),
-            format_time(new.earliest(self.now) * 1_000)
+            retention_days >= old.retention_days || self.args.force,
+            "a retention of {retention_days} instead of {} days deletes the older history; confirm \
+             with --force",
+            old.retention_days
         );
-        Ok(new)
+        // A longer retention does not bring back the history that has expired.
+        let is_longer = retention_days > old.retention_days;
+        let since = match exists {
+            true if is_longer => old.earliest(self.now),
+            true => old.since,
+            false => self.now,
+        };
+        Ok(Coverage { source, shape, since, retention_days, is_filled: exists && old.is_filled })
     }
 
     /// Creates the backup of a bucket and the bucket for its history, with their retention.
