@@ -189,3 +189,17 @@ def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_clust
     other.s3().create_bucket(**BUCKET, ObjectLockEnabledForBucket=True)
     assert "holds the bucket of cluster" in clusters.run(other, "setup", code=1)
     assert "this cluster itself" in clusters.run(clusters.backup, "setup", code=1)
+
+
+def test_a_repeated_setup_keeps_the_default_retention_of_the_backup(clusters: Clusters) -> None:
+    enabled, backup = {"ObjectLockEnabled": "Enabled"}, clusters.backup.s3()
+    clusters.run(clusters.production, "setup")
+    clusters.production.s3().put_object_lock_configuration(**BUCKET, ObjectLockConfiguration=enabled)
+    clusters.run(clusters.production, "setup")
+    assert backup.get_object_lock_configuration(**BUCKET)["ObjectLockConfiguration"] == enabled
+    retained = {**enabled, "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 7}}}
+    backup.put_object_lock_configuration(**BUCKET, ObjectLockConfiguration=retained)
+
+    clusters.run(clusters.production, "setup")
+
+    assert backup.get_object_lock_configuration(**BUCKET)["ObjectLockConfiguration"] == retained

@@ -120,18 +120,22 @@ fn lifecycle(actions: &str) -> String {
     )
 }
 
+async fn has_lock(client: &S3Client) -> anyhow::Result<bool> {
+    let request = S3Request::bucket(Method::GET).query("object-lock", "");
+    Ok(read(client, request, "ObjectLockConfigurationNotFoundError").await?.is_some())
+}
+
 #[boxed]
 async fn shape_of(client: &S3Client, bucket: &BucketInfo) -> anyhow::Result<BucketShape> {
-    let request = |resource| S3Request::bucket(Method::GET).query(resource, "");
-    let (_, versioning) = client.document(request("versioning"), "VersioningConfiguration").await?;
+    let request = S3Request::bucket(Method::GET).query("versioning", "");
+    let (_, versioning) = client.document(request, "VersioningConfiguration").await?;
     ensure!(
         versioning.text_of("Status") == Some("Enabled"),
         "only versions have a history; run 'aws s3api put-bucket-versioning --bucket {} \
          --versioning-configuration Status=Enabled'",
         bucket.name
     );
-    let lock = read(client, request("object-lock"), "ObjectLockConfigurationNotFoundError").await?;
-    Ok(BucketShape { kv: bucket.kv, has_lock: lock.is_some() })
+    Ok(BucketShape { kv: bucket.kv, has_lock: has_lock(client).await? })
 }
 
 struct Setup<'a> {
@@ -203,8 +207,9 @@ impl Setup<'_> {
         configure(&history, "lifecycle", lifecycle(&expiry)).await?;
 
         create_bucket(&copy, Some(coverage.shape)).await?;
-        if coverage.shape.has_lock {
-            // The source may have enabled object lock after the backup was created.
+        // The source may have enabled object lock since the first setup. An existing configuration is
+        // kept, because it may have a default retention.
+        if coverage.shape.has_lock && !has_lock(&copy).await? {
             let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
                         </ObjectLockConfiguration>";
             configure(&copy, "object-lock", lock.to_owned()).await?;
