@@ -168,7 +168,10 @@ fn render_status(report: &ReplicationReport) -> String {
         }
         if let Some(cause) = &state.erasable {
             let (bucket, target) = (&state.bucket, &state.target);
-            let _ = writeln!(notes, "{bucket} to {target} is no backup against attackers: {cause}");
+            let _ = writeln!(
+                notes,
+                "An attacker could erase the replica of {bucket} at {target}: {cause}"
+            );
         }
     }
     if report.unresponsive_nodes > 0 {

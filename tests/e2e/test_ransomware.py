@@ -191,7 +191,7 @@ def test_the_status_names_each_way_to_erase_a_backup(backup: Backup) -> None:
 
     retain = deny("s3:DeleteObjectVersion", f"arn:aws:s3:::{backup.copy}/*")
     expect("deny s3:DeleteObjectVersion", deny("s3:DeleteObjectVersion", f"arn:aws:s3:::{backup.copy}/some/*"))
-    assert "no backup against attackers" in node.cli("replication", "status").stdout
+    assert "An attacker could erase" in node.cli("replication", "status").stdout
     expect("lifecycle rules", retain, allow("s3:PutLifecycleConfiguration", f"arn:aws:s3:::{backup.copy}"))
     expect(None, retain, allow("kv:*"))
     Kv(node).put(source, "entry", b"value")

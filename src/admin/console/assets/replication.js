@@ -93,7 +93,7 @@ async function status(bucket, reload) {
     { title: 'Pending', kind: 'number', cell: (/** @type {State} */ it) => String(it.pending) },
     { title: 'Lag', kind: 'number', cell: (/** @type {State} */ it) => span(it.lag_seconds) },
   ], states), states.map((it) => it.last_error && note(`${it.target}${it.condition === 'failing' ? ' failed and will be retried' : ''}: ${it.last_error}`)),
-  states.map((it) => it.erasable && note(`${it.target} is no backup against attackers: ${it.erasable}`)),
+  states.map((it) => it.erasable && note(`An attacker could erase the replica at ${it.target}: ${it.erasable}`)),
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }
 

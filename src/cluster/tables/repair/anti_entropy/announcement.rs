@@ -19,7 +19,7 @@ use super::service::{PartitionScope, Repair};
 const BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
-/// Repeats the notice until `peer` has it or is no member. A peer that is down gets no repetition.
+/// Retries the notice while `peer` is up, until it is acknowledged or `peer` leaves the cluster.
 async fn announce_to(repair: Weak<Repair>, peer: NodeId) -> Option<()> {
     for retries in 0.. {
         let repair = repair.upgrade()?;
