@@ -286,6 +286,11 @@ groups:
         for: 5m
         annotations:
           summary: "Replications whose target lacks data: {{ $value }}. Run 'quorate replication status'."
+      - alert: QuorateBackupFailing
+        expr: max without (disk) (quorate_backup_buckets{state="failing"} > 0)
+        for: 15m
+        annotations:
+          summary: "Buckets whose backup fails: {{ $value }}. Run 'quorate backup status'."
       - alert: QuorateImportStalled
         expr: max without (disk) (quorate_import_stalled > 0)
         for: 5m

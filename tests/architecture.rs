@@ -40,6 +40,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("sync/target_clients", 7),
     ("sync/events", 8),
     ("sync/bucket_replication", 8),
+    ("sync/backup", 9),
     ("sync/bucket_import", 9),
     ("sync/sites", 9),
     ("admin/object_health", 10),

@@ -201,6 +201,8 @@ impl TargetArgs {
             }),
         };
         Ok(TargetChange {
+            restores: None,
+            archived_at: None,
             target,
             proxy: self.proxy.map(resolve).transpose()?,
             session_token: self.session_token.map(resolve).transpose()?,

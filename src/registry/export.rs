@@ -19,6 +19,7 @@ use quorate_macros::boxed;
 
 use super::entries::{Entry, EntryKey};
 use super::error::RegistryError;
+use super::identities::Secret;
 use super::secret_box::{SecretBox, SecretRole};
 use super::secret_rotation::ROTATION_MARKER_ID;
 use super::service::Registry;
@@ -66,6 +67,38 @@ pub struct ExportFile {
     pub data: String,
     /// The SHA-256 checksum of all other fields, in hexadecimal.
     pub sha256: String,
+}
+
+/// A key that was derived from a passphrase. It lets a cluster write exports without storing the
+/// passphrase.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportKey {
+    salt: String,
+    /// The key, in hexadecimal.
+    key: Secret,
+}
+
+impl ExportKey {
+    /// Derives the key. This needs 64 MiB and blocks the thread.
+    fn derive(passphrase: &str, salt: String) -> Option<Self> {
+        let (mut key, (memory, passes, lanes)) = ([0; 32], ARGON2);
+        let params = Params::new(memory, passes, lanes, Some(key.len())).ok()?;
+        let blocks = vec![Block::default(); params.block_count()];
+        Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
+            .hash_password_into_with_memory(
+                passphrase.as_bytes(),
+                salt.as_bytes(),
+                &mut key,
+                blocks,
+            )
+            .ok()?;
+        Some(Self { salt, key: Secret(hex::encode(key)) })
+    }
+
+    fn cipher(&self) -> Result<SecretBox, ExportError> {
+        let cipher = hex::decode(&self.key.0).ok().and_then(|key| SecretBox::new(&key).ok());
+        cipher.ok_or_else(|| internal("the key of the export is invalid"))
+    }
 }
 
 /// The reason why an export cannot be written or read.
@@ -193,27 +226,32 @@ fn is_exported(id: &str) -> bool {
     !(is_local_row(id) || id == SESSION_KEY_ID || id == ROTATION_MARKER_ID || id == UPGRADE_ROW_ID)
 }
 
-/// Derives the cipher for a passphrase. This needs 64 MiB and blocks the thread.
-fn derive_cipher(passphrase: &str, salt: &str) -> Option<SecretBox> {
-    let (mut key, (memory, passes, lanes)) = ([0; 32], ARGON2);
-    let params = Params::new(memory, passes, lanes, Some(key.len())).ok()?;
-    let blocks = vec![Block::default(); params.block_count()];
-    Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
-        .hash_password_into_with_memory(passphrase.as_bytes(), salt.as_bytes(), &mut key, blocks)
-        .ok()?;
-    SecretBox::new(&key).ok()
-}
-
 impl Registry {
-    async fn passphrase_cipher(
-        &self,
-        passphrase: &str,
-        salt: &str,
-    ) -> Result<SecretBox, ExportError> {
-        let (passphrase, salt) = (passphrase.to_owned(), salt.to_owned());
-        let work =
-            blocking(&self.coordinator.context().tasks, move || derive_cipher(&passphrase, &salt));
+    async fn derive_key(&self, passphrase: &str, salt: String) -> Result<ExportKey, ExportError> {
+        let (passphrase, tasks) = (passphrase.to_owned(), &self.coordinator.context().tasks);
+        let work = blocking(tasks, move || ExportKey::derive(&passphrase, salt));
         work.await.flatten().ok_or_else(|| internal("cannot derive a key from the passphrase"))
+    }
+
+    /// Returns a new key for exports that `passphrase` opens.
+    ///
+    /// # Errors
+    /// Returns an error if the passphrase is too short.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn export_key(&self, passphrase: &str) -> Result<ExportKey, ExportError> {
+        if passphrase.chars().count() < PASSPHRASE_CHARS_MIN {
+            return Err(ExportError::WeakPassphrase);
+        }
+        self.derive_key(passphrase, hex::encode(self.coordinator.context().entropy.next_id())).await
+    }
+
+    /// Returns a digest that changes whenever the entries of an export do.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn export_digest(&self) -> String {
+        let plaintext = encode_message(&self.exported_entries()).unwrap_or_default();
+        hex::encode(digest(&SHA256, &plaintext))
     }
 
     /// Exports this node's replica, protected by `passphrase` or else by the cluster secret. The
@@ -223,11 +261,20 @@ impl Registry {
     /// Returns an error if the passphrase is too short, or if this node's replica may be stale.
     #[boxed]
     pub async fn export(&self, passphrase: Option<&str>) -> Result<ExportFile, ExportError> {
+        match passphrase {
+            Some(passphrase) => self.export_with(Some(&self.export_key(passphrase).await?)),
+            None => self.export_with(None),
+        }
+    }
+
+    /// Works like [`Registry::export`] with a key that has already been derived.
+    ///
+    /// # Errors
+    /// Returns an error if this node's replica may be stale.
+    #[doc(hidden)]
+    pub fn export_with(&self, key: Option<&ExportKey>) -> Result<ExportFile, ExportError> {
         if let Some(reason) = self.unready() {
             return Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into());
-        }
-        if passphrase.is_some_and(|it| it.chars().count() < PASSPHRASE_CHARS_MIN) {
-            return Err(ExportError::WeakPassphrase);
         }
         let (entries, omitted) = self.exported_entries();
         let context = self.coordinator.context();
@@ -239,17 +286,14 @@ impl Registry {
             cluster_id: layout.cluster().to_string(),
             contents: entries.iter().map(|entry| entry.key().to_string()).collect(),
             omitted,
-            protection: passphrase
+            protection: key
                 .map_or(ExportProtection::ClusterSecret, |_| ExportProtection::Passphrase),
-            salt: hex::encode(context.entropy.next_id()),
+            salt: key.map_or_else(|| hex::encode(context.entropy.next_id()), |it| it.salt.clone()),
             data: String::new(),
             sha256: String::new(),
         };
         // The current secret outlives a rotation that is in progress.
-        let derived = match passphrase {
-            Some(passphrase) => Some(self.passphrase_cipher(passphrase, &file.salt).await?),
-            None => None,
-        };
+        let derived = key.map(ExportKey::cipher).transpose()?;
         let cipher = derived.as_ref().unwrap_or(self.cache.secrets());
         file.seal(&entries, (cipher, SecretRole::Current), &*context.entropy)
     }
@@ -293,7 +337,7 @@ impl Registry {
         }
         if file.protection == ExportProtection::Passphrase {
             let passphrase = passphrase.ok_or(ExportError::PassphraseRequired)?;
-            let cipher = self.passphrase_cipher(passphrase, &file.salt).await?;
+            let cipher = self.derive_key(passphrase, file.salt.clone()).await?.cipher()?;
             return file.open(&cipher)?.ok_or(ExportError::WrongPassphrase);
         }
         for cipher in std::iter::once(self.cache.secrets()).chain(other_secret) {

@@ -10,6 +10,7 @@
 //!    operator allows.
 
 mod access_logging;
+pub mod backup;
 mod bucket_index;
 mod bucket_owner;
 mod bucket_renewal;
@@ -70,7 +71,7 @@ pub use entries::{
     BucketEntry, CredentialEntry, Entry, EntryDigest, EntryKey, Manifest, RowVersion, StoredEntry,
 };
 pub use error::RegistryError;
-pub use export::{ExportError, ExportFile, ExportProtection};
+pub use export::{ExportError, ExportFile, ExportKey, ExportProtection};
 pub use identities::Principal;
 pub use lock_rule::{LockRule, ObjectLocking, Retention, RetentionMode, RetentionPeriod};
 pub use losses::{LossRecords, ShardId};

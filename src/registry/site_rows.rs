@@ -189,7 +189,9 @@ impl Registry {
     }
 
     /// Returns the name of this site, if the cluster is one.
-    pub(super) fn site_name(&self) -> Option<String> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn site_name(&self) -> Option<String> {
         self.cache.sites().link()?.local_name()
     }
 

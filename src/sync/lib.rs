@@ -1,5 +1,6 @@
-//! Notifications, bucket replication, bucket import and sites.
+//! Notifications, bucket replication, backups, bucket import and sites.
 
+pub mod backup;
 pub mod bucket_import;
 pub mod bucket_replication;
 pub mod compat;

@@ -71,8 +71,13 @@ fn object_records() {
 #[test]
 fn versions() {
     let version = Version::succeed(None, actor(), stamp(8), 0);
-    let retained =
-        VersionContents { object: None, is_null: true, written: TIME, inline: Bytes::new() };
+    let retained = VersionContents {
+        object: None,
+        is_null: true,
+        written: TIME,
+        inline: Bytes::new(),
+        arrival: None,
+    };
     let row = VersionRow {
         outbox: None,
         source: version.order(),

@@ -11,7 +11,9 @@ use http::{Method, StatusCode};
 
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_registry::ExportFile;
+use quorate_registry::backup::BackupTest;
 use quorate_registry::settings::RateLimitsChange;
+use quorate_sync::backup::{BackupStatus, SetBackupRequest};
 use quorate_sync::bucket_import::CancelReport;
 use quorate_sync::bucket_replication::{
     ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
@@ -309,6 +311,17 @@ endpoints! {
         /// Queue every object that a bucket's replication rules select.
         RESYNC_REPLICATION: POST "/v1/buckets/{name}/replication/resync",
             Body<ResyncRequest> => OK ReplicationReport;
+    }
+
+    "backup" {
+        /// Get the state of the cluster's backup.
+        GET_BACKUP: GET "/v1/backup", () => OK BackupStatus;
+        /// Start or change the backup. `quorate backup setup` prepares the destination first.
+        SET_BACKUP: PUT "/v1/backup", Body<SetBackupRequest> => OK BackupStatus;
+        /// Stop the backup. The destination keeps its data.
+        STOP_BACKUP: DELETE "/v1/backup", () => NO_CONTENT ();
+        /// Record the result of a test of the backup.
+        RECORD_BACKUP_TEST: POST "/v1/backup/tests", Body<BackupTest> => OK BackupStatus;
     }
 
     "targets" {

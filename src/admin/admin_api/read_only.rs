@@ -42,6 +42,7 @@ pub(super) const ALLOWED: &[&Operation] = &[
     endpoints::LOSSES.operation,
     endpoints::LIST_BUCKETS.operation,
     endpoints::REPLICATION.operation,
+    endpoints::GET_BACKUP.operation,
 ];
 
 /// Serves or rejects a request that carries the read-only token.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use quorate_base::types::Cut;
 use quorate_registry::settings::Purpose;
 use quorate_registry::{OverflowPolicy, PayloadFormat, Registry, Target, TargetError, TargetKind};
 use quorate_sync::bucket_replication::describe_rejections;
@@ -78,6 +79,13 @@ pub struct TargetChange {
     /// Whether nodes never write to the S3 target; the default is `false`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
+    /// The past state of a backup that the target receives. `quorate backup restore` sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restores: Option<Cut>,
+    /// The second, in Unix time, as of which the target is imported as an archive. `quorate backup
+    /// restore` sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archived_at: Option<u64>,
 }
 
 /// A target with its backlog and its connection settings, and without its secrets.

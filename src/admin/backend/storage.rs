@@ -21,6 +21,7 @@ use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{DiskSize, Liveness, PeerState, facts};
 use quorate_registry::settings::StorageClass;
+use quorate_sync::backup::backup_status;
 use quorate_topology::Topology;
 
 use super::health::codes::HealthCode;
@@ -285,6 +286,10 @@ impl dyn LocalNode {
                 .notices(&peers, risk)
                 .into_iter()
                 .chain(self.literal_wildcard_notice())
+                .chain(super::health::backup::notice(
+                    &backup_status(&self.catalog),
+                    self.clock.wall(),
+                ))
                 .collect(),
         }
     }

@@ -8,6 +8,7 @@ use crate::admin_api::{
 use quorate_base::types::counted;
 use quorate_catalog::BacklogReport;
 use quorate_macros::boxed;
+use quorate_registry::backup::backup_label;
 use quorate_registry::settings::{BucketSettings, Purpose};
 use quorate_registry::{BucketRecord, RegistryError, Target, TargetError};
 use quorate_sync::bucket_replication::describe_rejections;
@@ -130,6 +131,11 @@ impl TargetControl for AdminBackend {
 
     async fn remove_target(&self, name: &str, query: DeleteQuery) -> Result<(), AdminError> {
         let buckets = self.node.registry.buckets_using_target(name);
+        let plan = self.node.registry.backup_plan();
+        if plan.is_some_and(|plan| plan.copies.keys().any(|it| backup_label(it) == name)) {
+            let message = format!("cannot remove the target '{name}': it belongs to the backup");
+            return Err(AdminError::new(ErrorKind::Conflict, message).next("quorate backup stop"));
+        }
         let uses = self.uses_of(name, &buckets, &self.backlog_report().await?);
         // Without its origin, an importing bucket would report objects as missing.
         if let Some(TargetUse { bucket, .. }) = uses.iter().find(|it| it.purpose == Purpose::Import)

@@ -40,6 +40,7 @@ macro_rules! assets {
 const ASSETS: &[Asset] = assets![
     "access.js",
     "api.js",
+    "backup.js",
     "bucket.js",
     "buckets.js",
     "cluster.js",

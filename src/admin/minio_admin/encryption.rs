@@ -55,6 +55,13 @@ pub(super) enum Suite {
     Pbkdf2Aes = 2,
 }
 
+/// Encrypts the body of a request to MinIO's admin API with the caller's secret key.
+#[must_use]
+pub fn encrypt_request(secret: &str, body: &[u8], entropy: &dyn Entropy) -> Option<Vec<u8>> {
+    let header = Header::generate(Suite::Argon2Aes, entropy);
+    header.seal(&header.derive_key(secret).ok()?, body).ok()
+}
+
 /// The unencrypted start of a message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {

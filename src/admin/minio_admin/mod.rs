@@ -36,6 +36,7 @@ mod policy_documents;
 mod trace;
 mod users;
 
+pub use encryption::encrypt_request;
 pub use error::ApiError;
 pub use frontend::{MinioAdminConfig, MinioAdminFrontend};
 pub use info::{ClusterSummary, ClusterView, NodeSummary};

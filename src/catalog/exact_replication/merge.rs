@@ -18,6 +18,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Version;
 use quorate_registry::LockRule;
+use quorate_registry::backup::Arrival;
 use quorate_registry::settings::{EventKind, SubscriptionId};
 
 use super::admission::ReplicaSender;
@@ -289,8 +290,10 @@ impl Incoming {
     /// if its data is missing.
     pub(super) fn contents(&self, replaced: ChangeStamp) -> Option<VersionContents> {
         let (is_null, written) = (self.change.is_null, self.change.written);
+        let arrival = self.retains_versions.then(|| Box::new(Arrival::at(self.now)));
         let Some(source) = self.change.object() else {
-            return Some(VersionContents { object: None, is_null, written, inline: Bytes::new() });
+            let inline = Bytes::new();
+            return Some(VersionContents { object: None, is_null, written, inline, arrival });
         };
         let body = self.body.as_ref()?;
         let (checksums, later_checksums) = split_by_compatibility(source.checksums.clone());
@@ -314,7 +317,23 @@ impl Incoming {
             stamps: Some(Box::new(self.stamps(replaced))),
         };
         let inline = body.inline.clone();
-        Some(VersionContents { object: Some(object), is_null, written, inline })
+        Some(VersionContents { object: Some(object), is_null, written, inline, arrival })
+    }
+
+    /// Returns `local` with the metadata of `object`. A backup saves the tags and locks that change.
+    pub(super) fn amended(
+        &self,
+        mut local: VersionContents,
+        object: StoredObject,
+    ) -> VersionContents {
+        let attributes = |it: &StoredObject| (it.settings.tags.clone(), it.lock);
+        let replaced = local.object.as_ref().map(attributes);
+        if let Some(old) = replaced.filter(|it| self.retains_versions && *it != attributes(&object))
+        {
+            let unrecorded = Box::new(Arrival::at(local.effective()));
+            local.arrival.get_or_insert(unrecorded).save(old, self.now);
+        }
+        VersionContents { object: Some(object), ..local }
     }
 
     /// Returns the kind of the event that the replica causes if it replaces the local state.

@@ -6,6 +6,8 @@
 //! 2. A merged state that differs from an input has a greater metadata stamp than that input, so a
 //!    replication target, which compares only that stamp, ends up with the merged state.
 
+use std::cmp::Ordering;
+
 use quorate_registry::settings::EventKind;
 use quorate_registry::{Retention, RetentionMode};
 
@@ -178,6 +180,9 @@ impl Incoming {
             }
             return Ok(Some(stamps.clone()));
         }
+        // A restored source has earlier metadata than its backup, which saves what a repair replaces.
+        let is_restored = self.overrides && self.retains_versions && self.change.origin.is_none();
+        let order = if is_restored { order.max(Ordering::Equal) } else { order };
         // Equal stamps can hide a change that was made while the bucket was not replicated.
         if order.is_lt() || (order.is_eq() && self.change.kind != EventKind::Existing) {
             return Ok(None);

@@ -22,6 +22,7 @@ use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
+use quorate_registry::backup::TargetRole;
 use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionRules, Tags};
 
 use super::change::{ReplicaChange, SourceEncryption, SourceObject, SourceState};
@@ -117,7 +118,11 @@ impl Catalog {
             let change = self.read_version_deletion(request, deletion(name, Stamps::default()));
             return Ok(Box::pin(change).await?.map(without_data));
         }
-        let rows = self.read_version_rows(bucket, (key, id), ReadDetail::RecordAndBytes).await?;
+        let mut rows =
+            self.read_version_rows(bucket, (key, id), ReadDetail::RecordAndBytes).await?;
+        if let Some(TargetRole::Restore(cut)) = self.registry.target_role(subscription) {
+            rows.rewind(cut);
+        }
         let withdrawal = rows.withdrawal_for(subscription.purpose());
         let VersionRows { record, found, .. } = rows;
         if !bucket.is_versioned() && record.as_ref().is_some_and(|it| it.version_state.is_some()) {

@@ -162,6 +162,9 @@ impl ReplicaReceiver<'_> {
         if self.retains_versions && change.is_versioned && change.state == SourceState::Deleted {
             change.state = SourceState::Withdrawn { hides_current: true };
         }
+        if let Some(mark) = change.withdrawal.as_mut().filter(|_| self.retains_versions) {
+            mark.received = Some(context.now());
+        }
         let withdraws = matches!(change.state, SourceState::Withdrawn { .. });
         if (withdraws || change.withdrawal.is_some()) && !self.catalog.supports_withdrawals() {
             return Err(ReplicaError::Unready("a node runs an older release; finish the upgrade"));

@@ -336,7 +336,7 @@ pub(super) fn merge_in_row(
             effect.changes_metadata = true;
             effect.relay = incoming.relay(Some(&object));
             let local = row.and_then(|row| row.stored.clone()).ok_or(CatalogError::Overtaken)?;
-            VersionContents { object: Some(*object), ..local }
+            incoming.amended(local, *object)
         }
         Decision::Replace(replaced) => {
             effect.null_term = incoming.change.null_term.filter(|_| incoming.is_from_site());

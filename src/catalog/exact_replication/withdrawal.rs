@@ -3,7 +3,7 @@
 //!
 //! # Invariants
 //! 1. A withdrawal deletes nothing, and marks no object that the destination wrote itself.
-//! 2. A key that has no version left at the source keeps its current version at the backup.
+//! 2. A key that has no version left at the source keeps its last current version at the backup.
 //! 3. A mark is removed only by a lock that voided its deletion, or by a repair that read the version
 //!    after the mark was set.
 
@@ -13,17 +13,19 @@ use crate::change_recorder::{ReplicaEffect, VersionNote};
 use crate::changes::delivery_request::DeliveryRequest;
 use crate::changes::stamper::is_replicated;
 use crate::error::CatalogError;
+use crate::model::locks::LegalHold;
 use crate::rows::{
     ChangeSummary, ObjectRow, Outbox, VersionId, VersionName, VersionRow, VersionState, Withdrawal,
 };
 use crate::service::Catalog;
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
-use quorate_base::types::Key;
+use quorate_base::types::{Cut, Key};
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
+use quorate_registry::backup::TargetRole;
 use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionId};
 
 use super::change::{ReplicaChange, ReplicaOutcome, SourceState};
@@ -46,6 +48,21 @@ impl VersionRows {
     pub(super) fn noncurrent_withdrawal(&self) -> Option<Withdrawal> {
         let (current, (name, _)) = (VersionState::of(self.record.as_ref()?)?, self.found.as_ref()?);
         self.row.as_ref()?.withdrawal().filter(|_| current.name != *name)
+    }
+
+    /// Returns the version to the state `cut`, in which it may not exist.
+    pub(super) fn rewind(&mut self, cut: Cut) {
+        let withdrawal = self.row.take().and_then(|row| row.withdrawal());
+        self.found.take_if(|(_, contents)| !cut.includes(contents.lifetime(withdrawal)));
+        if let Some((_, contents)) = &mut self.found
+            && let Some((object, arrival)) = contents.object.as_mut().zip(contents.arrival.as_ref())
+            && let Some(earlier) = arrival.attributes_at(cut.time)
+        {
+            // Only an explicit release ends a later hold at the backup when it is resumed.
+            let released = object.lock.hold.map(|_| LegalHold::Off);
+            (object.settings.tags, object.lock) = earlier.clone();
+            object.lock.hold = object.lock.hold.or(released);
+        }
     }
 
     /// Returns the mark that a subscriber receives. A site has the same versions and derives the same
@@ -140,7 +157,11 @@ impl Catalog {
         // Expiry is not replicated, so it must not demote the newest version that the backup has.
         let survivor =
             survivor.await?.filter(|it| !change.stamps.is_expiry || it.selected.is_some());
-        let state = survivor.map(|it| SourceState::Withdrawn { hides_current: it.was_hidden });
+        // A restore must know that a key has lost all its versions.
+        let is_backup = self.registry.target_role(subscription) == Some(TargetRole::ExactBackup);
+        let alone = (is_backup && !change.stamps.is_expiry).then_some(false);
+        let hides_current = survivor.map(|it| it.was_hidden).or(alone);
+        let state = hides_current.map(|hides_current| SourceState::Withdrawn { hides_current });
         Ok(state.map(|state| ReplicaChange { state, ..change }))
     }
 }
@@ -159,9 +180,11 @@ impl Incoming {
         let is_repair = self.overrides && received.is_none();
         let local = row.and_then(VersionRow::withdrawal);
         let local = local.filter(|it| !is_repair || it.received >= Some(ticket));
-        local
-            .max(received)
-            .filter(|it| survived < Some(it.deleted) && object.is_none_or(|it| it.is_replica()))
+        let [local, received] = [local, received].map(|mark| {
+            mark.filter(|it| survived < Some(it.deleted) && object.is_none_or(|it| it.is_replica()))
+        });
+        // A sender that may not delete versions must not move their deletions in time either.
+        if self.retains_versions { local.or(received) } else { local.max(received) }
     }
 }
 
@@ -216,7 +239,8 @@ impl ReplicaReceiver<'_> {
         if holds_version(record.as_ref(), *name) {
             return Ok(ReplicaOutcome::Ignored);
         }
-        let received = (!stamps.is_expiry).then(|| self.catalog.coordinator.context().now());
+        let is_dated = !stamps.is_expiry || self.retains_versions;
+        let received = is_dated.then(|| self.catalog.coordinator.context().now());
         let mut marked = incoming.clone();
         marked.change.withdrawal = Some(Withdrawal { deleted: stamps.data.time, received });
         let outcome = Box::pin(self.merge_mark(&Arc::new(marked), record.as_ref(), ticket)).await?;

@@ -97,19 +97,19 @@ struct VersionRanker {
 impl VersionRanker {
     /// Adds the next version. Returns the versions whose rank is now known.
     fn push(&mut self, version: ListedVersion) -> Vec<(ListedVersion, VersionPosition)> {
-        let (modified, mut ranked) = (version.head.modified, Vec::new());
+        let (effective, mut ranked) = (version.effective, Vec::new());
         if self.key.as_ref() != Some(&version.head.key) {
             ranked = self.finish();
             *self = Self { key: Some(version.head.key.clone()), ..Self::default() };
         }
         if self.has_current || version.withdrawal.is_some() {
             self.marker = None;
-            let rank = self.succession.pass_noncurrent(modified, version.withdrawal);
+            let rank = self.succession.pass_noncurrent(effective, version.withdrawal);
             ranked.push((version, rank));
             return ranked;
         }
         self.has_current = true;
-        self.succession.pass_current(modified);
+        self.succession.pass_current(effective);
         match version.is_marker {
             true => self.marker = Some(version).filter(|_| self.succession.noncurrent == 0),
             false => ranked.push((version, VersionPosition::Current)),

@@ -149,11 +149,10 @@ impl Evaluation<'_> {
         let Some(history) = history else { return Some(()) };
         if name < history.state.name && !history.has_current {
             history.has_current = true;
-            history.succession.pass_current(UnixMillis(history.current.written.millis()));
+            history.succession.pass_current(history.current.effective());
         }
         if name < history.state.name || (name > history.state.name && withdrawal.is_some()) {
-            let written = UnixMillis(version.written.millis());
-            let rank = history.succession.pass_noncurrent(written, withdrawal);
+            let rank = history.succession.pass_noncurrent(version.effective(), withdrawal);
             let mut subject = subject_of(&key, &version, rank)?;
             if name > history.state.name {
                 subject.rank = rank_above_current(self.bucket, &subject, self.day);

@@ -4,6 +4,7 @@ use crate::error::CatalogError;
 use crate::rows::{Entry, PendingChange, VersionName, VersionRow, parse_version_key};
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::RowKey;
+use quorate_registry::backup::TargetRole;
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
 
 use super::drain::{DrainError, KeyDrain};
@@ -63,17 +64,15 @@ impl KeyDrain {
         // A target also retains a version that it has locked.
         let is_retained = change.summary.kind == EventKind::Existing
             || !self.try_deliver(&change, Some(name)).await?;
-        let Some(rules) = self.backup_target().map(Subscription::replication_rules) else {
-            return Ok(());
-        };
+        let Some(target) = self.backup_target() else { return Ok(()) };
+        let (rules, role) = (target.replication_rules(), self.catalog.registry.target_role(target));
         let survivor = self.catalog.read_survivor(&self.bucket, (&self.key, name), rules).await?;
-        let Some(survivor) = survivor else { return Ok(()) };
         change.summary.kind = EventKind::Existing;
-        if is_retained {
+        if is_retained && (survivor.is_some() || role.is_some_and(TargetRole::is_backup)) {
             self.try_deliver(&change, Some(name)).await?;
         }
         // The target may have expired this version while it was hidden.
-        if survivor.was_hidden && survivor.selected.is_some() {
+        if let Some(survivor) = survivor.filter(|it| it.was_hidden && it.selected.is_some()) {
             change.summary.version = survivor.selected;
             if !self.try_deliver(&change, None).await? {
                 self.record_failure(&change, Some(name)).await?;

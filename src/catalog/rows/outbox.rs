@@ -23,8 +23,8 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, SubscriptionId};
 
 use super::VersionName;
+use super::Withdrawal;
 use super::stamps::Stamps;
-use super::withdrawal::Withdrawal;
 
 /// The format number of a row that has an outbox. Older releases reject it instead of dropping the
 /// outbox.

@@ -4,15 +4,20 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::encryption::Encryption;
+use crate::model::locks::ObjectLock;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::Format;
+use quorate_base::env::UnixMillis;
 use quorate_base::types::{BucketId, UploadId};
+use quorate_base::types::{Dated, Lifetime};
 use quorate_cluster::tables::{InlineInfo, Record, TableId, Version, VersionOrder};
 use quorate_registry::BucketRecord;
+use quorate_registry::backup::Arrival;
+use quorate_registry::settings::Tags;
 
+use super::Withdrawal;
 use super::object::{BodyLocation, COMPRESSED_FORMAT, ObjectRow, StoredObject, VersionState};
 use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
-use super::withdrawal::Withdrawal;
 
 /// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,13 +34,32 @@ pub struct VersionContents {
     /// The inline data of a small object.
     #[serde(rename = "i", default, skip_serializing_if = "Bytes::is_empty")]
     pub inline: Bytes,
+    /// The arrival of a replica whose sender may not delete versions, with its earlier tags and locks.
+    #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
+    pub arrival: Option<Box<Arrival<(Tags, ObjectLock)>>>,
 }
 
 impl VersionContents {
     /// Copies the version from an object record.
     pub fn of(row: &ObjectRow, version_state: &VersionState, inline: Bytes) -> Self {
         let (is_null, written) = (version_state.is_null, row.written());
-        Self { object: row.object.clone(), is_null, written, inline }
+        Self { object: row.object.clone(), is_null, written, inline, arrival: None }
+    }
+
+    /// Returns the time from which the version makes older ones age. A sender cannot backdate it.
+    pub(crate) fn effective(&self) -> UnixMillis {
+        let arrived = self.arrival.as_ref().map(|it| it.time).unwrap_or_default();
+        arrived.max(UnixMillis(self.written.millis()))
+    }
+
+    /// Returns the times that decide in which past states of a backup the version exists.
+    pub(crate) fn lifetime(&self, withdrawal: Option<Withdrawal>) -> Lifetime {
+        let stated = self.written.millis() / 1_000;
+        let arrived = self.arrival.as_ref().map_or(stated, |it| it.time.0 / 1_000);
+        Lifetime {
+            created: Dated { stated, arrived },
+            deleted: withdrawal.and_then(Withdrawal::dated),
+        }
     }
 
     /// Describes the inline data that was omitted, either for a listing or because it is lost.

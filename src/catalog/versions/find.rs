@@ -131,7 +131,7 @@ impl Catalog {
                     None => return Err(not_found()),
                 }
             };
-            let VersionContents { object, is_null, written, inline } = stored;
+            let VersionContents { object, is_null, written, inline, .. } = stored;
             let id = if is_null { VersionId::Null } else { VersionId::Named(name) };
             let Some(object) = object else {
                 let modified = UnixMillis(written.millis());

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::condition::WriteCondition;
-use crate::model::pagination::page_start;
 use crate::model::records::ObjectRecord;
 use crate::origin::{OriginEntry, OriginQuery, import_of};
 use crate::rows::{
@@ -17,7 +16,9 @@ use crate::service::Catalog;
 use quorate_base::codec::decode_format;
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::ScanRange;
+use quorate_base::types::Lifetime;
 use quorate_base::types::{Key, SortSmall};
+use quorate_cluster::tables::page_start;
 use quorate_cluster::tables::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
 };
@@ -63,6 +64,9 @@ pub struct ListedVersion {
     pub(crate) withdrawal: Option<Withdrawal>,
     /// Whether the version is newer than the current one, which only a withdrawn version can be.
     pub(crate) is_above_current: bool,
+    /// The time from which the version makes older ones age.
+    pub(crate) effective: UnixMillis,
+    pub(crate) lifetime: Lifetime,
 }
 
 impl ListedVersion {
@@ -71,6 +75,13 @@ impl ListedVersion {
     #[must_use]
     pub fn deleted_at_source(&self) -> Option<UnixMillis> {
         self.withdrawal.map(|it| UnixMillis(it.deleted.millis())).filter(|it| it.0 > 0)
+    }
+
+    /// Returns the times at which the version was created and deleted at the source of a backup.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn lifetime(&self) -> Lifetime {
+        self.lifetime
     }
 
     /// Returns a deletion that expires this version only if it is unchanged and still has the
@@ -183,6 +194,8 @@ impl Catalog {
                 name: VersionName::FIRST,
                 withdrawal: None,
                 is_above_current: false,
+                effective: UnixMillis(0),
+                lifetime: Lifetime::default(),
             })))
         });
         let added: Vec<VersionEntry> = added.collect();
@@ -344,9 +357,9 @@ impl VersionsPage {
     /// Adds a row, unless it is not linked or is only a copy of the version in the object record.
     fn push_row(&mut self, listed_key: &ListedKey<'_>, name: VersionName, row: VersionRow) {
         let state = &listed_key.version_state;
-        let withdrawal = row.withdrawal().filter(|_| name != state.name);
+        let withdrawal = row.withdrawal();
         let is_shown = name < state.name
-            || withdrawal.is_some()
+            || (withdrawal.is_some() && name != state.name)
             || (name == state.name && state.location == VersionLocation::OwnRow);
         if let Some(stored) = row.stored.filter(|it| is_shown && state.is_valid_row(name, it)) {
             self.push(listed_key, name, stored, withdrawal);
@@ -363,7 +376,8 @@ impl VersionsPage {
         let key = listed_key.key;
         let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
         let modified = UnixMillis(stored.written.millis());
-        let is_marker = stored.object.is_none();
+        let (is_marker, effective) = (stored.object.is_none(), stored.effective());
+        let lifetime = stored.lifetime(withdrawal);
         let marker =
             || ObjectRecord { modified, ..ObjectRecord::of_deleted(key, &Version::unminted()) };
         let record = stored.object.map_or_else(marker, |object| object.to_record(key, modified));
@@ -376,7 +390,9 @@ impl VersionsPage {
             is_marker,
             record_write,
             name,
-            withdrawal,
+            withdrawal: withdrawal.filter(|_| !is_latest),
+            effective,
+            lifetime,
             is_above_current: name > listed_key.version_state.name,
         };
         self.entries.push(VersionEntry::Version(Box::new(listed)));

@@ -131,6 +131,8 @@ features! {
     DestinationRecords = 13,
     /// Imports into a bucket with object lock.
     ImportedLocks = 13,
+    /// The cluster's backup plan, and the targets of backups and restores.
+    Backups = 14,
 }
 
 impl Feature {

@@ -175,6 +175,26 @@ where
         self.connections.request(request).await.map_err(connection::transport_error)
     }
 
+    /// Works like [`Self::ask`], but sends the request through `outbound`.
+    ///
+    /// # Errors
+    /// Returns an error if no complete response arrives.
+    #[doc(hidden)]
+    pub async fn ask_through(
+        &self,
+        outbound: &dyn outbound::Outbound,
+        endpoint: &Endpoint,
+        call: ClientRequest<B>,
+    ) -> Result<HttpResponse, TransportError>
+    where
+        B: Body<Data = Bytes>,
+    {
+        let request = self.request(endpoint, call)?.map(outbound::boxed_body);
+        let (parts, body) = outbound.send(request).await?.into_parts();
+        let body = outbound::read_body(body, response::MAX_BODY_BYTES).await?;
+        Ok(HttpResponse { status: parts.status, headers: parts.headers, body })
+    }
+
     fn request(
         &self,
         endpoint: &Endpoint,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest, EntryDelivery};
 use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
+use quorate_sync::backup::backup_worker;
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
 use quorate_sync::sites::Placements;
 
@@ -64,7 +65,8 @@ pub(crate) fn start(node: &Arc<Node>) {
         .replicator
         .get_or_init(|| Arc::new(Replicator::new(node.catalog.clone(), node.connector())));
     deliveries.by_purpose.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
-    node.workers.start([backfill_worker(node.catalog.clone())]);
+    node.workers
+        .start([backfill_worker(node.catalog.clone()), backup_worker(Arc::clone(replicator))]);
     deliveries.by_purpose.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);
     node.workers.start(node.placements().workers());
     node.workers.start([node.placements().healing_worker(Arc::clone(replicator))]);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use quorate_network::client::HttpProxy;
 
+use crate::backup::TargetRole;
 use crate::identities::Secret;
 
 use super::url::{Protocol, TargetUrl};
@@ -33,6 +34,9 @@ pub struct ConnectionSettings {
     pub sts_url: Option<TargetUrl>,
     /// Whether nodes never write to the S3 target.
     pub read_only: bool,
+    /// The part that the target has in a backup or a restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<TargetRole>,
 }
 
 impl ConnectionSettings {

@@ -348,10 +348,17 @@ impl Registry {
     }
 
     /// Checks that a target is valid, and that every member applies all of its settings.
-    fn check_target(&self, target: &Target) -> Result<(), TargetError> {
+    ///
+    /// # Errors
+    /// Returns the rule that was violated.
+    #[doc(hidden)]
+    pub fn check_target(&self, target: &Target) -> Result<(), TargetError> {
         target.validate()?;
         if target.connection().is_default() {
             return Ok(());
+        }
+        if target.connection().role.is_some() {
+            self.require(Feature::Backups, "backups and restores")?;
         }
         let feature = "proxies, temporary credentials or read-only targets";
         self.require_no_hold(Feature::TargetConnections.revision(), feature)?;

@@ -12,6 +12,7 @@
 mod backfill;
 mod differences;
 mod entry_coverage;
+mod entry_line;
 pub mod exact;
 mod incarnation;
 mod listing_cursor;
@@ -26,6 +27,7 @@ mod status;
 mod target_damage;
 mod upload_probe;
 mod verification;
+mod witness;
 
 pub use backfill::{BackfillProgress, backfill_worker};
 pub use differences::describe_differences;

@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::SortedMap;
+use quorate_base::types::{Key, SortedMap};
 use quorate_catalog::{
     Catalog, Delivery, DeliveryError, DeliveryRequest, DigestScope, EntryDelivery, ObjectRecord,
     ReplicationStatus,
@@ -28,7 +28,7 @@ use super::exact::{
     probe_entries, send_change, send_entry,
 };
 use super::incarnation::record_incarnation;
-use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
+use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, archive_entry, existing};
 use super::plain_copies::PlainCopies;
 use super::rejections::Rejections;
 use super::reports::ReplicationMode;
@@ -57,8 +57,8 @@ pub(super) struct Destination {
 
 /// The component that replicates buckets to S3 targets, and reports on that replication.
 pub struct Replicator {
-    pub(super) catalog: Catalog,
-    pub(super) connector: Arc<dyn Connector>,
+    pub(crate) catalog: Catalog,
+    pub(crate) connector: Arc<dyn Connector>,
     destinations: Mutex<SortedMap<String, Arc<Destination>>>,
     uploads: OpenUploads,
     pub(super) verifications: Verifications,
@@ -74,6 +74,13 @@ impl Replicator {
         Self { catalog, connector, destinations, uploads, verifications, sites: OnceLock::new() }
     }
 
+    /// Returns the catalog whose buckets are replicated.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
     /// Returns the clients for the target of `subscription`, and the protocol to use. The error is a
     /// message for the operator.
     pub(super) async fn connect(
@@ -84,7 +91,9 @@ impl Replicator {
         let destination = self.destination(bucket, &subscription.target)?;
         let now = self.catalog.coordinator().context().clock.monotonic();
         let support = *destination.support.lock();
-        if matches!(support, Support::PlainUntil(time) if now < time) {
+        if destination.client.is_archive()
+            || matches!(support, Support::PlainUntil(time) if now < time)
+        {
             return Ok((destination, ReplicationMode::Plain));
         }
         let probed = destination.peer.probe(&self.catalog).boxed().await;
@@ -113,7 +122,11 @@ impl Replicator {
                 .map_err(|error| format!("cannot record that the destination is new: {error}"))?;
         }
         if !is_exact {
-            return Ok((destination, ReplicationMode::Plain));
+            // Plain copies would bypass the selection of a restore, and no restore would read them.
+            return match destination.target.connection().role {
+                Some(_) => Err("the destination does not accept exact replicas".to_owned()),
+                None => Ok((destination, ReplicationMode::Plain)),
+            };
         }
         let copies = PlainCopies { registry: self.catalog.registry(), bucket, subscription };
         let started = copies.start_resend(&self.catalog).boxed().await;
@@ -126,6 +139,7 @@ impl Replicator {
         let target = registry.target(name).ok_or_else(|| {
             format!("the target '{name}' does not exist; add it again with 'quorate target add'")
         })?;
+        let target = registry.connected_target(target);
         if !target.allows(bucket) {
             return Err(format!("the allow list of the target '{name}' excludes this bucket"));
         }
@@ -227,6 +241,14 @@ impl Delivery for Replicator {
             ReplicationMode::Exact => {
                 send_covered(coverage, &destination.peer, request).boxed().await?
             }
+            ReplicationMode::Plain if destination.client.is_archive() => {
+                return match archive_entry(catalog, &destination.client, request).await {
+                    Err(error) => {
+                        self.record_failure(bucket, subscription, request.key, error.into()).await
+                    }
+                    Ok(()) => Ok(()),
+                };
+            }
             ReplicationMode::Plain => SentEntry::LeftOut(EntryObstacle::PlainTarget),
         };
         let SentEntry::LeftOut(obstacle) = sent else { return Ok(()) };
@@ -242,20 +264,30 @@ impl Delivery for Replicator {
     }
 
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-        let result = self.send(request).boxed().await;
-        if let Err(DeliveryError::Permanent(reason)) = &result {
-            let rejections =
-                Rejections::of(self.catalog.registry(), request.bucket, request.subscription);
-            let recorded = rejections.record(request.key.as_str(), reason).await;
-            recorded.map_err(|error| {
-                DeliveryError::Retry(format!("cannot record that it is left out: {error}"))
-            })?;
-        }
-        result
+        let Err(error) = self.send(request).boxed().await else { return Ok(()) };
+        self.record_failure(request.bucket, request.subscription, request.key, error).await
     }
 }
 
 impl Replicator {
+    /// Returns `error`, after making it durable if it is permanent.
+    #[boxed]
+    async fn record_failure(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+        key: &Key,
+        error: DeliveryError,
+    ) -> Result<(), DeliveryError> {
+        if let DeliveryError::Permanent(reason) = &error {
+            let rejections = Rejections::of(self.catalog.registry(), bucket, subscription);
+            rejections.record(key.as_str(), reason).await.map_err(|error| {
+                DeliveryError::Retry(format!("cannot record that it is left out: {error}"))
+            })?;
+        }
+        Err(error)
+    }
+
     async fn send(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         if !self.is_admitted(request).await? {
             return Ok(());
@@ -292,6 +324,9 @@ impl Replicator {
             }
         }
         sent?;
+        if client.is_archive() {
+            return Ok(());
+        }
         let DeliveryRequest { bucket, subscription, key, .. } = request;
         let copies = PlainCopies { registry: catalog.registry(), bucket, subscription };
         let recorded = copies.record(catalog, key.as_str()).boxed().await;

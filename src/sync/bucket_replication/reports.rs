@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::types::counted;
+
 use super::backfill::BackfillProgress;
 use super::exact::DataReport;
 use super::exact::EntryObstacle;
@@ -166,12 +168,25 @@ pub struct ReplicaComparison {
     /// key-value entries.
     #[serde(default)]
     pub objects_only: bool,
-    /// The number of extra versions in the mode `exact`, including those that are not listed.
+    /// The number of extra objects or versions, including those that are not listed.
     #[serde(default)]
     pub extra: u64,
 }
 
 impl ReplicaComparison {
+    /// Returns the reason that the destination may lack data. Extra objects are none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe_gap(&self) -> Option<String> {
+        let lacking = self.differing.saturating_sub(self.extra);
+        let example = self.differences.iter().find(|it| it.kind != ReplicaMismatch::Extra);
+        let example = example.map(|it| format!(", such as {:?}", it.key)).unwrap_or_default();
+        let count = counted(lacking, "missing, different or damaged item");
+        self.error
+            .clone()
+            .or_else(|| (lacking > 0).then(|| format!("its copy has {count}{example}")))
+    }
+
     /// Records that only the objects were compared, and returns the explanation.
     pub(super) fn leave_out_entries(&mut self, obstacle: EntryObstacle) -> String {
         self.objects_only = true;
@@ -179,6 +194,7 @@ impl ReplicaComparison {
     }
 
     pub(super) fn add(&mut self, difference: ReplicaDifference) {
+        self.extra += u64::from(difference.kind == ReplicaMismatch::Extra);
         self.differing += 1;
         if self.differences.len() < LISTED_DIFFERENCES_MAX {
             self.differences.push(difference);

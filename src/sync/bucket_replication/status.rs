@@ -11,6 +11,7 @@ use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::counted;
 use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
 use quorate_macros::boxed;
+use quorate_network::client::s3::S3Client;
 use quorate_registry::settings::{KvMode, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -96,6 +97,8 @@ impl Replicator {
             .zip(self.sites.get())
             .is_some_and(|(it, removals)| has_notices(&it.0.peer, &**removals));
         let exposure = destination.and_then(|it| it.0.peer.exposure());
+        let plain =
+            destination.filter(|it| it.1 == ReplicationMode::Plain).map(|it| it.0.client.clone());
         let (mode, probe_error) = match connected {
             Some(Ok((_, mode))) => (Some(mode), None),
             Some(Err(error)) => (None, Some(error)),
@@ -113,7 +116,8 @@ impl Replicator {
         };
         let backlog = backlogs.backlogs.iter().find(is_own);
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
-        let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
+        let entry_mode = mode.filter(|_| !plain.as_ref().is_some_and(S3Client::is_archive));
+        let left_out = describe_left_out(entries, entry_mode).filter(|_| has_entries == Some(true));
         let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
         let differences = KnownDifferences { catalog: &self.catalog, bucket, subscription };
         let oldest = backlog.and_then(|backlog| backlog.oldest);
@@ -145,6 +149,9 @@ impl Replicator {
         if let Some(condition) = object_condition(&state).or(entry_condition) {
             state.add_finding(condition, None);
         }
+        if let Some(client) = plain.filter(|_| state.caught_up) {
+            confirm_plain(&mut state, differences, &client).await;
+        }
         state
     }
 
@@ -167,7 +174,11 @@ impl Replicator {
         }
     }
 
-    fn known_problems(&self, bucket: &BucketRecord, subscription: &Subscription) -> Vec<Condition> {
+    pub(crate) fn known_problems(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Vec<Condition> {
         let catalog = &self.catalog;
         let damaged = recorded_damage(catalog.registry(), bucket, subscription);
         let rejections = describe_rejections(catalog.registry(), bucket, subscription);
@@ -226,6 +237,27 @@ impl Replicator {
             return Err(ReplicatorError::NotFound(message));
         }
         Ok((bucket, selected))
+    }
+}
+
+/// Adds a finding unless a plain destination still has the writes that it acknowledged.
+#[boxed]
+async fn confirm_plain(
+    state: &mut ReplicationState,
+    known: KnownDifferences<'_>,
+    client: &S3Client,
+) {
+    let clock = &*known.catalog.coordinator().context().clock;
+    match timeout_at(clock, deadline_in(clock, PROBE_TIMEOUT), known.check_witnesses(client)).await
+    {
+        None => state.add_finding(Condition::Unknown, None),
+        Some(Err(error)) => state.add_finding(Condition::Unknown, Some(error.to_string())),
+        Some(Ok(())) => {
+            known
+                .describe()
+                .into_iter()
+                .for_each(|it| state.add_finding(Condition::Differs, Some(it)));
+        }
     }
 }
 

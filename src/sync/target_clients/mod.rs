@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use quorate_base::env::Clock;
 use quorate_base::types::SortedMap;
 use quorate_network::client::outbound::{Connector, InvalidCa, Outbound};
-use quorate_network::client::s3::{S3Client, SignerSource};
+use quorate_network::client::s3::{ArchiveArea, S3Client, SignerSource};
 use quorate_network::client::{Credentials, Endpoint, Signer};
+use quorate_registry::backup::TargetRole;
 use quorate_registry::{Registry, Target};
 
 use refresh::RefreshedCredentials;
@@ -69,7 +70,13 @@ pub(crate) fn s3_client(
                 Arc::new(fixed)
             }
         };
-    Ok(S3Client::signed_by(outbound, Arc::clone(clock), endpoint, &remote.bucket, signers))
+    let client =
+        S3Client::signed_by(outbound, Arc::clone(clock), endpoint, &remote.bucket, signers);
+    Ok(match target.connection().role {
+        Some(TargetRole::Archive) => client.archived(ArchiveArea::Objects, None),
+        Some(TargetRole::PastArchive(time)) => client.archived(ArchiveArea::Objects, Some(time)),
+        _ => client,
+    })
 }
 
 /// A cache with one S3 client for each target.

@@ -1,5 +1,6 @@
 //! The handlers of the endpoints that reach the node through `ClusterControl`.
 
+mod backup;
 mod bucket_owner;
 mod buckets;
 mod cluster;
@@ -19,6 +20,7 @@ use super::dispatch::Routes;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
+        .merge(backup::routes())
         .merge(bucket_owner::routes())
         .merge(buckets::routes())
         .merge(cluster::routes())

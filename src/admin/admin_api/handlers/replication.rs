@@ -21,7 +21,7 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::RESYNC_REPLICATION, resync)
 }
 
-fn replicator(control: &dyn ClusterControl) -> Result<&Arc<Replicator>, AdminError> {
+pub(super) fn replicator(control: &dyn ClusterControl) -> Result<&Arc<Replicator>, AdminError> {
     let unsupported =
         || AdminError::new(ErrorKind::NotFound, "this node does not support bucket replication");
     control.replicator().ok_or_else(unsupported)

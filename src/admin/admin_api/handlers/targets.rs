@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use quorate_registry::backup::TargetRole;
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::policy::AccountNumber;
 use quorate_registry::{
@@ -131,6 +132,8 @@ impl TargetChange {
             assign(setting, field.as_deref(), |it| Ok(it.to_owned()))?;
         }
         settings.read_only = self.read_only.unwrap_or(settings.read_only);
+        let role = self.restores.map(TargetRole::Restore);
+        settings.role = role.or(self.archived_at.map(TargetRole::PastArchive)).or(settings.role);
         require_confidential_sts(settings)
     }
 
@@ -240,7 +243,7 @@ async fn change(
 }
 
 async fn test(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetTest> {
-    let target = find(&*control, &name)?;
+    let target = control.identity_registry()?.0.connected_target(find(&*control, &name)?);
     operations(&*control)?.test_target(&target).await
 }
 

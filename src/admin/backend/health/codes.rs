@@ -59,6 +59,18 @@ health_codes! {
             The disks can fill with data that clients have already replaced or deleted.",
         action: "Resolve the other findings first, because most work waits for replicas that are \
             down. `quorate workers` on that node shows each backlog and the errors of the workers.";
+    BackupIncomplete = "BACKUP_INCOMPLETE", Warning,
+        meaning: "The backup lacks the current settings, or the copy of a bucket does not advance.",
+        action: "Remove the cause that `quorate backup status` names, and repeat `quorate backup setup`.";
+    BackupTestAge = "BACKUP_TEST_AGE", Notice,
+        meaning: "The cluster has a backup. The notice gives the age of its last successful test.",
+        action: "Run `quorate backup test` regularly.";
+    BackupTestFailed = "BACKUP_TEST_FAILED", Warning,
+        meaning: "The last test could not read the backup, or found that it lacks writes.",
+        action: "Repair the backup, repeat `quorate backup setup`, and test it again.";
+    BackupUntested = "BACKUP_UNTESTED", Warning,
+        meaning: "The backup has passed no test for 35 days.",
+        action: "Run `quorate backup test`.";
     BucketCopyDiffers = "BUCKET_COPY_DIFFERS", Warning,
         meaning: "The last comparison of a bucket's copy with its home found keys that differ, \
             although no change of them was in transit, or the copy has lost data.",

@@ -6,6 +6,7 @@
 
 pub(super) mod advice;
 pub(crate) mod availability;
+pub(super) mod backup;
 mod clocks;
 pub(crate) mod codes;
 pub(crate) mod damage;

@@ -7,6 +7,7 @@ use quorate_base::types::counted;
 use quorate_catalog::{Catalog, TargetBacklog};
 use quorate_registry::settings::{Purpose, Subscription, SubscriptionRules};
 use quorate_registry::{BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, Registry};
+use quorate_sync::backup::backup_status;
 use quorate_sync::bucket_replication::{
     describe_differences, describe_rejections, recorded_damage,
 };
@@ -33,6 +34,7 @@ impl dyn LocalNode {
             }
             findings.extend(delay_finding(backlog, now));
         }
+        findings.extend(super::backup::findings(&backup_status(&self.catalog), now));
         for bucket in self.registry.subscribed_buckets() {
             for subscription in bucket.settings.subscriptions.of(Purpose::Replication) {
                 findings.extend(damage_finding(&self.registry, &bucket, subscription));

@@ -1,6 +1,7 @@
 // The cluster at a glance: its health and what to do about it, its nodes, and the last hour.
 
 import { admin } from './api.js';
+import { drawBackup } from './backup.js';
 import { HEALTH, countInSync, downMembers, lastStatus, onStatus } from './cluster.js';
 import { fill, h, update } from './dom.js';
 import { NONE, bytes, count, counted, percent, span } from './format.js';
@@ -100,7 +101,7 @@ function nodeTable(nodes, report, healing) {
 
 export async function show(page) {
   const [top, nodes, plots] = [h('div.stack'), h('div.stack'), trafficPlots()];
-  const upgrade = h('div');
+  const [backup, upgrade] = [h('div'), h('div')];
   let hints = null;
   let healing = new Map();
   let inSync = null;
@@ -113,13 +114,14 @@ export async function show(page) {
     update(nodes, serverCards(storage), ordinary.length > 0 && nodeTable(ordinary, hints, healing));
     page.root.classList.toggle('stale', Boolean(error));
   };
-  fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes, upgrade);
+  fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes, backup, upgrade);
   draw({ status: await lastStatus() });
   onStatus(page.signal, draw);
   // The status tells when the node is silent, so these need not.
   page.every(5000, () => admin('GET', 'hints').then((report) => { hints = report; }, () => { hints = null; }));
   page.every(5000, () => healingStates().then((states) => { healing = states; }));
   page.every(2000, () => admin('GET', 'storage').then((report) => { storage = report; }, () => {}));
+  page.every(5000, () => drawBackup(backup));
   page.every(5000, () => drawUpgrade(upgrade));
   page.every(2000, async () => {
     const status = await lastStatus();

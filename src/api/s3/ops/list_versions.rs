@@ -9,6 +9,8 @@ use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Dated, Lifetime};
 use quorate_catalog::{ListVersions, ListedVersion, VersionEntry, VersionId, VersionsPage};
 use quorate_cluster::tables::ServiceLevel;
 
@@ -104,7 +106,15 @@ fn write_version(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
         listing::write_object_fields(xml, record);
         xml.text("StorageClass", record.class.reported().name());
     }
-    if let Some(deleted) = version.deleted_at_source() {
-        xml.text("QuorateDeleted", &dates::iso_seconds(deleted));
+    let Lifetime { created, deleted } = version.lifetime();
+    let arrival = |it: Dated| Some(it.arrived).filter(|arrived| *arrived != it.stated);
+    for (name, second) in [
+        ("QuorateArrived", arrival(created)),
+        ("QuorateDeleted", deleted.map(|it| it.stated)),
+        ("QuorateDeletionArrived", deleted.and_then(arrival)),
+    ] {
+        if let Some(second) = second {
+            xml.text(name, &dates::iso_seconds(UnixMillis(second * 1_000)));
+        }
     }
 }

@@ -17,8 +17,8 @@ use quorate_registry::identities::CallContext;
 use quorate_registry::settings::Right;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_sync::bucket_replication::exact::{
-    ENTRY_HISTORY_TAG, EntryAccess, ExactResponse, Exposure, QUERY_PARAMETER, ReplicaRights,
-    ReplicaSender, RequestKind, RequestToken, SenderAccess, receive_with_access,
+    EntryAccess, ExactResponse, Exposure, QUERY_PARAMETER, ReplicaRights, ReplicaSender,
+    RequestKind, RequestToken, SenderAccess, entry_history_name, receive_with_access,
 };
 
 use super::version;
@@ -38,9 +38,11 @@ fn call_context(call: &Call, bucket: &BucketRecord) -> CallContext {
 
 /// Returns the way in which the caller could erase the history of the bucket, if one is known.
 fn exposure(call: &Call) -> Result<Option<Exposure>, S3Error> {
-    const SETTINGS: [Action; 3] =
-        [Action::PutLifecycleConfiguration, Action::PutBucketVersioning, Action::PutBucketPolicy];
     let (bucket, permit) = (call.bucket()?, call.access.target()?);
+    // Object lock keeps versioning enabled.
+    let versioning = bucket.lock.is_none().then_some(Action::PutBucketVersioning);
+    let mut settings =
+        [Action::PutLifecycleConfiguration, Action::PutBucketPolicy].into_iter().chain(versioning);
     let may_write_entries = || {
         let (keys, context) =
             (format!("{S3_ARN_PREFIX}{}/", bucket.name), call_context(call, bucket));
@@ -54,7 +56,7 @@ fn exposure(call: &Call) -> Result<Option<Exposure>, S3Error> {
         Some(Exposure::Unversioned)
     } else if !permit.is_always_denied(Action::DeleteObject.for_version()) {
         Some(Exposure::Versions)
-    } else if SETTINGS.into_iter().any(|action| permit.allows_on_bucket(action)) {
+    } else if settings.any(|action| permit.allows_on_bucket(action)) {
         Some(Exposure::Settings)
     } else {
         may_write_entries().then_some(Exposure::Entries)
@@ -95,7 +97,7 @@ impl ReplicateObject {
         let context = call_context(call, bucket);
         let key = self.key.as_ref().map(|key| format!("/{}", key.as_str())).unwrap_or_default();
         let resource = format!("{S3_ARN_PREFIX}{}{key}", bucket.name);
-        let has_history = bucket.settings.tags.get(ENTRY_HISTORY_TAG).is_some();
+        let has_history = entry_history_name(call.catalog().registry(), bucket).is_some();
         let is_allowed = call.caller.principal().is_some_and(|caller| {
             let allows = |action| caller.allows_iam(action, &resource, &context);
             // Unlike the ordinary actions, this one cannot bypass the history with the key-value API.

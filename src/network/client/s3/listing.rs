@@ -11,6 +11,7 @@ use quorate_macros::boxed;
 
 use crate::signature::percent;
 use quorate_base::env::UnixMillis;
+use quorate_base::types::{Dated, Lifetime};
 
 use super::error::RemoteError;
 use super::objects::unquote;
@@ -80,6 +81,24 @@ pub struct VersionPage {
     pub next: Option<(String, String)>,
 }
 
+/// Version in a listing, with the times that a Quorate backup adds.
+#[derive(Clone, Debug)]
+pub struct BackedUpVersion {
+    /// The version or delete marker.
+    pub version: RemoteVersion,
+    /// Its creation and deletion at the source.
+    pub lifetime: Lifetime,
+}
+
+/// Page of [`S3Client::list_lifetimes`].
+#[derive(Clone, Debug, Default)]
+pub struct HistoryPage {
+    /// Versions and delete markers in document order.
+    pub versions: Vec<BackedUpVersion>,
+    /// Start of the next page, or `None` on the last page.
+    pub next: Option<(String, String)>,
+}
+
 impl S3Client {
     /// Returns one page of the bucket's current objects.
     ///
@@ -87,6 +106,16 @@ impl S3Client {
     /// Returns an error if the request fails or the listing is invalid.
     #[boxed]
     pub async fn list_objects(&self, query: ListQuery<'_>) -> Result<ObjectPage, RemoteError> {
+        match &self.archive {
+            Some(view) => self.list_archived(view, query).await,
+            None => self.list_current(query).await,
+        }
+    }
+
+    pub(super) async fn list_current(
+        &self,
+        query: ListQuery<'_>,
+    ) -> Result<ObjectPage, RemoteError> {
         let request = S3Request::bucket(Method::GET)
             .query("list-type", "2")
             .query("encoding-type", "url")
@@ -128,6 +157,38 @@ impl S3Client {
         prefix: &str,
         after: Option<&(String, String)>,
     ) -> Result<(VersionPage, Vec<Option<UnixMillis>>), RemoteError> {
+        let HistoryPage { versions, next } = self.list_lifetimes(prefix, after).await?;
+        let deletion = |it: &BackedUpVersion| {
+            let deleted = it.lifetime.deleted.filter(|_| !it.version.is_latest)?;
+            Some(UnixMillis(deleted.stated * 1_000))
+        };
+        let deletions = versions.iter().map(deletion).collect();
+        let versions = versions.into_iter().map(|it| it.version).collect();
+        Ok((VersionPage { versions, next }, deletions))
+    }
+
+    /// Works like [`S3Client::list_versions`], and also returns the lifetime of each version.
+    ///
+    /// # Errors
+    /// Returns an error if the request fails or the listing is invalid.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn list_lifetimes(
+        &self,
+        prefix: &str,
+        after: Option<&(String, String)>,
+    ) -> Result<HistoryPage, RemoteError> {
+        let stored = self.archive.as_ref().map(|view| view.prefix(prefix));
+        self.list_names(stored.as_deref().unwrap_or(prefix), after).await
+    }
+
+    /// Lists the versions whose stored names start with `prefix`.
+    #[boxed]
+    pub(super) async fn list_names(
+        &self,
+        prefix: &str,
+        after: Option<&(String, String)>,
+    ) -> Result<HistoryPage, RemoteError> {
         let version = after.map(|(_, version)| version.as_str()).filter(|id| !id.is_empty());
         let request = S3Request::bucket(Method::GET)
             .query("versions", "")
@@ -136,14 +197,28 @@ impl S3Client {
             .optional_query("key-marker", after.map(|(key, _)| key.as_str()))
             .optional_query("version-id-marker", version);
         let (_, root) = self.document(request, "ListVersionsResult").await?;
-        let page = version_page(&root)?;
-        let deleted = |entry: &XmlElement| entry.text_of("QuorateDeleted").map(date).transpose();
-        let deletions = version_entries(&root).map(deleted).collect::<Result<_, _>>()?;
-        match page.next.is_some() && page.next.as_ref() == after {
-            true => Err(RemoteError::malformed("the key marker did not advance")),
-            false => Ok((page, deletions)),
+        let (page, mut versions) = (version_page(&root)?, Vec::new());
+        if page.next.is_some() && page.next.as_ref() == after {
+            return Err(RemoteError::malformed("the key marker did not advance"));
         }
+        for (mut version, entry) in page.versions.into_iter().zip(version_entries(&root)) {
+            if self.archive.as_ref().is_none_or(|view| view.reveal(&mut version.object.key)) {
+                let lifetime = lifetime(entry, version.object.last_modified.0 / 1_000)?;
+                versions.push(BackedUpVersion { version, lifetime });
+            }
+        }
+        Ok(HistoryPage { versions, next: page.next })
     }
+}
+
+fn lifetime(entry: &XmlElement, written: u64) -> Result<Lifetime, RemoteError> {
+    let second = |name| entry.text_of(name).map(|it| date(it).map(|it| it.0 / 1_000)).transpose();
+    let dated = |stated, arrived: Option<u64>| Dated { stated, arrived: arrived.unwrap_or(stated) };
+    let deletion_arrived = second("QuorateDeletionArrived")?;
+    Ok(Lifetime {
+        created: dated(written, second("QuorateArrived")?),
+        deleted: second("QuorateDeleted")?.map(|stated| dated(stated, deletion_arrived)),
+    })
 }
 
 pub(super) fn object_page(root: &XmlElement) -> Result<ObjectPage, RemoteError> {

@@ -12,6 +12,8 @@
 //!    incomplete or unexpected document is an error and never an empty result.
 //! 4. A 2xx status alone confirms nothing, because a proxy can send it. Reads bypass HTTP caches.
 
+mod archive;
+mod archive_names;
 mod error;
 mod listing;
 mod objects;
@@ -36,8 +38,12 @@ use quorate_macros::boxed;
 use super::outbound::{Outbound, OutboundBody, StallTimeout, empty_body, full_body, read_body};
 use super::{Credentials, Endpoint, Signer, TransportError, target};
 
+use archive::ArchiveView;
+pub use archive::{ArchiveArea, ORIGIN_METADATA_PREFIX};
 pub use error::RemoteError;
-pub use listing::{ListQuery, ObjectPage, RemoteObject, RemoteVersion, VersionPage};
+pub use listing::{
+    BackedUpVersion, HistoryPage, ListQuery, ObjectPage, RemoteObject, RemoteVersion, VersionPage,
+};
 pub use objects::{RemoteHead, RemotePart, Written};
 pub use xml::XmlElement;
 
@@ -180,6 +186,7 @@ pub struct S3Client {
     bucket: String,
     signers: Arc<dyn SignerSource>,
     headers: HeaderMap,
+    archive: Option<Arc<ArchiveView>>,
 }
 
 impl S3Client {
@@ -208,7 +215,15 @@ impl S3Client {
     ) -> Self {
         let agent = HeaderValue::from_static(concat!("Quorate/", env!("CARGO_PKG_VERSION")));
         let headers = HeaderMap::from_iter([(header::USER_AGENT, agent)]);
-        Self { outbound, clock, endpoint, bucket: bucket.to_owned(), signers, headers }
+        Self {
+            outbound,
+            clock,
+            endpoint,
+            bucket: bucket.to_owned(),
+            signers,
+            headers,
+            archive: None,
+        }
     }
 
     /// Returns this client with `headers` added to every request that does not set them itself.
@@ -256,10 +271,15 @@ impl S3Client {
         &self,
         request: S3Request,
     ) -> Result<Response<OutboundBody>, RemoteError> {
+        let request = match self.archive.as_ref().filter(|_| !request.key.is_empty()) {
+            Some(view) => self.locate(view, request).await?,
+            None => request,
+        };
         let signer = self.signers.signer().await?;
         let request = self.sign(&signer, request)?;
         let is_read = request.method().is_safe();
-        let response = self.outbound.send(request).await?;
+        let mut response = self.outbound.send(request).await?;
+        self.archive.iter().for_each(|view| view.clean(response.headers_mut()));
         // Some proxies send an age of zero with every response that they forward.
         if is_read && response.headers().get(header::AGE).is_some_and(|age| age != "0") {
             return Err(RemoteError::malformed(

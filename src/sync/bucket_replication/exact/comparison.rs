@@ -20,11 +20,12 @@ use futures_util::future::{try_join, try_join_all};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, SortSmall};
 use quorate_catalog::{
-    Catalog, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
+    Catalog, CatalogError, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
     VersionCoordinate, VersionDigest, VersionId, VersionStatus,
 };
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
+use quorate_registry::backup::TargetRole;
 use quorate_registry::settings::{Subscription, SubscriptionRules};
 
 use super::entries::{EntryObstacle, probe_entries};
@@ -357,6 +358,23 @@ impl Comparer<'_> {
         }
     }
 
+    /// Returns whether a restore would bring back whatever only the peer has, unless it is withdrawn.
+    fn is_backup(&self) -> bool {
+        self.catalog.registry().target_role(self.subscription) == Some(TargetRole::ExactBackup)
+    }
+
+    /// Returns whether the retention of a backup can remove this version, which is not a current object.
+    async fn may_have_expired(&self, version: &VersionCoordinate) -> Result<bool, ExactError> {
+        if self.subject != Subject::Objects || !self.is_backup() {
+            return Ok(false);
+        }
+        match self.catalog.head_object(self.bucket, &version.key, None).await {
+            Ok((current, _)) => Ok(current.version != Some(version.id())),
+            Err(CatalogError::NoSuchKey | CatalogError::DeleteMarker { .. }) => Ok(true),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Returns the suspects that only a backup has, and that hide the source's current object there.
     async fn hiding_versions(
         &self,
@@ -372,13 +390,15 @@ impl Comparer<'_> {
         if !is_complete || !has_versions {
             return Ok(Vec::new());
         }
-        let absent = selected(suspects, local.iter().map(|it| it.digest.is_none()));
-        let reads: Vec<_> = absent
-            .iter()
-            .map(|it| Box::pin(self.catalog.would_hide_current(self.bucket, it, rules)))
-            .collect();
-        let are_newer = try_join_all(reads).await?;
-        let newer = selected(&absent, are_newer.into_iter());
+        let mut newer = selected(suspects, local.iter().map(|it| it.digest.is_none()));
+        if !self.is_backup() {
+            let reads: Vec<_> = newer
+                .iter()
+                .map(|it| Box::pin(self.catalog.would_hide_current(self.bucket, it, rules)))
+                .collect();
+            let are_newer = try_join_all(reads).await?;
+            newer = selected(&newer, are_newer.into_iter());
+        }
         if newer.is_empty() {
             return Ok(newer);
         }
@@ -421,6 +441,7 @@ impl Comparer<'_> {
                     tally.result.pending += 1;
                     continue;
                 }
+                (_, None) if Box::pin(self.may_have_expired(&suspect)).await? => continue,
                 (_, None) => DifferenceKind::Missing,
                 (None, _) if !hiding.contains(&suspect) => DifferenceKind::Extra,
                 _ => DifferenceKind::Different,
@@ -442,7 +463,8 @@ impl Comparer<'_> {
 
     async fn record(&self, difference: Difference, tally: &mut Tally) -> Result<(), ExactError> {
         let (key, result) = (&difference.key, &mut tally.result);
-        if self.options.repair && difference.kind != DifferenceKind::Extra {
+        let sends_tombstone = self.subject == Subject::Entries && self.is_backup();
+        if self.options.repair && (difference.kind != DifferenceKind::Extra || sends_tombstone) {
             let (id, versions) = (self.subscription.id, [difference.version]);
             match self.subject {
                 Subject::Objects => {

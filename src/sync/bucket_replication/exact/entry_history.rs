@@ -2,7 +2,8 @@
 //!
 //! A tag of the backup names a second bucket of the same owner. Before a received change is applied,
 //! the entry's values are saved there as the object `BUCKET/TIME-SUFFIX`, in the format of `quorate kv
-//! export`. The state of a key at some time is therefore its first later object, or else its entry.
+//! export`, with an empty list for a new key. The state of a key at some time is therefore its first
+//! later object, or else its entry.
 //!
 //! # Invariants
 //! 1. No change is applied unless the values that it could replace are durable in the history.
@@ -10,24 +11,20 @@
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use serde_json::{Value as Json, json};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    Catalog, CatalogError, KvItem, NewEncryption, NewObject, ReplicaError, WriteCondition,
+    Catalog, CatalogError, NewEncryption, NewObject, ReplicaError, WriteCondition,
 };
-use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_network::signature::dates;
-use quorate_registry::BucketRecord;
-use quorate_registry::settings::KvMode;
+use quorate_registry::backup::{COPY_PREFIX, INVENTORY_BUCKET};
+use quorate_registry::{BucketRecord, Registry};
 
 use crate::bucket_replication::SavedBody;
+use crate::bucket_replication::entry_line::EntryLine;
 
 /// The bucket tag whose value is the name of the bucket that receives the history.
 pub const ENTRY_HISTORY_TAG: &str = "quorate:entry-history";
@@ -38,12 +35,22 @@ pub fn entry_history_position(bucket: &str, time: UnixMillis) -> String {
     format!("{bucket}/{}", dates::iso(time))
 }
 
+/// Returns the name of the bucket with the history of `bucket`. The tag of a backup's inventory applies
+/// to the copies that a source creates, because the source may not tag them.
+#[must_use]
+pub fn entry_history_name(registry: &Registry, bucket: &BucketRecord) -> Option<String> {
+    let tag = |it: &BucketRecord| it.settings.tags.get(ENTRY_HISTORY_TAG).map(str::to_owned);
+    let is_copy = bucket.name.as_str().starts_with(COPY_PREFIX);
+    let inventory = is_copy.then(|| registry.bucket(INVENTORY_BUCKET)).flatten();
+    tag(bucket).or_else(|| tag(&*inventory.filter(|it| it.owner == bucket.owner)?))
+}
+
 fn history_of(
     catalog: &Catalog,
     bucket: &BucketRecord,
 ) -> Result<Option<Arc<BucketRecord>>, ReplicaError> {
-    let Some(name) = bucket.settings.tags.get(ENTRY_HISTORY_TAG) else { return Ok(None) };
-    match catalog.registry().bucket(name) {
+    let Some(name) = entry_history_name(catalog.registry(), bucket) else { return Ok(None) };
+    match catalog.registry().bucket(&name) {
         Some(history) if history.owner == bucket.owner && history.id != bucket.id => {
             Ok(Some(history))
         }
@@ -54,16 +61,7 @@ fn history_of(
     }
 }
 
-fn exported(item: &KvItem) -> Json {
-    json!({
-        "value": STANDARD.encode(&item.read.value),
-        "content_type": item.content_type,
-        "expires": item.expires.map(|time| time.0),
-        "type": item.data.as_ref().map(|data| data.kind().name()),
-    })
-}
-
-/// Saves the current values of `key`, if it has any and its bucket has a history.
+/// Saves the current values of `key`, if its bucket has a history.
 ///
 /// # Errors
 /// Returns an error if the values are not known to be saved.
@@ -74,16 +72,7 @@ pub(super) async fn save(
     key: &Key,
 ) -> Result<(), ReplicaError> {
     let Some(history) = history_of(catalog, bucket)? else { return Ok(()) };
-    let level = match bucket.settings.kv {
-        KvMode::Siblings => Level::Strict,
-        KvMode::Strong => Level::Strong,
-    };
-    let state = Box::pin(catalog.kv().read(bucket, key, level)).await?;
-    if state.items.is_empty() {
-        return Ok(());
-    }
-    let values: Vec<Json> = state.items.iter().map(exported).collect();
-    let line = Bytes::from(format!("{}\n", json!({ "key": key.as_str(), "values": values })));
+    let line = EntryLine::read(catalog, bucket, key).await?.text;
 
     // A time from before the read could precede the object of a concurrent change that the read saw.
     let context = catalog.coordinator().context();

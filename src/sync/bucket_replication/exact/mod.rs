@@ -37,7 +37,7 @@ pub use comparison::{CompareOptions, Comparison, Difference, DifferenceKind, com
 pub(crate) use comparison::{compare_available, count_unreplicated};
 pub(crate) use entries::probe_entries;
 pub use entries::{EntryObstacle, SentEntry, send_entry};
-pub use entry_history::{ENTRY_HISTORY_TAG, entry_history_position};
+pub use entry_history::{ENTRY_HISTORY_TAG, entry_history_name, entry_history_position};
 pub use exposure::Exposure;
 pub use frame::{RequestKind, RequestToken};
 pub use healing::{DamagedVersion, DataReport, DataSide};

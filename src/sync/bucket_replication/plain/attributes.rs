@@ -68,6 +68,9 @@ impl PlainDelivery<'_> {
         head: &RemoteHead,
         version: Option<&str>,
     ) -> Result<(), PlainError> {
+        if self.client.is_archive() {
+            return self.check_headers(record, head);
+        }
         // A destination without tags must still receive the locks, and the reverse.
         let tagged = self.send_tags(record, head, version).boxed().await;
         if tagged.as_ref().is_err_and(|error| !error.is_permanent()) {
@@ -142,7 +145,7 @@ impl PlainDelivery<'_> {
     }
 
     /// Returns the subresources and documents that give `head` the locks of `record`.
-    fn lock_changes(
+    pub(super) fn lock_changes(
         &self,
         record: &ObjectRecord,
         head: &RemoteHead,

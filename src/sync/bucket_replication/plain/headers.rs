@@ -8,17 +8,16 @@ use ring::digest::{Context, SHA256};
 
 use quorate_catalog::{ObjectRecord, VersionId};
 use quorate_network::client::encode_component;
-use quorate_network::client::s3::RemoteHead;
+use quorate_network::client::s3::{ORIGIN_METADATA_PREFIX as ORIGIN_PREFIX, RemoteHead};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, ReplicationRule};
 
 use super::keys::is_irregular_key;
 
 const METADATA_PREFIX: &str = "x-amz-meta-";
-const ORIGIN_PREFIX: &str = "x-amz-meta-quorate-source-";
 const VERSION: &str = "x-amz-meta-quorate-source-version";
 const SEQUENCER: &str = "x-amz-meta-quorate-source-sequencer";
-const DIGEST: &str = "x-amz-meta-quorate-source-digest";
+pub(super) const DIGEST: &str = "x-amz-meta-quorate-source-digest";
 const KEY: &str = "x-amz-meta-quorate-source-key";
 const TERM: &str = "x-amz-meta-quorate-source-term";
 
@@ -89,27 +88,29 @@ fn stored(record: &ObjectRecord) -> HeaderMap {
     own.filter_map(header).collect()
 }
 
-/// Returns whether the remote object has the data and the headers of `record`.
-pub(super) fn is_replica_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
+/// Returns whether the remote object has the data and the headers of `record`, whatever its origin.
+pub(super) fn has_content_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
     let is_user_metadata = |name: &&HeaderName| {
         name.as_str().starts_with(METADATA_PREFIX) && !name.as_str().starts_with(ORIGIN_PREFIX)
     };
-    let has_same_content = || {
-        let own = stored(record);
-        head.etag == record.etag
-            && own.iter().all(|(name, value)| {
-                *name == CACHE_CONTROL || head.headers.get(name) == Some(value)
-            })
-            && !has_other_cache_control(head, record)
-            && head.headers.keys().filter(is_user_metadata).all(|name| own.contains_key(name))
-    };
+    let own = stored(record);
+    (head.size, &head.etag) == (record.size, &record.etag)
+        && own
+            .iter()
+            .all(|(name, value)| *name == CACHE_CONTROL || head.headers.get(name) == Some(value))
+        && !has_other_cache_control(head, record)
+        && head.headers.keys().filter(is_user_metadata).all(|name| own.contains_key(name))
+}
+
+/// Returns whether the remote object is a replica of this write of `record`.
+pub(super) fn is_replica_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
     // A local object that is itself a replica must not bounce back to its origin.
     let is_replica = record.headers.iter().any(|(name, _)| name == DIGEST);
-    head.size == record.size
-        && match head.header(DIGEST) {
-            Some(theirs) => theirs == digest(record) || (is_replica && has_same_content()),
-            None => has_same_content(),
-        }
+    match head.header(DIGEST) {
+        Some(theirs) if theirs == digest(record) => head.size == record.size,
+        Some(_) => is_replica && has_content_of(head, record),
+        None => has_content_of(head, record),
+    }
 }
 
 /// Returns `value` with single spaces between its words, if that changes it.

@@ -16,6 +16,8 @@
 //!   the difference.
 //! - *The version no longer exists at the source.* Only the current state of the key is sent.
 
+mod archive;
+mod archived_entries;
 mod attributes;
 mod comparison;
 mod concurrent;
@@ -42,6 +44,7 @@ use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
 
 use super::exact::SiteKnowledge;
 
+pub(super) use archived_entries::{EntryComparison, archive_entry};
 pub(super) use comparison::compare;
 pub(super) use evidence::is_invalid_request;
 pub(crate) use evidence::is_unsupported as lacks_tagging;
@@ -194,6 +197,9 @@ pub(super) struct PlainDelivery<'a> {
 impl PlainDelivery<'_> {
     /// Applies the change at the destination.
     pub(super) async fn run(&self) -> Result<(), PlainError> {
+        if self.client.is_archive() {
+            return self.run_rounds().await;
+        }
         if self.request.withdrawn_version().is_some() {
             return self.hide_withdrawn().boxed().await;
         }
@@ -258,6 +264,7 @@ impl PlainDelivery<'_> {
             return self.check_relayed(current).boxed().await;
         }
         let is_current = |it: &ObjectReader| it.head.version == version;
+        let version = version.filter(|_| !self.archives_only_current());
         let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {
             return self.send_current(current).boxed().await;
         };
@@ -315,7 +322,11 @@ impl PlainDelivery<'_> {
                     return Ok(());
                 }
                 let modified = reader.head.modified;
-                match remote.head().filter(|head| self.keeps(head, &reader.head)) {
+                let kept = match self.client.is_archive() {
+                    true => self.archived_replica(&remote, &reader.head).boxed().await?,
+                    false => remote.head().filter(|head| self.keeps(head, &reader.head)),
+                };
+                match kept {
                     Some(head) if !self.repairs_lost_data().await => {
                         return self.send_attributes(&reader.head, head, None).await;
                     }
@@ -395,7 +406,9 @@ impl PlainDelivery<'_> {
         let kind = change.summary.kind;
         // Expiry waits for a pending creation, but only at its own site.
         let holds_expiry = kind.is_creation() && bucket.settings.placement.is_none();
-        if change.summary.version.is_none() || kind.is_deletion() || holds_expiry {
+        // An archive keeps a hidden object for its retention anyway.
+        let is_harmless = self.client.is_archive();
+        if change.summary.version.is_none() || kind.is_deletion() || holds_expiry || is_harmless {
             return Ok(false);
         }
         if self.has_expiration_rule()

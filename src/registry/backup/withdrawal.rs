@@ -5,39 +5,51 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_registry::settings::lifecycle::VersionPosition;
+use quorate_base::types::Dated;
+
+use crate::settings::lifecycle::VersionPosition;
 
 /// The mark of a withdrawn version. Such a version is current only if all versions of its key are
 /// withdrawn, and it has the greatest mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Withdrawal {
+pub struct Withdrawal {
     /// The time in the stamp of the source's deletion.
     #[serde(rename = "d")]
-    pub(crate) deleted: HybridTime,
+    pub deleted: HybridTime,
     /// The time at which the backup learned of a client's deletion. It is `None` for an expiry,
-    /// whose version was already noncurrent.
+    /// whose version was already noncurrent, if the sender may delete versions anyway.
     #[serde(rename = "r")]
-    pub(crate) received: Option<HybridTime>,
+    pub received: Option<HybridTime>,
+}
+
+impl Withdrawal {
+    /// Returns the times of the deletion. A repair knows only when it has noticed one.
+    #[must_use]
+    pub fn dated(self) -> Option<Dated> {
+        let received = self.received.map(|it| it.millis() / 1_000);
+        let stated = Some(self.deleted.millis() / 1_000).filter(|it| *it > 0).or(received)?;
+        Some(Dated { stated, arrived: received.unwrap_or(stated) })
+    }
 }
 
 /// The state that ranks the noncurrent versions of one key, which are visited newest first.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Succession {
+pub struct Succession {
     /// The date of the last visited version that no client has deleted at the source.
     successor: Option<UnixMillis>,
     /// The number of visited noncurrent versions.
-    pub(crate) noncurrent: u32,
+    pub noncurrent: u32,
 }
 
 impl Succession {
     /// Visits the current version.
-    pub(crate) const fn pass_current(&mut self, written: UnixMillis) {
+    pub const fn pass_current(&mut self, written: UnixMillis) {
         self.successor = Some(written);
     }
 
     /// Visits a noncurrent version, and returns its rank. A withdrawn version may have been current
     /// until its withdrawal, and the version below it may have been current afterwards.
-    pub(crate) fn pass_noncurrent(
+    pub fn pass_noncurrent(
         &mut self,
         written: UnixMillis,
         withdrawal: Option<Withdrawal>,

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 
-use quorate_cluster::tables::{Coordinator, ReadDetail, ScanEntry, ScanGaps, ScanPage, ScanQuery};
+use quorate_macros::boxed;
 use quorate_store::next_prefix;
 
-use crate::error::CatalogError;
+use crate::tables::{
+    Coordinator, ReadDetail, ReplicationError, ScanEntry, ScanGaps, ScanPage, ScanQuery,
+};
 
 /// The maximum number of additional scans that fill up a short page.
 const REFILLS_MAX: usize = 8;
@@ -15,7 +17,8 @@ const REFILL_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the first key of the page that follows `after`. If `after` is a common prefix of the
 /// listing, all keys with that prefix are skipped.
-pub(crate) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Bytes) -> Bytes {
+#[must_use]
+pub fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Bytes) -> Bytes {
     if after.is_empty() {
         return prefix.clone();
     }
@@ -41,11 +44,15 @@ pub(crate) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Byte
 ///
 /// A scan also ends early after it has crossed many ranges. In a split bucket, a short page is
 /// therefore filled up with a few more scans.
-pub(crate) async fn scan_nonempty_page(
+///
+/// # Errors
+/// Returns an error if too few replicas respond.
+#[boxed]
+pub async fn scan_nonempty_page(
     coordinator: &Coordinator,
     mut query: ScanQuery,
     gaps: Option<&ScanGaps>,
-) -> Result<ScanPage, CatalogError> {
+) -> Result<ScanPage, ReplicationError> {
     let layout = coordinator.layout()?;
     let is_divided =
         |slice: &Bytes| layout.splits().shard(slice).is_some_and(|shard| shard.ranges.len() > 1);

@@ -1,0 +1,242 @@
+//! The backup plan, which says where a cluster is backed up and how far that has come.
+//!
+//! # Invariant
+//! The plan is local to its cluster, and its targets have no key. Neither an export nor the admin API
+//! therefore reveals the key for the backup. Sites are an exception, because each of them needs it.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use quorate_base::codec::Md5;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{BucketId, Cut, SortedMap};
+use quorate_macros::boxed;
+
+use crate::error::RegistryError;
+use crate::export::ExportKey;
+use crate::records::BucketRecord;
+use crate::service::Registry;
+use crate::settings::Subscription;
+use crate::targets::{RemoteBucket, Target};
+
+const DOCUMENT: &str = "local/backup";
+
+/// The bucket in which a backup describes itself.
+pub const INVENTORY_BUCKET: &str = "quorate-backup";
+/// The bucket that receives the earlier key-value entries of a backup's exact copies.
+pub const HISTORY_BUCKET: &str = "quorate-history";
+/// The prefix of the names of the buckets that a source may create at its backup.
+pub const COPY_PREFIX: &str = "quorate-backup-";
+/// The prefix of those among them that accept only exact replicas.
+pub const EXACT_PREFIX: &str = "quorate-backup-exact-";
+/// The prefix of those among them that are archives.
+pub const ARCHIVE_PREFIX: &str = "quorate-backup-plain-";
+
+/// The part that a target has in a backup or a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetRole {
+    /// It receives exact replicas, and learns of every deletion of a version.
+    ExactBackup,
+    /// It is an archive, which receives each state of an object or entry as a new version.
+    Archive,
+    /// It receives the versions that a backup had in this state.
+    Restore(Cut),
+    /// It is an archive that is imported as it was at the end of this second.
+    PastArchive(u64),
+}
+
+/// The progress of the backup of one bucket since the last setup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyStage {
+    /// The copy, the target or the rule must be created.
+    #[default]
+    New,
+    /// The existing objects are being copied or compared.
+    Copying,
+    /// A comparison has found all objects at the backup.
+    Verified,
+}
+
+/// The backup of one bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupCopy {
+    /// The local bucket. A new bucket with the same name gets another copy.
+    pub source: BucketId,
+    /// The name of the bucket at the backup.
+    pub bucket: String,
+    /// Whether the copy has exact replicas. Otherwise it is an archive.
+    pub is_exact: bool,
+    /// The progress.
+    pub stage: CopyStage,
+    /// Whether the copy was verified, and has been subscribed to all changes since.
+    pub is_complete: bool,
+    /// The reason that the copy does not advance.
+    pub problem: Option<String>,
+}
+
+/// The result of `quorate backup test`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupTest {
+    /// The end of the test, in Unix milliseconds. The node sets it.
+    pub finished_unix_ms: u64,
+    /// Whether all data was read, instead of a sample.
+    pub is_full: bool,
+    /// The number of versions and entries that were read.
+    pub items: u64,
+    /// Their size, in bytes.
+    pub bytes: u64,
+    /// The first fault; `null` if the test passed.
+    pub failure: Option<String>,
+}
+
+/// The manifest that the backup has acknowledged last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedManifest {
+    /// The digest of its plaintext.
+    pub digest: String,
+    /// The time of the acknowledgement.
+    pub time: UnixMillis,
+}
+
+/// The backup of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPlan {
+    /// The identity of the backup, which a new one at the same address does not have.
+    pub id: String,
+    /// A number that each setup changes, so that it discards the work in progress.
+    pub generation: u64,
+    /// The time of the first setup.
+    pub created: UnixMillis,
+    /// The address and the key of the backup, with its inventory as the bucket.
+    pub destination: Target,
+    /// Whether the backup is a Quorate cluster.
+    pub accepts_exact: bool,
+    /// The key that protects the settings in a manifest.
+    pub export_key: ExportKey,
+    /// The names of the buckets to back up, or `None` for all.
+    pub chosen: Option<Vec<String>>,
+    /// The copies, by the name of their source.
+    pub copies: SortedMap<String, BackupCopy>,
+    /// The last manifest since the setup.
+    pub saved: Option<SavedManifest>,
+    /// The reason that the backup lacks the current manifest.
+    pub problem: Option<String>,
+    /// The last test.
+    pub last_test: Option<BackupTest>,
+    /// The end of the last test that passed.
+    pub last_pass: Option<UnixMillis>,
+}
+
+/// Returns a name for a target, a user or an access key that belongs to the backup of `bucket`. It has
+/// at most 32 characters.
+#[must_use]
+pub fn backup_label(bucket: &str) -> String {
+    let start: String = bucket.chars().filter(char::is_ascii_alphanumeric).take(14).collect();
+    format!("backup-{start}-{}", hex::encode(&Md5::of(bucket.as_bytes())[..5]))
+}
+
+impl BackupPlan {
+    /// Returns whether this cluster backs `bucket` up. Among sites, that is the task of its home.
+    #[must_use]
+    pub fn covers(&self, bucket: &BucketRecord) -> bool {
+        let is_chosen = |names: &Vec<String>| names.iter().any(|it| it == bucket.name.as_str());
+        bucket.settings.is_home() && self.chosen.as_ref().is_none_or(is_chosen)
+    }
+
+    /// Returns the copy of `bucket`, if it has one.
+    #[must_use]
+    pub fn copy_of(&self, bucket: &BucketRecord) -> Option<&BackupCopy> {
+        self.copies.get(bucket.name.as_str()).filter(|it| it.source == bucket.id)
+    }
+
+    /// Returns a copy in a bucket that no other source or mode uses.
+    #[must_use]
+    pub fn new_copy(&self, bucket: &BucketRecord) -> BackupCopy {
+        let is_exact = self.accepts_exact && bucket.is_versioned();
+        let start: String = bucket.name.as_str().replace('.', "-").chars().take(31).collect();
+        let unique = hex::encode(&Md5::of(bucket.id.to_string().as_bytes())[..5]);
+        let prefix = if is_exact { EXACT_PREFIX } else { ARCHIVE_PREFIX };
+        BackupCopy {
+            source: bucket.id,
+            bucket: format!("{prefix}{start}-{unique}"),
+            is_exact,
+            stage: CopyStage::New,
+            is_complete: false,
+            problem: None,
+        }
+    }
+
+    /// Returns `target` with the address and the key of the backup.
+    #[must_use]
+    pub fn connect(&self, target: &Target) -> Target {
+        let mut connected = Target { name: target.name.clone(), ..self.destination.clone() };
+        let buckets = connected.s3.take().zip(target.s3.as_ref());
+        connected.s3 = buckets.map(|(own, it)| RemoteBucket { bucket: it.bucket.clone(), ..own });
+        connected.allow.clone_from(&target.allow);
+        connected.connection_mut().role = target.connection().role;
+        connected
+    }
+}
+
+impl TargetRole {
+    /// Returns whether the target is the backup of its bucket.
+    #[must_use]
+    pub const fn is_backup(self) -> bool {
+        matches!(self, Self::ExactBackup | Self::Archive)
+    }
+}
+
+impl Registry {
+    /// Returns the backup plan, if the cluster has a readable one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backup_plan(&self) -> Option<Arc<BackupPlan>> {
+        self.document(DOCUMENT).ok().flatten()
+    }
+
+    /// Creates, changes or deletes the backup plan. A change without effect is not written.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata voters have no quorum.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn change_backup_plan(
+        &self,
+        edit: &(dyn Fn(&mut Option<BackupPlan>) + Sync),
+    ) -> Result<(), RegistryError> {
+        let change = |stored: &mut Option<BackupPlan>| {
+            let before = stored.clone();
+            edit(stored);
+            if *stored == before { Err(None::<RegistryError>) } else { Ok(()) }
+        };
+        self.change_document(DOCUMENT, change).await.or_else(|error| error.map_or(Ok(()), Err))
+    }
+
+    /// Returns `target` in the form in which a node connects to it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn connected_target(&self, target: Arc<Target>) -> Arc<Target> {
+        let is_backup = target.connection().role.is_some_and(TargetRole::is_backup);
+        let has_key = target.s3.as_ref().is_some_and(|it| it.access_key_id != Target::NO_KEY);
+        let plan = (is_backup && !has_key).then(|| self.backup_plan()).flatten();
+        plan.map_or_else(|| Arc::clone(&target), |plan| Arc::new(plan.connect(&target)))
+    }
+
+    /// Returns the role of the target of `subscription`, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn target_role(&self, subscription: &Subscription) -> Option<TargetRole> {
+        subscription.replication_rules().first()?;
+        self.target(&subscription.target)?.connection().role
+    }
+}
+
+impl Target {
+    /// The access key ID and the secret of a target whose key is in the backup plan.
+    #[doc(hidden)]
+    pub const NO_KEY: &str = "(backup)";
+}

@@ -1,0 +1,262 @@
+//! The worker that carries out the backup plan. Only the first live member acts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+
+use quorate_base::env::{Monotonic, NextStep, Step, Worker};
+use quorate_base::types::{BucketId, SortedMap};
+use quorate_macros::boxed;
+use quorate_registry::backup::{BackupCopy, BackupPlan, CopyStage, SavedManifest};
+use quorate_registry::{BucketRecord, Registry};
+
+use crate::bucket_replication::{ReplicationCondition as Condition, ReplicationState, Replicator};
+
+use super::enrollment::{Enrollment, subscription_of, withdraw};
+use super::manifest::Draft;
+use super::metrics;
+use super::setup::BackupError;
+use super::status::backup_status;
+use super::verification::{Progress, Verification};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const COPYING_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause after the backup has rejected or missed a request.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which idle copies are probed and failed comparisons are repeated.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The age at which a new bucket gets a copy, in milliseconds. Most clients have enabled versioning by
+/// then, which decides the kind of the copy.
+const BUCKET_AGE_MILLIS: u64 = 2_000;
+/// The ratio of the pause to the time that the search for changed settings has taken.
+const REST_FACTOR: u32 = 100;
+
+/// The state that this node has about one copy.
+#[derive(Default)]
+struct Attempt {
+    not_before: Option<Monotonic>,
+    verification: Option<Verification>,
+}
+
+struct BackupWorker {
+    replicator: Arc<Replicator>,
+    /// The generation of the plan to which `attempts` belong.
+    generation: u64,
+    attempts: SortedMap<BucketId, Attempt>,
+    next_manifest: Option<Monotonic>,
+}
+
+/// Returns the worker that keeps the backup complete.
+#[must_use]
+pub fn backup_worker(replicator: Arc<Replicator>) -> Worker {
+    let step: Step<BackupWorker> = |worker| worker.step().map(Some).boxed();
+    let worker =
+        BackupWorker { replicator, generation: 0, attempts: <_>::default(), next_manifest: None };
+    Worker::new("backup", NextStep::after(INTERVAL), worker, step)
+}
+
+impl BackupWorker {
+    fn registry(&self) -> &Registry {
+        self.replicator.catalog.registry()
+    }
+
+    fn now(&self) -> Monotonic {
+        self.replicator.catalog.coordinator().context().clock.monotonic()
+    }
+
+    fn is_responsible(&self) -> bool {
+        let coordinator = self.replicator.catalog.coordinator();
+        let first = coordinator.layout().ok().and_then(|layout| {
+            coordinator.first_live(layout.members().iter().map(|member| &member.node))
+        });
+        first == Some(coordinator.context().node) && self.registry().unready().is_none()
+    }
+
+    async fn step(&mut self) -> NextStep {
+        metrics::publish(&backup_status(&self.replicator.catalog));
+        let Some(plan) = self.registry().backup_plan().filter(|_| self.is_responsible()) else {
+            self.attempts.clear();
+            return NextStep::after(INTERVAL).unless_idle();
+        };
+        if self.generation != plan.generation {
+            (self.generation, self.attempts, self.next_manifest) =
+                (plan.generation, <_>::default(), None);
+        }
+        let copied = self.advance_copies(&plan).await;
+        let saved = self.save_manifest().await;
+        let next = match (&copied, &saved) {
+            (Ok(Some(pause)), _) => NextStep::after(*pause),
+            (Ok(None), Ok(true)) => NextStep::after(INTERVAL).unless_idle_for(PROBE_INTERVAL),
+            _ => NextStep::after(INTERVAL),
+        };
+        next.with_error_of(&copied.and(saved))
+    }
+
+    /// Changes the plan, unless a setup has replaced it.
+    async fn edit(&self, edit: &(dyn Fn(&mut BackupPlan) + Sync)) -> Result<(), BackupError> {
+        let generation = self.generation;
+        let change = |stored: &mut Option<BackupPlan>| {
+            stored.iter_mut().filter(|it| it.generation == generation).for_each(edit);
+        };
+        Ok(self.registry().change_backup_plan(&change).await?)
+    }
+
+    /// Advances all copies, and returns the time after which one of them has more work.
+    #[boxed]
+    async fn advance_copies(&mut self, plan: &BackupPlan) -> Result<Option<Duration>, BackupError> {
+        let (registry, mut pause) = (self.registry().clone(), None);
+        for name in plan.copies.keys().filter(|name| registry.bucket(name).is_none()) {
+            withdraw(&registry, name).await?;
+            self.edit(&|plan| drop(plan.copies.remove(name))).await?;
+        }
+        self.attempts.retain(|id, _| registry.bucket_by_id(*id).is_some());
+        for bucket in registry.buckets().iter().filter(|it| plan.covers(it)) {
+            let stored = plan.copy_of(bucket);
+            let wall = self.replicator.catalog.coordinator().context().clock.wall();
+            if stored.is_none() && wall.0.abs_diff(bucket.created.0) < BUCKET_AGE_MILLIS {
+                pause = Some(COPYING_INTERVAL);
+                continue;
+            }
+            let is_outgrown =
+                |it: &BackupCopy| !it.is_exact && plan.accepts_exact && bucket.is_versioned();
+            let kept = stored.filter(|it| !is_outgrown(it)).cloned();
+            let mut copy = kept.unwrap_or_else(|| plan.new_copy(bucket));
+            // A lapse must be durable before the rule returns, because nothing else would show it.
+            if stored == Some(&copy) && !self.note_lapse(plan, bucket, &mut copy) {
+                self.advance(plan, bucket, &mut copy).await;
+            } else {
+                self.attempts.remove(&bucket.id);
+            }
+            if stored != Some(&copy) {
+                self.edit(&|plan| drop(plan.copies.insert(bucket.name.to_string(), copy.clone())))
+                    .await?;
+            }
+            let wanted = match copy {
+                BackupCopy { problem: Some(_), .. } => RETRY_INTERVAL,
+                BackupCopy { stage: CopyStage::Verified, .. } => continue,
+                _ => COPYING_INTERVAL,
+            };
+            pause = Some(wanted.min(pause.unwrap_or(wanted)));
+        }
+        Ok(pause)
+    }
+
+    /// Returns whether the copy has missed changes, and updates it. A removed or altered rule is put back,
+    /// but a disabled one is the operator's way to protect the backup from a damaged bucket.
+    fn note_lapse(&self, plan: &BackupPlan, bucket: &BucketRecord, copy: &mut BackupCopy) -> bool {
+        let enrollment = Enrollment { replicator: &self.replicator, plan, bucket, copy };
+        if (copy.stage == CopyStage::New && !copy.is_complete) || enrollment.is_in_force() {
+            return false;
+        }
+        let is_paused = copy.stage != CopyStage::New
+            && subscription_of(bucket)
+                .is_some_and(|it| it.replication_rules().iter().all(|it| !it.enabled));
+        copy.stage = if is_paused { CopyStage::Copying } else { CopyStage::New };
+        copy.problem = is_paused
+            .then(|| "its replication rule is disabled; run 'quorate backup setup'".to_owned());
+        copy.is_complete = false;
+        true
+    }
+
+    #[boxed]
+    async fn advance(&mut self, plan: &BackupPlan, bucket: &BucketRecord, copy: &mut BackupCopy) {
+        let mut attempt = self.attempts.remove(&bucket.id).unwrap_or_default();
+        if attempt.not_before.is_none_or(|it| it <= self.now()) {
+            let pause = match copy.stage {
+                CopyStage::New => self.enroll(plan, bucket, copy).await,
+                CopyStage::Copying => self.verify(bucket, copy, &mut attempt).await,
+                CopyStage::Verified => self.probe(bucket, copy).await,
+            };
+            attempt.not_before = Some(self.now() + pause);
+        }
+        self.attempts.insert(bucket.id, attempt);
+    }
+
+    async fn enroll(
+        &self,
+        plan: &BackupPlan,
+        bucket: &BucketRecord,
+        copy: &mut BackupCopy,
+    ) -> Duration {
+        let result =
+            Enrollment { replicator: &self.replicator, plan, bucket, copy }.establish().await;
+        copy.problem = result.err().map(|error| error.to_string());
+        if copy.problem.is_some() {
+            return RETRY_INTERVAL;
+        }
+        copy.stage = CopyStage::Copying;
+        Duration::ZERO
+    }
+
+    async fn state_of(&self, bucket: &BucketRecord) -> Option<ReplicationState> {
+        let target = &subscription_of(bucket)?.target;
+        let report = self.replicator.report(Some(bucket.name.as_str())).await.ok()?;
+        report.replications.into_iter().find(|it| it.target == *target)
+    }
+
+    async fn verify(
+        &self,
+        bucket: &BucketRecord,
+        copy: &mut BackupCopy,
+        attempt: &mut Attempt,
+    ) -> Duration {
+        let Some(state) = self.state_of(bucket).await else { return RETRY_INTERVAL };
+        let verification =
+            attempt.verification.get_or_insert_with(|| Verification::new(self.now()));
+        let pause;
+        (copy.problem, pause) = match verification.advance(&self.replicator, &state, self.now()) {
+            Progress::Waiting if state.backfill.is_some() && state.pending > 1 => (None, INTERVAL),
+            Progress::Waiting => (None, Duration::ZERO),
+            Progress::Failing(cause) => (Some(cause), INTERVAL),
+            Progress::Failed(cause) => {
+                copy.is_complete = false;
+                (
+                    Some(state.last_error.map_or(cause.clone(), |it| format!("{cause}; {it}"))),
+                    PROBE_INTERVAL,
+                )
+            }
+            Progress::Verified => {
+                (copy.stage, copy.is_complete) = (CopyStage::Verified, true);
+                (None, PROBE_INTERVAL)
+            }
+        };
+        pause
+    }
+
+    /// Notices a backup that was replaced or has failed while its source receives no writes.
+    async fn probe(&self, bucket: &BucketRecord, copy: &mut BackupCopy) -> Duration {
+        let state = self.state_of(bucket).await;
+        let failing =
+            state.filter(|it| matches!(it.condition, Condition::Failing | Condition::Unknown));
+        copy.problem = failing.and_then(|it| it.last_error);
+        if copy.problem.is_some() { RETRY_INTERVAL } else { PROBE_INTERVAL }
+    }
+
+    /// Stores the manifest if it has changed, and returns whether the backup is known to have it.
+    #[boxed]
+    async fn save_manifest(&mut self) -> Result<bool, BackupError> {
+        let started = self.now();
+        let plan = self.registry().backup_plan().filter(|it| it.generation == self.generation);
+        let Some(plan) = plan.filter(|_| self.next_manifest.is_none_or(|it| it <= started)) else {
+            return Ok(false);
+        };
+        let draft = Draft::if_changed(&self.replicator, &plan);
+        self.next_manifest = Some(started + self.now().since(started) * REST_FACTOR);
+        let Some(draft) = draft else { return Ok(true) };
+        let (saved, problem) = match draft.upload(&self.replicator, &plan).await {
+            Ok((saved, omitted)) => {
+                (Some(saved), omitted.first().map(|it| format!("the node cannot decrypt the {it}")))
+            }
+            Err(error) => {
+                self.next_manifest = Some(self.now() + RETRY_INTERVAL);
+                // The upload may have arrived, so no earlier manifest is known to be current.
+                let stale =
+                    plan.saved.clone().map(|it| SavedManifest { digest: String::new(), ..it });
+                (stale, Some(error.to_string()))
+            }
+        };
+        self.edit(&|plan| (plan.saved, plan.problem) = (saved.clone(), problem.clone())).await?;
+        Ok(false)
+    }
+}
