@@ -20,7 +20,7 @@ use quorate_network::client::{
 };
 use quorate_node::config::Secret;
 
-use super::{OutputFormat, terminal};
+use super::{Environment, OutputFormat, terminal};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -30,6 +30,7 @@ pub(super) struct AdminClient {
     client: Client,
     /// The format in which responses are printed.
     output: OutputFormat,
+    pub(super) environment: Environment,
 }
 
 impl AdminClient {
@@ -66,7 +67,12 @@ impl AdminClient {
                 ),
                 client => client?,
             };
-        Ok(Self { endpoint, client, output: OutputFormat::Table })
+        Ok(Self {
+            endpoint,
+            client,
+            output: OutputFormat::Table,
+            environment: Environment::default(),
+        })
     }
 
     /// Returns this client with a different response timeout.
@@ -203,7 +209,7 @@ impl AdminClient {
             headers: vec![("content-type", "application/json".to_owned())],
             body: body.into(),
         };
-        self.client.ask(&self.endpoint, request).await.map_err(|error| {
+        self.environment.ask(&self.client, &self.endpoint, request).await.map_err(|error| {
             let next = match self.endpoint.is_encrypted() {
                 true => {
                     "check that the URL has the port of admin.tls_listen and a host name from the \

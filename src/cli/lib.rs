@@ -24,6 +24,7 @@ mod config;
 mod disk;
 mod encryption;
 mod endpoints;
+mod environment;
 mod export;
 mod findings;
 mod health;
@@ -83,6 +84,9 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
+
+pub use backup::run_backup_command;
+pub use environment::Environment;
 
 use quorate_admin::admin_api::AdminError;
 use quorate_base::types::with_causes;
@@ -219,7 +223,7 @@ enum Command {
     /// Show, verify or resync the replication of buckets to other S3 endpoints
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
-    /// Set up a backup in a second cluster, or restore from it
+    /// Set up and test a backup in a second cluster or in MinIO, or restore from it
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Manage the webhooks, brokers and S3 endpoints that receive events and replicas

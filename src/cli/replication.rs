@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use quorate_admin::admin_api::endpoints;
-use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_macros::boxed;
 use quorate_sync::bucket_replication::{
@@ -103,7 +102,7 @@ pub(super) async fn verify(
     request: &VerifyReplicasRequest,
 ) -> anyhow::Result<ReplicaVerification> {
     let mut report = admin.call(endpoints::VERIFY_REPLICATION, [bucket], request).await?;
-    let (clock, mut pause) = (OsClock::new(), POLL_BACKOFF.first());
+    let (clock, mut pause) = (&admin.environment.clock, POLL_BACKOFF.first());
     while report.running {
         clock.sleep(pause).await;
         pause = POLL_BACKOFF.after(pause);

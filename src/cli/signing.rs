@@ -7,10 +7,10 @@ use clap::Args;
 
 use quorate_base::env::Clock;
 use quorate_network::client::s3::S3Client;
-use quorate_network::client::{Authorization, Credentials, Signer, Trust, outbound};
+use quorate_network::client::{Authorization, Credentials, Signer, Trust};
 
 use super::endpoints::parse_endpoint;
-use super::value_parsers;
+use super::{Environment, value_parsers};
 
 /// Options shared by all commands that sign requests.
 #[derive(Args, Debug)]
@@ -47,6 +47,8 @@ pub(super) struct SigningArgs {
     /// Accept any TLS certificate without verifying it
     #[arg(long)]
     insecure: bool,
+    #[arg(skip)]
+    pub(super) environment: Environment,
 }
 
 impl SigningArgs {
@@ -56,6 +58,7 @@ impl SigningArgs {
         secret_access_key: String,
         region: String,
         ca_file: Option<PathBuf>,
+        environment: Environment,
     ) -> Self {
         Self {
             access_key_id,
@@ -64,6 +67,7 @@ impl SigningArgs {
             region,
             ca_file,
             insecure: false,
+            environment,
         }
     }
 
@@ -92,7 +96,7 @@ impl SigningArgs {
     ) -> anyhow::Result<S3Client> {
         let endpoint = parse_endpoint(url)?;
         let trust = if endpoint.is_encrypted() { self.trust() } else { Trust::Nobody };
-        let outbound = outbound::trusting(&trust, Arc::clone(clock))?;
+        let outbound = self.environment.outbound(&trust)?;
         let signer = Arc::new(Arc::new(self.signer()));
         Ok(S3Client::signed_by(outbound, Arc::clone(clock), endpoint, bucket, signer))
     }

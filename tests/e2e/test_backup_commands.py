@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from cluster import Node, clean_environment
+from cluster import Node, clean_environment, until
 from kv import Kv
-from replicas import ENABLED, Relay, catch_up, end_second, state
+from replicas import ENABLED, PATIENCE_SECONDS, Relay, catch_up, end_second, state
 from test_backup_manual import write_profile
 from test_entry_history import kv, values
 from test_ransomware import GOOD, contents, versions
@@ -87,11 +87,10 @@ def entries(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
 def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None:
     node, key = clusters.production, clusters.production.cluster.key
     good = entries(node, key, "photos")
-    # This value has expired at the restore. It is in the history only if it lives until the attack.
+    # This value has expired at the restore.
     Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "5"})
     expiry, before = time.time() + 5, clusters.protect()
     clusters.attack()
-    was_saved = time.time() < expiry - 1
     time.sleep(max(0, expiry + 0.5 - time.time()))
 
     assert "--as" in clusters.run(node, "restore", "photos", "--to", before, code=1)
@@ -101,8 +100,6 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None
     clusters.run(node, "restore", "photos", "--as", "again", "--to", before)
 
     restored = entries(node, key, "again")
-    if not was_saved:
-        restored.pop("lease", None)
     assert contents(node.s3(), "again") == GOOD and restored == good
     assert not contents(node.s3(), "photos")
     # The restore leaves no key or target behind, and the backup continues.
@@ -127,6 +124,7 @@ def test_a_backup_whose_setup_did_not_finish_is_reported_as_incomplete(clusters:
     with clusters.start(node, "setup") as process:
         assert process.stdout and any("Waiting for the copies" in line for line in process.stdout)
         process.kill()
+    until(lambda: "key-4" in contents(backup.s3(), "photos"), PATIENCE_SECONDS, lambda: "nothing was copied")
 
     output = clusters.run(node, "restore", "photos", "--as", "part", "--to", end_second(), code=3)
 
@@ -139,16 +137,17 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     old, key = clusters.production, clusters.production.cluster.key
     old.s3().put_bucket_lifecycle_configuration(**BUCKET, LifecycleConfiguration={"Rules": [EXPIRY]})
     old.s3().create_bucket(Bucket="scratch")
-    # This quota fits the attack, but not the restore.
-    old.cli("bucket", "set", "photos", "--max-objects", "15")
+    # This quota is below the bucket's contents.
+    old.cli("bucket", "set", "photos", "--max-objects", "3")
     good, before = entries(old, key, "photos"), clusters.protect()
+    old.cli("bucket", "set", "photos", "--max-objects", "0")
     clusters.attack()
     planted = old.cluster.create_key("planted")
     clusters.run(old, "setup", "photos")
     old.kill()
     new = new_cluster(3).nodes[0]
 
-    for step in ("To resume", "verifying the copy", "Plan for"):
+    for step in ("To resume", "verifying the copy", "copied and verified"):
         with clusters.start(new, "restore", "--to", before) as process:
             # A kill that comes late lets a run pass the next step too.
             next((line for line in process.stdout or () if step in line), None)
@@ -159,24 +158,24 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     restored = entries(new, key, "photos")
     assert contents(new.s3(key), "photos") == GOOD and restored["text"] == good["text"]
     assert [it["Status"] for it in new.s3(key).get_bucket_lifecycle_configuration(**BUCKET)["Rules"]] == ["Disabled"]
-    assert json.loads(new.cli("bucket", "info", "photos", "-o", "json").stdout)["quota"] == {"objects": 15}
+    assert json.loads(new.cli("bucket", "info", "photos", "-o", "json").stdout)["quota"] == {"objects": 3}
     assert planted[0] not in new.cli("key", "list").stdout
     assert "another time" in clusters.run(new, "restore", "--to", end_second(), code=1)
     clusters.run(new, "setup", "photos")
     catch_up(new, "photos")
-    assert contents(clusters.backup.s3(), "photos") == GOOD
+    clusters.run(new, "restore", "photos", "--as", "again", "--to", end_second())
+    assert contents(new.s3(key), "again") == GOOD and entries(new, key, "again") == good
 
 
 def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_cluster: Any) -> None:
     node, backup = clusters.production, clusters.backup.s3()
-    for name in ("taken", "unversioned"):
-        node.s3().create_bucket(Bucket=name)
+    node.s3().create_bucket(Bucket="taken")
     node.s3().put_bucket_versioning(Bucket="taken", VersioningConfiguration=ENABLED)
     backup.create_bucket(Bucket="taken")
 
-    output = clusters.run(node, "setup", code=1)
+    clusters.run(node, "setup")
 
-    assert "did not create" in output and "put-bucket-versioning --bucket unversioned" in output
+    assert "quorate-backup-exact-taken-" in node.cli("backup", "status").stdout
     assert state(node, "photos")["mode"] == "exact" and "Status" not in backup.get_bucket_versioning(Bucket="taken")
     assert "--force" in clusters.run(node, "setup", "photos", "--retention-days", "3", code=1)
     assert " 3d " in clusters.run(node, "setup", "photos", "--retention-days", "3", "--force")
@@ -187,14 +186,12 @@ def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_clust
 
     other = new_cluster(1).nodes[0]
     other.s3().create_bucket(**BUCKET, ObjectLockEnabledForBucket=True)
-    assert "holds the bucket of cluster" in clusters.run(other, "setup", code=1)
+    assert "holds the buckets of cluster" in clusters.run(other, "setup", code=1)
     assert "this cluster itself" in clusters.run(clusters.backup, "setup", code=1)
 
 
 def test_a_repeated_setup_keeps_the_default_retention_of_the_backup(clusters: Clusters) -> None:
     enabled, backup = {"ObjectLockEnabled": "Enabled"}, clusters.backup.s3()
-    clusters.run(clusters.production, "setup")
-    clusters.production.s3().put_object_lock_configuration(**BUCKET, ObjectLockConfiguration=enabled)
     clusters.run(clusters.production, "setup")
     assert backup.get_object_lock_configuration(**BUCKET)["ObjectLockConfiguration"] == enabled
     retained = {**enabled, "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 7}}}

@@ -14,7 +14,7 @@ from cluster import REGION, Node
 from programs import run
 from replicas import MIB, catch_up, end_second, put_parts, state
 
-MANUAL = pathlib.Path(__file__).parents[2] / "docs/operations/backup-and-restore.md"
+PAGES = [pathlib.Path(__file__).parents[2] / f"docs/operations/{it}.md" for it in ("backup-and-restore", "manual-backups")]
 BUCKET = {"Bucket": "photos"}
 
 
@@ -32,7 +32,8 @@ def write_profile(file: pathlib.Path, node: Node, key: tuple[str, str]) -> None:
 
 def follow(heading: str, directory: pathlib.Path, **variables: str) -> None:
     """Runs the shell commands of one section of the manual in a new shell."""
-    section = MANUAL.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    manual = "".join(page.read_text() for page in PAGES)
+    section = manual.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = [textwrap.dedent(block) for block in re.findall(r"```sh\n(.*?) *```", section, re.DOTALL)]
     assert blocks
     run(

@@ -78,6 +78,7 @@ def test_entries_are_restored_to_a_time_before_the_attack(cluster: Cluster, mode
     assert set(good) == {"text", "untouched", LONG_KEY, "counter", "set"}
 
     api.put(source, "text", b"ransom", resolve="lww")
+    api.put(source, "unwanted", b"ransom")
     update(api, source, "counter", increment=1)
     catch_up(node, source)
     assert set(values(backup.export("--at", before, "--prefix", "un").stdout)) == {"untouched"}
@@ -121,7 +122,7 @@ def test_the_replicate_action_needs_a_history_and_yields_to_a_deny(cluster: Clus
     assert not backup.export().stdout
 
 
-def test_an_export_fails_if_the_history_may_be_incomplete(cluster: Cluster) -> None:
+def test_an_export_of_the_past_needs_its_history_and_survives_a_change(cluster: Cluster) -> None:
     backup = Backup.of(cluster, "strong", RIGHTS)
     node, s3 = backup.node, backup.account.s3
     Kv(node).put(backup.source, "key", b"good")
@@ -138,8 +139,8 @@ def test_an_export_fails_if_the_history_may_be_incomplete(cluster: Cluster) -> N
 
     relay = Relay(urllib.parse.urlsplit(node.kv_url).port)
     relay.fault = delete_before_the_scan
-    key = backup.account.key
+    key, before = backup.account.key, end_second()
     flags = ["--access-key-id", key[0], f"--secret-access-key={key[1]}", "--s3-endpoint", node.endpoint]
-    result = node.cli("kv", "export", backup.copy, "--at", "1h", "--endpoint", relay.url, *flags, check=False)
+    result = node.cli("kv", "export", backup.copy, "--at", before, "--endpoint", relay.url, *flags)
     relay.close()
-    assert result.returncode == 1 and "changed during the export" in result.stderr
+    assert set(values(result.stdout)) == {"key"} and not backup.export().stdout

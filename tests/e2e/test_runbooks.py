@@ -34,7 +34,7 @@ from test_object_health import listed
 pytestmark = pytest.mark.lengthy
 NewCluster = Callable[..., Cluster]
 
-BACKUP = "operations/backup-and-restore.md"
+BACKUP = "operations/manual-backups.md"
 DISASTER = "operations/disaster-recovery.md"
 DISKS = "operations/node-disks.md"
 FAILURES = "operations/node-failures.md"

@@ -28,7 +28,8 @@ pub(super) async fn await_backlog(
     bucket: &str,
     target: &str,
 ) -> anyhow::Result<ReplicationState> {
-    let (clock, mut pause, mut progress) = (&cluster.clock, POLL.first(), String::new());
+    let (clock, mut pause, mut progress) =
+        (&cluster.addresses.environment.clock, POLL.first(), String::new());
     let [mut advanced, mut shown, mut scanning] = [clock.monotonic(); 3];
     loop {
         let report = cluster.admin.call(endpoints::BUCKET_REPLICATION, [bucket], &()).await?;

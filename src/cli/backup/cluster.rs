@@ -1,7 +1,6 @@
-//! The operations on one cluster that both commands need. Each of them can be repeated.
+//! The operations on one cluster that the commands need. Each of them can be repeated.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
@@ -12,12 +11,13 @@ use quorate_admin::admin_api::{
     AdminError, BucketInfo, CreateAccessKeyRequest, DeleteQuery, ErrorKind, SetAccessKeyRequest,
     TargetChange, TargetRequest, endpoints,
 };
-use quorate_base::env::{Clock, OsClock};
 use quorate_macros::boxed;
 use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_registry::settings::KvMode;
 
+use crate::Environment;
 use crate::client::AdminClient;
+use crate::kv::ClientArgs;
 use crate::signing::SigningArgs;
 use crate::target::read_text;
 
@@ -26,32 +26,84 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lifetime of a borrowed key, which limits the harm of one that an interrupted command leaves.
 const LOAN_MILLIS: u64 = 14 * 86_400_000;
 
+pub(super) const NO_LOCK: &str = "ObjectLockConfigurationNotFoundError";
+pub(super) const LOCK_WITHOUT_RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled\
+                                            </ObjectLockEnabled></ObjectLockConfiguration>";
+
 #[derive(Clone)]
 pub(super) struct AccessKey {
     pub(super) id: String,
     pub(super) secret: String,
 }
 
-/// The endpoints that a cluster offers to clients.
+/// The endpoints that a cluster or a store offers to clients.
+#[derive(Clone)]
 pub(super) struct Addresses {
     pub(super) s3_url: String,
     pub(super) kv_url: String,
     pub(super) region: String,
     pub(super) ca_file: Option<PathBuf>,
+    pub(super) environment: Environment,
 }
 
-/// The permanent properties that a copy of a bucket must share with it.
-#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
+impl Addresses {
+    pub(super) fn signing(&self, key: &AccessKey) -> SigningArgs {
+        let (Self { region, ca_file, environment, .. }, key) = (self.clone(), key.clone());
+        SigningArgs::new(key.id, key.secret, region, ca_file, environment)
+    }
+
+    pub(super) fn s3(&self, key: &AccessKey, bucket: &str) -> anyhow::Result<S3Client> {
+        self.signing(key).s3_client(&self.s3_url, bucket, &self.environment.clock)
+    }
+
+    pub(super) fn kv(&self, key: &AccessKey) -> ClientArgs {
+        ClientArgs { endpoint: self.kv_url.clone(), signing: self.signing(key) }
+    }
+
+    pub(super) fn ca_pem(&self) -> anyhow::Result<Option<String>> {
+        self.ca_file.as_deref().map(read_text).transpose()
+    }
+
+    /// Returns the definition of a target through which the bucket `user` reaches `bucket` here.
+    pub(super) fn target(
+        &self,
+        key: &AccessKey,
+        bucket: &str,
+        user: &str,
+    ) -> anyhow::Result<TargetChange> {
+        let target = TargetRequest {
+            url: Some(self.s3_url.clone()),
+            bucket: Some(bucket.to_owned()),
+            region: Some(self.region.clone()),
+            access_key_id: Some(key.id.clone()),
+            secret_access_key: Some(key.secret.clone()),
+            ca_pem: Some(self.ca_pem()?.unwrap_or_default()),
+            allow: Some(vec![user.to_owned()]),
+            ..TargetRequest::default()
+        };
+        Ok(TargetChange { target, ..TargetChange::default() })
+    }
+}
+
+/// The properties that a bucket cannot lose.
+#[derive(Clone, Copy, Default)]
 pub(super) struct BucketShape {
     pub(super) kv: KvMode,
+    pub(super) is_versioned: bool,
     pub(super) has_lock: bool,
+}
+
+impl BucketShape {
+    /// Object lock keeps the versioning of a backup's bucket enabled.
+    pub(super) const fn locked(kv: KvMode) -> Self {
+        Self { kv, is_versioned: true, has_lock: true }
+    }
 }
 
 pub(super) struct Cluster {
     pub(super) admin: AdminClient,
     pub(super) id: String,
     pub(super) addresses: Addresses,
-    pub(super) clock: Arc<dyn Clock>,
 }
 
 /// Turns the admin API's error of the kind `expected` into `None`.
@@ -89,33 +141,34 @@ pub(super) async fn configure(
     document: String,
 ) -> anyhow::Result<()> {
     let request = S3Request::bucket(Method::PUT).query(resource, "").bytes(document);
+    // A restored notification rule must not depend on its target being reachable.
+    let request = request.header("x-amz-skip-destination-validation", "true");
     let failure = || format!("cannot set the {resource} of bucket {}", client.bucket());
     client.execute(request).await.map(drop).with_context(failure)
 }
 
-/// Creates a `strong` bucket, unless the caller already owns it. With a shape, it is versioned.
+/// Creates a `strong` bucket unless the caller owns it, and gives it at least this shape.
 #[boxed]
-pub(super) async fn create_bucket(
-    client: &S3Client,
-    shape: Option<BucketShape>,
-) -> anyhow::Result<()> {
-    let mut request = S3Request::bucket(Method::PUT).header("x-quorate-level", "strong");
-    if let Some(BucketShape { kv, has_lock }) = shape {
-        request = request
-            .header("x-quorate-kv", if kv == KvMode::Strong { "strong" } else { "siblings" })
-            .header("x-amz-bucket-object-lock-enabled", has_lock.to_string());
-    }
+pub(super) async fn create_bucket(client: &S3Client, shape: BucketShape) -> anyhow::Result<()> {
+    let request = S3Request::bucket(Method::PUT)
+        .header("x-quorate-level", "strong")
+        .header("x-quorate-kv", if shape.kv == KvMode::Strong { "strong" } else { "siblings" })
+        .header("x-amz-bucket-object-lock-enabled", shape.has_lock.to_string());
     match client.execute(request).await {
         Err(error) if error.code() != "BucketAlreadyOwnedByYou" => {
-            Err(error).with_context(|| format!("cannot create bucket {}", client.bucket()))
+            return Err(error).with_context(|| format!("cannot create bucket {}", client.bucket()));
         }
-        _ if shape.is_none() => Ok(()),
-        _ => {
-            let enabled =
-                "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-            configure(client, "versioning", enabled.to_owned()).await
-        }
+        _ if !shape.is_versioned => return Ok(()),
+        _ => {}
     }
+    let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    configure(client, "versioning", enabled.to_owned()).await?;
+    // An existing configuration is kept, because it may have a default retention.
+    let request = S3Request::bucket(Method::GET).query("object-lock", "");
+    if shape.has_lock && read(client, request, NO_LOCK).await?.is_none() {
+        configure(client, "object-lock", LOCK_WITHOUT_RULE.to_owned()).await?;
+    }
+    Ok(())
 }
 
 /// Returns a replication rule that selects all objects, versions and entries.
@@ -156,31 +209,13 @@ pub(super) async fn set_rule(client: &S3Client, id: &str, rule: &str) -> anyhow:
     }
 }
 
-/// An S3 target in another cluster, for one bucket of this cluster.
-pub(super) struct NewTarget<'a> {
-    pub(super) name: &'a str,
-    pub(super) source: &'a str,
-    pub(super) cluster: &'a Cluster,
-    pub(super) bucket: &'a str,
-    pub(super) key: &'a AccessKey,
-}
-
 impl Cluster {
     #[boxed]
     pub(super) async fn connect(admin: AdminClient, addresses: Addresses) -> anyhow::Result<Self> {
         let admin = admin.with_timeout(REQUEST_TIMEOUT);
         let id = admin.get(endpoints::STATUS).await?.cluster_id;
         let id = id.context("the cluster is not initialized; run 'quorate cluster init'")?;
-        Ok(Self { admin, id: id.to_string(), addresses, clock: Arc::new(OsClock::new()) })
-    }
-
-    pub(super) fn signing(&self, key: &AccessKey) -> SigningArgs {
-        let Addresses { region, ca_file, .. } = &self.addresses;
-        SigningArgs::new(key.id.clone(), key.secret.clone(), region.clone(), ca_file.clone())
-    }
-
-    pub(super) fn s3(&self, key: &AccessKey, bucket: &str) -> anyhow::Result<S3Client> {
-        self.signing(key).s3_client(&self.addresses.s3_url, bucket, &self.clock)
+        Ok(Self { admin, id: id.to_string(), addresses })
     }
 
     #[boxed]
@@ -221,7 +256,7 @@ impl Cluster {
         self.delete_keys(account, name).await?;
         let settings = SetAccessKeyRequest {
             name: Some(name.to_owned()),
-            expires_unix_ms: Some(self.clock.wall().0 + LOAN_MILLIS),
+            expires_unix_ms: Some(self.addresses.environment.clock.wall().0 + LOAN_MILLIS),
             ..SetAccessKeyRequest::default()
         };
         let request = CreateAccessKeyRequest { for_account: true, settings, ..<_>::default() };
@@ -230,25 +265,24 @@ impl Cluster {
 
     /// Adds or updates a target, and returns its ARN.
     #[boxed]
-    pub(super) async fn put_target(&self, new: NewTarget<'_>) -> anyhow::Result<String> {
-        let Addresses { s3_url, region, ca_file, .. } = &new.cluster.addresses;
-        let target = TargetRequest {
-            url: Some(s3_url.clone()),
-            bucket: Some(new.bucket.to_owned()),
-            region: Some(region.clone()),
-            access_key_id: Some(new.key.id.clone()),
-            secret_access_key: Some(new.key.secret.clone()),
-            ca_pem: Some(ca_file.as_deref().map(read_text).transpose()?.unwrap_or_default()),
-            allow: Some(vec![new.source.to_owned()]),
-            ..TargetRequest::default()
-        };
-        let mut change = TargetChange { target, ..TargetChange::default() };
-        let changed = self.admin.call(endpoints::SET_TARGET, [new.name], &change).await;
+    pub(super) async fn put_target(
+        &self,
+        name: &str,
+        mut change: TargetChange,
+    ) -> anyhow::Result<String> {
+        let changed = self.admin.call(endpoints::SET_TARGET, [name], &change).await;
         if let Some(report) = unless(ErrorKind::NotFound, changed)? {
             return Ok(report.target.arn);
         }
-        change.target.name = Some(new.name.to_owned());
+        change.target.name = Some(name.to_owned());
         Ok(self.admin.call(endpoints::ADD_TARGET, [], &change).await?.target.arn)
+    }
+
+    #[boxed]
+    pub(super) async fn remove_target(&self, name: &str) -> anyhow::Result<()> {
+        let removed =
+            self.admin.call(endpoints::REMOVE_TARGET, [name], &DeleteQuery::default()).await;
+        unless(ErrorKind::NotFound, removed).map(drop)
     }
 }
 

@@ -1,48 +1,65 @@
-//! The `quorate backup` commands, which configure bucket replication to a second cluster and reverse
-//! it. They are clients of both clusters, and the clusters exchange all objects directly.
+//! The `quorate backup` commands. They are clients of a cluster and of its backup, which exchange all
+//! objects directly, through bucket replication and imports.
 //!
 //! # Invariants
-//! 1. The source receives only keys that cannot erase the backup or read its inventory.
-//! 2. Neither command changes the objects of a bucket that it has not created, so both record a bucket
-//!    in the inventory before they create it.
+//! 1. The cluster receives only keys that cannot erase the backup.
+//! 2. No command changes a bucket that it has not created, so each records a bucket in the inventory
+//!    before it creates that bucket.
 //! 3. The backup holds all progress, so repeating an interrupted command completes it.
 
 mod backlog;
 mod cluster;
-mod copy;
+mod contents;
+mod expiry;
 mod inventory;
+mod obstacles;
 mod profile;
 mod restore;
+mod retention;
 mod setup;
+mod status;
+mod store;
+mod test;
+mod transfer;
 
 use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use clap::{Args, Subcommand};
+use clap::{Args, Parser, Subcommand};
 
+use quorate_admin::admin_api::{RestoreReport, RestoreRequest, endpoints};
 use quorate_macros::boxed;
+use quorate_node::config::Secret;
+use quorate_registry::{ExportFile, OnConflict};
 
 use super::client::AdminClient;
-use super::report::Report;
-use super::{OutputFormat, export, terminal, value_parsers};
-use cluster::{AccessKey, Addresses, Cluster};
+use super::report::{Exit, Report};
+use super::{Environment, OutputFormat, export, terminal, value_parsers};
+use cluster::{Addresses, Cluster};
 use inventory::Inventory;
+use store::Store;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum BackupCommand {
-    /// Back up buckets, settings, identities and keys to a second cluster that an attacker here cannot
-    /// erase
+    /// Back up buckets, settings, identities and keys to a store that an attacker here cannot erase
     Setup(setup::SetupArgs),
+    /// Show the backup of each bucket, and the last test (exit code 3 for a problem)
+    Status,
+    /// Read the backup as a restore would, compare it with this cluster, and record the result
+    Test(test::TestArgs),
     /// Restore buckets or a whole cluster from a backup, as they were at some time (exit code 3 if
     /// the backup is incomplete)
     Restore(restore::RestoreArgs),
+    /// Stop sending changes to the backup, which keeps its data
+    Stop,
 }
 
-/// The options that select the two clusters.
+/// The options that select the cluster and its backup.
 #[derive(Args, Debug)]
 struct PairArgs {
-    /// File with the variables of the backup cluster, as 'quorate env' prints them there
+    /// File with the variables of the backup: the output of 'quorate env' there, or the AWS variables of
+    /// MinIO's root user
     #[arg(long, value_name = "FILE")]
     backup: PathBuf,
     /// File whose first line is the passphrase of the settings and keys [default:
@@ -76,33 +93,50 @@ impl PairArgs {
 /// The cluster that the command runs against, and its backup.
 struct Pair {
     local: Cluster,
-    backup: Cluster,
-    /// The key of the account that owns everything in the backup.
-    owner: AccessKey,
+    backup: Store,
     inventory: Inventory,
 }
 
 impl Pair {
     #[boxed]
     async fn connect(admin: AdminClient, args: &PairArgs) -> anyhow::Result<Self> {
-        let profile = profile::read(&args.backup)
+        let profile = profile::read(&args.backup, &admin.environment)
             .with_context(|| format!("cannot use '{}'", args.backup.display()))?;
         let addresses = Addresses {
             s3_url: args.endpoint.clone(),
             kv_url: args.kv_endpoint.clone(),
             region: args.region.clone(),
             ca_file: args.ca_file.clone(),
+            environment: admin.environment.clone(),
         };
         let local = Cluster::connect(admin, addresses).await?;
-        let backup = Cluster::connect(profile.admin, profile.addresses).await;
-        let backup = backup.context("cannot connect to the backup cluster")?;
+        let backup = Store::connect(profile).await.context("cannot connect to the backup")?;
         ensure!(
-            local.id != backup.id,
-            "'{}' selects this cluster itself; put the addresses of the backup cluster into it",
+            backup.cluster.as_ref().is_none_or(|it| it.id != local.id)
+                && backup.addresses.s3_url != local.addresses.s3_url,
+            "'{}' selects this cluster itself; put the addresses of the backup into it",
             args.backup.display()
         );
-        let inventory = Inventory::new(&backup, &profile.owner)?;
-        Ok(Self { local, backup, owner: profile.owner, inventory })
+        let inventory = Inventory::new(&backup)?;
+        Ok(Self { local, backup, inventory })
+    }
+
+    /// Returns the current second, in Unix time.
+    fn now(&self) -> u64 {
+        self.local.addresses.environment.second()
+    }
+
+    /// Returns the effect that an import of `file` would have, and the request for that import.
+    #[boxed]
+    async fn preview(
+        &self,
+        file: ExportFile,
+        passphrase: String,
+    ) -> anyhow::Result<(RestoreReport, RestoreRequest)> {
+        let (passphrase, on_conflict) = (Some(passphrase), OnConflict::Keep);
+        let request = RestoreRequest { file, passphrase, on_conflict, dry_run: true };
+        let report = self.local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
+        Ok((report, RestoreRequest { dry_run: false, ..request }))
     }
 }
 
@@ -121,8 +155,40 @@ pub(super) async fn run(
         BackupCommand::Setup(args) => {
             setup::run(&Pair::connect(admin, &args.pair).await?, &args, output).await
         }
+        BackupCommand::Status => status::run(&admin, output).await,
+        BackupCommand::Test(args) => {
+            test::run(&Pair::connect(admin, &args.pair).await?, &args, output).await
+        }
         BackupCommand::Restore(args) => {
             restore::run(&Pair::connect(admin, &args.pair).await?, &args, output).await
         }
+        BackupCommand::Stop => status::stop(&admin, output).await,
     }
+}
+
+/// The arguments of [`run_backup_command`].
+#[derive(Parser)]
+struct CommandLine {
+    admin_url: String,
+    admin_token: String,
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+/// Runs a `quorate backup` command for the simulation, and returns its output. The arguments start with
+/// the URL and the token of the admin API.
+///
+/// # Errors
+/// Returns an error unless the exit code is 0.
+#[boxed]
+pub async fn run_backup_command(
+    arguments: &[&str],
+    environment: Environment,
+) -> anyhow::Result<String> {
+    let line = CommandLine::try_parse_from(["backup"].iter().chain(arguments))?;
+    let mut admin = AdminClient::new(&line.admin_url, Some(Secret::new(line.admin_token)))?;
+    admin.environment = environment;
+    let report = run(admin, line.command, OutputFormat::Table).await?;
+    ensure!(report.exit == Exit::Ok, "the result is {:?}: {}", report.exit, report.text);
+    Ok(report.text)
 }

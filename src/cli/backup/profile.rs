@@ -1,4 +1,4 @@
-//! The file with the variables of a backup cluster. It has the shell's quoting, but is never executed.
+//! The file with the variables of a backup. It has the shell's quoting, but is never executed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use quorate_base::types::decode_text;
 use quorate_network::client::Trust;
 use quorate_node::config::Secret;
 
+use crate::Environment;
 use crate::client::AdminClient;
 
 use super::cluster::{AccessKey, Addresses};
@@ -16,9 +17,10 @@ use super::cluster::{AccessKey, Addresses};
 /// Maximum size of the file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// The access to a backup cluster.
+/// The access to a backup.
 pub(super) struct Profile {
-    pub(super) admin: AdminClient,
+    /// The admin API, if the backup is a Quorate cluster.
+    pub(super) admin: Option<AdminClient>,
     pub(super) addresses: Addresses,
     pub(super) owner: AccessKey,
 }
@@ -40,7 +42,7 @@ fn parse(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(variables)
 }
 
-pub(super) fn read(path: &Path) -> anyhow::Result<Profile> {
+pub(super) fn read(path: &Path, environment: &Environment) -> anyhow::Result<Profile> {
     use std::io::Read as _;
 
     let mut bytes = Vec::new();
@@ -54,11 +56,19 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Profile> {
     let trust =
         optional("QUORATE_ADMIN_CA_FILE").map_or(Trust::System, |it| Trust::File(it.into()));
     let token = optional("QUORATE_ADMIN_TOKEN").map(Secret::new);
+    // A file with any of Quorate's variables is not meant for MinIO.
+    let is_quorate = variables.keys().any(|it| it.starts_with("QUORATE_"));
+    let address = |name| is_quorate.then(|| required(name)).transpose();
+    let admin =
+        address("QUORATE_ADMIN_URL")?.map(|url| AdminClient::with_trust(&url, token, &trust));
+    let mut admin = admin.transpose()?;
+    admin.iter_mut().for_each(|it| it.environment = environment.clone());
     Ok(Profile {
-        admin: AdminClient::with_trust(&required("QUORATE_ADMIN_URL")?, token, &trust)?,
+        admin,
         addresses: Addresses {
             s3_url: required("AWS_ENDPOINT_URL")?,
-            kv_url: required("QUORATE_KV_URL")?,
+            kv_url: address("QUORATE_KV_URL")?.unwrap_or_default(),
+            environment: environment.clone(),
             region: optional("AWS_DEFAULT_REGION").unwrap_or_else(|| "us-east-1".to_owned()),
             ca_file: optional("AWS_CA_BUNDLE").map(PathBuf::from),
         },

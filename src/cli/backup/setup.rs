@@ -1,44 +1,40 @@
-//! The `quorate backup setup` command.
+//! The `quorate backup setup` command, which prepares the backup and gives the cluster its plan.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use clap::Args;
-use http::Method;
 use serde::Serialize;
-use serde_json::json;
 
-use quorate_admin::admin_api::{
-    BucketInfo, CreateAccessKeyRequest, CreateUserRequest, ErrorKind, ExportRequest, InlinePolicy,
-    OPERATOR_OWNER_ID, PolicyChanges, RestoreRequest, SetAccessKeyRequest, SetUserRequest,
-    endpoints,
-};
-use quorate_base::types::with_causes;
+use quorate_admin::admin_api::{BucketInfo, ErrorKind, ExportRequest, endpoints};
+use quorate_base::codec::Md5;
 use quorate_macros::boxed;
-use quorate_network::client::s3::{S3Client, S3Request};
-use quorate_registry::OnConflict;
+use quorate_registry::backup::{COPY_PREFIX, HISTORY_BUCKET, INVENTORY_BUCKET, backup_label};
+use quorate_registry::settings::KvMode;
+use quorate_sync::backup::{BackupState, BackupStatus, ExistingCopy, SetBackupRequest};
 use quorate_sync::bucket_replication::exact::ENTRY_HISTORY_TAG;
-use quorate_sync::bucket_replication::{ReplicationCondition as Condition, ReplicationMode};
 
 use crate::OutputFormat;
 use crate::report::{Exit, Report};
 use crate::table::{Table, format_time};
 use crate::terminal::escape;
 
-use super::backlog::await_backlog;
-use super::cluster::{
-    AccessKey, BucketShape, NewTarget, configure, create_bucket, read, replication_rule, set_rule,
-    unless,
-};
-use super::inventory::{Coverage, Step, label};
+use super::cluster::{BucketShape, configure, create_bucket, unless};
+use super::inventory::{Coverage, Source, Step};
 use super::{Pair, PairArgs, show};
 
-const RULE_ID: &str = "quorate-backup";
 const RETENTION_DAYS_DEFAULT: u32 = 30;
+/// The number of copies that get the name of their source. The sender's policy must list them.
+const NAMED_COPIES_MAX: usize = 48;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time for which the command waits while all unfinished copies fail.
+const PATIENCE: Duration = Duration::from_secs(12);
 
 #[derive(Args, Debug)]
 pub(crate) struct SetupArgs {
-    /// Buckets to back up, whose versioning must be enabled [default: all present buckets]
+    /// Buckets to add to the backup [default: all present and future buckets]
     buckets: Vec<String>,
     /// Number of days for which the backup keeps replaced and deleted data [default: the current
     /// retention, or 30]
@@ -68,14 +64,10 @@ struct Failure {
 struct Summary {
     protected: Vec<Protected>,
     failed: Vec<Failure>,
-    /// The entries of the registry that the export lacks.
+    /// The reasons that the backup lacks settings.
     omitted: Vec<String>,
-}
-
-impl Summary {
-    fn fail(&mut self, bucket: &str, error: &anyhow::Error) {
-        self.failed.push(Failure { bucket: bucket.to_owned(), error: with_causes(error.as_ref()) });
-    }
+    /// The copies that receive no changes.
+    unused: Vec<String>,
 }
 
 fn render(summary: &Summary) -> String {
@@ -87,227 +79,298 @@ fn render(summary: &Summary) -> String {
     for Failure { bucket, error } in &summary.failed {
         let _ = writeln!(text, "FAILED {bucket}: {}", escape(error));
     }
-    for entry in &summary.omitted {
-        let _ = writeln!(text, "FAILED {}: the node cannot decrypt it", escape(entry));
+    for problem in &summary.omitted {
+        let _ = writeln!(text, "FAILED settings: {}", escape(problem));
     }
-    text + "Keep the passphrase and the file of --backup away from this cluster. Repeat the command \
-            after you change buckets, identities or keys.\n"
-}
-
-/// Returns the policy of the source's user. It can add to the bucket's history, but not shorten it.
-fn sender_policy(bucket: &str) -> String {
-    let allowed = [
-        "s3:Replicate*",
-        "s3:PutObjectRetention",
-        "s3:PutObjectLegalHold",
-        "s3:List*",
-        "s3:GetObject*",
-        "kv:ListKeys",
-        "kv:Replicate",
-    ];
-    let resources = [format!("arn:aws:s3:::{bucket}"), format!("arn:aws:s3:::{bucket}/*")];
-    let statements = json!([
-        {"Effect": "Deny", "Action": "s3:DeleteObjectVersion", "Resource": "*"},
-        {"Effect": "Allow", "Action": allowed, "Resource": resources},
-    ]);
-    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
-}
-
-fn lifecycle(actions: &str) -> String {
-    format!(
-        "<LifecycleConfiguration><Rule><ID>{RULE_ID}</ID><Filter></Filter><Status>Enabled</Status>\
-         {actions}</Rule></LifecycleConfiguration>"
-    )
-}
-
-async fn has_lock(client: &S3Client) -> anyhow::Result<bool> {
-    let request = S3Request::bucket(Method::GET).query("object-lock", "");
-    Ok(read(client, request, "ObjectLockConfigurationNotFoundError").await?.is_some())
-}
-
-#[boxed]
-async fn shape_of(client: &S3Client, bucket: &BucketInfo) -> anyhow::Result<BucketShape> {
-    let request = S3Request::bucket(Method::GET).query("versioning", "");
-    let (_, versioning) = client.document(request, "VersioningConfiguration").await?;
-    ensure!(
-        versioning.text_of("Status") == Some("Enabled"),
-        "only versions have a history; run 'aws s3api put-bucket-versioning --bucket {} \
-         --versioning-configuration Status=Enabled'",
-        bucket.name
-    );
-    Ok(BucketShape { kv: bucket.kv, has_lock: has_lock(client).await? })
+    for copy in &summary.unused {
+        let _ = writeln!(
+            text,
+            "The backup's bucket {} has no source now. Delete it when you no longer need it.",
+            escape(copy)
+        );
+    }
+    text + "Keep the passphrase and the file of --backup away from this cluster. A restore needs both.\n\
+            Next: run 'quorate backup test' regularly\n"
 }
 
 struct Setup<'a> {
     pair: &'a Pair,
     args: &'a SetupArgs,
-    /// The start of the command, in Unix seconds.
-    now: u64,
-    /// The buckets that the backup cluster had at that time.
-    taken: Vec<BucketInfo>,
+    /// The local buckets.
+    buckets: Vec<BucketInfo>,
+    /// The records of the backup's copies.
+    coverages: Vec<(String, Coverage)>,
 }
 
 impl Setup<'_> {
-    /// Returns the new coverage of a bucket, unless that would endanger data at the backup.
+    fn is_named(&self, bucket: &str) -> bool {
+        self.args.buckets.is_empty() || self.args.buckets.iter().any(|it| it == bucket)
+    }
+
+    /// Returns the copy from which `bucket` was restored under its own name.
+    async fn restored_copy(&self, bucket: &BucketInfo) -> anyhow::Result<Option<(String, bool)>> {
+        let found = self.pair.inventory.restoration(&self.pair.local, &bucket.name).await?;
+        let own = found.filter(|it| it.from == bucket.name && it.id == Some(bucket.id));
+        let Some(own) = own else { return Ok(None) };
+        ensure!(
+            own.step == Step::Finished,
+            "bucket {} is being restored; finish that first",
+            own.from
+        );
+        Ok(Some(own.copy.unwrap_or((own.from, true))))
+    }
+
+    /// Returns the new record of the source, unless the backup belongs to another cluster.
     #[boxed]
-    async fn plan(&self, name: &str, shape: BucketShape) -> anyhow::Result<Coverage> {
+    async fn source(&self) -> anyhow::Result<Source> {
         let Pair { local, inventory, .. } = self.pair;
-        let (source, days) = (local.id.clone(), self.args.retention_days);
-        let Some(old) = inventory.coverage(name).await? else {
-            if let Some(it) = self.taken.iter().find(|it| it.name == name || it.name == label(name))
-            {
-                bail!(
-                    "the backup cluster has a bucket {} that this command did not create",
-                    it.name
-                );
+        let (old, cluster) = (inventory.source().await?, local.id.clone());
+        let first = self.coverages.first().map(|it| &it.1.source);
+        if let Some(other) =
+            old.as_ref().map(|it| &it.cluster).or(first).filter(|it| **it != cluster)
+        {
+            let mut is_successor = false;
+            for bucket in &self.buckets {
+                is_successor |= self.restored_copy(bucket).await?.is_some();
             }
-            let retention_days = days.unwrap_or(RETENTION_DAYS_DEFAULT);
-            return Ok(Coverage {
-                source,
-                shape,
-                since: self.now,
-                retention_days,
-                is_filled: false,
-            });
-        };
-        if old.source != source {
-            let restored = inventory.restoration(local, name).await?;
             ensure!(
-                restored.is_some_and(|it| it.from == name && it.step == Step::Finished),
-                "the backup holds the bucket of cluster {}; restore it, or use another backup",
-                old.source
+                is_successor,
+                "the backup holds the buckets of cluster {other}; restore it, or use another backup"
             );
         }
-        ensure!(old.shape.kv == shape.kv, "its backup has another key-value mode");
-        let retention_days = days.unwrap_or(old.retention_days);
-        let exists = self.taken.iter().any(|it| it.name == name);
-        ensure!(
-            retention_days >= old.retention_days || self.args.force,
-            "a retention of {retention_days} instead of {} days deletes the older history; confirm \
-             with --force",
-            old.retention_days
-        );
-        // A longer retention does not bring back the history that has expired.
-        let is_longer = retention_days > old.retention_days;
-        let since = match exists {
-            true if is_longer => old.earliest(self.now),
-            true => old.since,
-            false => self.now,
+        let unique = format!("{cluster}/{}", local.addresses.environment.clock.wall().0);
+        let (id, retention_days) =
+            (hex::encode(Md5::of(unique.as_bytes())), self.args.retention_days);
+        let new = Source {
+            id,
+            cluster,
+            retention_days: retention_days.unwrap_or(RETENTION_DAYS_DEFAULT),
         };
-        Ok(Coverage { source, shape, since, retention_days, is_filled: exists && old.is_filled })
+        let Some(old) = old else { return Ok(new) };
+        let default = retention_days.filter(|_| self.args.buckets.is_empty());
+        Ok(Source { id: old.id, retention_days: default.unwrap_or(old.retention_days), ..new })
     }
 
-    /// Creates the backup of a bucket and the bucket for its history, with their retention.
+    /// Refuses a retention that deletes history, and a mistyped passphrase, which only a restore would
+    /// otherwise notice.
     #[boxed]
-    async fn create_buckets(&self, name: &str, coverage: &Coverage) -> anyhow::Result<()> {
-        let (Pair { backup, owner, .. }, days) = (self.pair, coverage.retention_days);
-        let (copy, history) = (backup.s3(owner, name)?, backup.s3(owner, &label(name))?);
-        create_bucket(&history, None).await?;
-        let expiry = format!("<Expiration><Days>{days}</Days></Expiration>");
-        configure(&history, "lifecycle", lifecycle(&expiry)).await?;
-
-        create_bucket(&copy, Some(coverage.shape)).await?;
-        // The source may have enabled object lock since the first setup. An existing configuration is
-        // kept, because it may have a default retention.
-        if coverage.shape.has_lock && !has_lock(&copy).await? {
-            let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
-                        </ObjectLockConfiguration>";
-            configure(&copy, "object-lock", lock.to_owned()).await?;
+    async fn check(&self, passphrase: &str, copies: &[ExistingCopy]) -> anyhow::Result<()> {
+        for (copy, old) in &self.coverages {
+            let is_changed = self.args.buckets.is_empty()
+                || copies.iter().any(|it| it.copy == *copy && self.is_named(&it.bucket));
+            let days =
+                self.args.retention_days.filter(|_| is_changed).unwrap_or(old.retention_days);
+            ensure!(
+                days >= old.retention_days,
+                "a retention of {days} instead of {} days deletes the older history of {copy}; confirm with --force",
+                old.retention_days
+            );
         }
-        let expiry = format!(
-            "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>\
-             <NoncurrentVersionExpiration><NoncurrentDays>{days}</NoncurrentDays>\
-             </NoncurrentVersionExpiration>"
-        );
-        configure(&copy, "lifecycle", lifecycle(&expiry)).await?;
-        let tag = format!("<Key>{ENTRY_HISTORY_TAG}</Key><Value>{}</Value>", history.bucket());
-        configure(&copy, "tagging", format!("<Tagging><TagSet><Tag>{tag}</Tag></TagSet></Tagging>"))
-            .await
-    }
-
-    /// Returns a new key for the source. The earlier key is revoked, because an attacker may have it.
-    #[boxed]
-    async fn create_sender(&self, bucket: &str) -> anyhow::Result<AccessKey> {
-        let (backup, account, user) =
-            (&self.pair.backup, self.pair.owner.id.as_str(), label(bucket));
-        let request = CreateUserRequest { name: user.clone(), ..CreateUserRequest::default() };
-        unless(
-            ErrorKind::Conflict,
-            backup.admin.call(endpoints::CREATE_USER, [account], &request).await,
-        )?;
-        backup.delete_keys(account, &user).await?;
-        let policy = InlinePolicy { name: RULE_ID.to_owned(), document: sender_policy(bucket) };
-        let policies = PolicyChanges { put_inline: vec![policy], ..PolicyChanges::default() };
-        let request = SetUserRequest { enabled: Some(true), policies };
-        backup.admin.call(endpoints::SET_USER, [account, &user], &request).await?;
-        let settings = SetAccessKeyRequest { name: Some(user.clone()), ..<_>::default() };
-        let request = CreateAccessKeyRequest { user: Some(user), settings, ..<_>::default() };
-        backup.create_key(account, &request).await
-    }
-
-    #[boxed]
-    async fn protect(&self, bucket: &BucketInfo, key: &AccessKey) -> anyhow::Result<Coverage> {
-        let (Pair { local, backup, inventory, .. }, name) = (self.pair, bucket.name.as_str());
-        let client = local.s3(key, name)?;
-        let coverage = self.plan(name, shape_of(&client, bucket).await?).await?;
-        inventory.set_coverage(name, &coverage).await?;
-        self.create_buckets(name, &coverage).await?;
-
-        let (target, key) = (label(name), &self.create_sender(name).await?);
-        let new = NewTarget { name: &target, source: name, cluster: backup, bucket: name, key };
-        let arn = local.put_target(new).await?;
-        set_rule(&client, RULE_ID, &replication_rule(RULE_ID, &arn)).await?;
-        let report = local.admin.call(endpoints::BUCKET_REPLICATION, [name], &()).await?;
-        let state = report.replications.into_iter().find(|it| it.target == target);
-        if let Some(state) = state.filter(|it| it.mode != Some(ReplicationMode::Exact)) {
-            let (url, cause) = (&backup.addresses.s3_url, state.last_error.unwrap_or_default());
-            bail!("this cluster's nodes cannot replicate to {url}: {cause}");
-        }
-        Ok(coverage)
-    }
-
-    /// Waits for the copy of a bucket. Its history starts when it is first complete.
-    #[boxed]
-    async fn fill(&self, bucket: &str, mut coverage: Coverage) -> anyhow::Result<Protected> {
-        let Pair { local, inventory, .. } = self.pair;
-        let state = await_backlog(local, bucket, &label(bucket)).await?;
-        ensure!(
-            matches!(state.condition, Condition::CaughtUp | Condition::Replicating),
-            "the backup is incomplete: {}",
-            state.last_error.unwrap_or_default()
-        );
-        let now = local.clock.wall().0 / 1_000;
-        if !coverage.is_filled {
-            (coverage.since, coverage.is_filled) = (now, true);
-            inventory.set_coverage(bucket, &coverage).await?;
-        }
-        Ok(Protected {
-            bucket: bucket.to_owned(),
-            retention_days: coverage.retention_days,
-            earliest_unix_ms: coverage.earliest(now) * 1_000,
-        })
-    }
-
-    /// Refuses a mistyped passphrase, which would otherwise be noticed only by a restore.
-    #[boxed]
-    async fn check_passphrase(&self, passphrase: Option<String>) -> anyhow::Result<()> {
-        let Pair { local, inventory, .. } = self.pair;
-        let earlier = inventory.export_at(self.now).await?.filter(|_| !self.args.force);
-        let Some(file) = earlier else { return Ok(()) };
-        let request =
-            RestoreRequest { file, passphrase, on_conflict: OnConflict::Keep, dry_run: true };
-        let plan = local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await;
+        let Some(manifest) = self.pair.inventory.manifest(None).await? else { return Ok(()) };
+        let opened = self.pair.preview(manifest.export, passphrase.to_owned()).await;
         let failure =
-            "the passphrase does not open the backup's last export; to change it, add --force";
-        unless(ErrorKind::Invalid, plan)?.map(drop).context(failure)
+            "the passphrase does not open the backup's last settings; to change it, add --force";
+        unless(ErrorKind::Invalid, opened)?.map(drop).context(failure)
     }
 
-    async fn protect_as_owner(&self, bucket: &BucketInfo) -> anyhow::Result<Coverage> {
-        let (local, owner, loan) = (&self.pair.local, &bucket.owner_id, label(&bucket.name));
-        ensure!(owner != OPERATOR_OWNER_ID, "it has no owner; run 'quorate bucket set-owner'");
-        let result = self.protect(bucket, &local.borrow_key(owner, &loan).await?).await;
-        local.delete_keys(owner, &loan).await?;
-        result
+    /// Returns the copy that `bucket` already has, or should have under its own name.
+    #[boxed]
+    async fn copy_for(
+        &self,
+        bucket: &BucketInfo,
+        status: &BackupStatus,
+        free: &mut usize,
+    ) -> anyhow::Result<Option<(String, bool)>> {
+        let current = status.buckets.iter().find(|it| it.bucket == bucket.name);
+        let current = current.and_then(|it| Some((it.copy.clone()?, it.is_exact)));
+        // The source must not gain access to other buckets of the backup by naming them.
+        let is_recorded = |copy: &str| self.coverages.iter().any(|it| it.0 == copy);
+        let current =
+            current.filter(|(copy, _)| copy.starts_with(COPY_PREFIX) || is_recorded(copy));
+        if let Some(known) = current.or(self.restored_copy(bucket).await?) {
+            return Ok(Some(known));
+        }
+        let (Pair { local, backup, .. }, name) = (self.pair, &bucket.name);
+        let is_own =
+            |it: &Coverage| it.source == local.id && it.bucket.is_none_or(|id| id == bucket.id);
+        if let Some((_, recorded)) = self.coverages.iter().find(|it| it.0 == *name) {
+            return Ok(is_own(recorded).then(|| (name.clone(), true)));
+        }
+        let Some(cluster) = backup.cluster.as_ref().filter(|_| *free > 0) else { return Ok(None) };
+        let is_versioned = status.versioned.contains(name);
+        let is_reserved = name.starts_with(INVENTORY_BUCKET) || name == HISTORY_BUCKET;
+        let found = cluster.admin.json(endpoints::GET_BUCKET.operation, &[name]).await;
+        if is_reserved || !is_versioned || unless(ErrorKind::NotFound, found)?.is_some() {
+            return Ok(None);
+        }
+        *free -= 1;
+        Ok(Some((name.clone(), true)))
+    }
+
+    /// Creates the inventory, the history of entries, and the copies that the source may not create.
+    #[boxed]
+    async fn prepare(&self, source: &Source, named: &[&ExistingCopy]) -> anyhow::Result<()> {
+        let Pair { backup, inventory, .. } = self.pair;
+        let tag = format!("<Key>{ENTRY_HISTORY_TAG}</Key><Value>{HISTORY_BUCKET}</Value>");
+        let tagging = format!("<Tagging><TagSet><Tag>{tag}</Tag></TagSet></Tagging>");
+        if inventory.source().await?.is_none() && backup.cluster.is_some() {
+            let is_taken = backup.s3(HISTORY_BUCKET)?.head_bucket().await.is_ok();
+            ensure!(
+                !is_taken,
+                "the backup has a bucket {HISTORY_BUCKET} that this command did not create; delete it"
+            );
+        }
+        create_bucket(&inventory.0, BucketShape::locked(KvMode::default())).await?;
+        inventory.set_source(source).await?;
+        if backup.cluster.is_some() {
+            create_bucket(&backup.s3(HISTORY_BUCKET)?, BucketShape::default()).await?;
+            configure(&inventory.0, "tagging", tagging.clone()).await?;
+        }
+        for bucket in self.buckets.iter().filter(|it| named.iter().any(|copy| copy.copy == it.name))
+        {
+            let recorded = self.coverages.iter().find(|it| it.0 == bucket.name).map(|it| &it.1);
+            if recorded.is_none() {
+                let retention_days = self.args.retention_days.unwrap_or(source.retention_days);
+                let (source, id) = (source.cluster.clone(), Some(bucket.id));
+                let new = Coverage { source, bucket: id, retention_days, ..Coverage::default() };
+                inventory.set_coverage(&bucket.name, &new).await?;
+            }
+            let client = backup.s3(&bucket.name)?;
+            create_bucket(&client, BucketShape::locked(bucket.kv)).await?;
+            match recorded.and_then(|it| it.shape) {
+                // Such a copy has a history bucket and a user of its own.
+                Some(_) => backup.remove_user(&backup_label(&bucket.name)).await?,
+                None => configure(&client, "tagging", tagging.clone()).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares the backup, and returns the record of the source after the cluster has its plan.
+    #[boxed]
+    async fn start(&self, passphrase: String) -> anyhow::Result<Source> {
+        let (Pair { local, backup, .. }, source) = (self.pair, self.source().await?);
+        let mut status = local.admin.get(endpoints::GET_BACKUP).await?;
+        status.buckets.retain(|_| status.id == source.id);
+        let earlier =
+            if status.destination.is_some() { status.chosen.clone() } else { Some(Vec::new()) };
+        let mut chosen = earlier.filter(|_| !self.args.buckets.is_empty());
+        if let Some(names) = &mut chosen {
+            names.retain(|it| !self.args.buckets.contains(it));
+            names.extend(self.args.buckets.iter().cloned());
+        }
+        let taken = self.coverages.iter().filter(|it| !it.0.starts_with(COPY_PREFIX)).count();
+        let (mut copies, mut free) = (Vec::new(), NAMED_COPIES_MAX.saturating_sub(taken));
+        for bucket in self
+            .buckets
+            .iter()
+            .filter(|it| chosen.as_ref().is_none_or(|all| all.contains(&it.name)))
+        {
+            let found = self.copy_for(bucket, &status, &mut free).await?;
+            copies.extend(found.map(|(copy, is_exact)| ExistingCopy {
+                bucket: bucket.name.clone(),
+                copy,
+                is_exact,
+            }));
+        }
+        if !self.args.force {
+            self.check(&passphrase, &copies).await?;
+        }
+        let named: Vec<_> = copies
+            .iter()
+            .filter(|it| it.copy == it.bucket && !it.copy.starts_with(COPY_PREFIX))
+            .collect();
+        self.prepare(&source, &named).await?;
+        let named: Vec<_> = named.iter().map(|it| it.copy.clone()).collect();
+        let key = backup.put_user(INVENTORY_BUCKET, backup.sender_statements(&named)).await?;
+        let request = SetBackupRequest {
+            id: source.id.clone(),
+            url: backup.addresses.s3_url.clone(),
+            region: backup.addresses.region.clone(),
+            access_key_id: key.id,
+            secret_access_key: key.secret,
+            ca_pem: backup.addresses.ca_pem()?,
+            accepts_exact: backup.cluster.is_some(),
+            passphrase,
+            chosen,
+            copies,
+        };
+        local.admin.call(endpoints::SET_BACKUP, [], &request).await.map(|_| source)
+    }
+
+    /// Returns whether the backup's manifest calls all complete copies complete.
+    async fn is_described(&self, status: &BackupStatus) -> anyhow::Result<bool> {
+        let Some(manifest) = self.pair.inventory.manifest(None).await? else { return Ok(false) };
+        let mut complete = status.buckets.iter().filter(|it| it.state == BackupState::Complete);
+        Ok(status.settings_unix_ms.is_some()
+            && complete.all(|it| manifest.buckets.get(&it.bucket).is_some_and(|it| it.is_complete)))
+    }
+
+    /// Waits until every copy is complete or keeps failing.
+    #[boxed]
+    async fn wait(&self) -> anyhow::Result<BackupStatus> {
+        let (admin, clock) = (&self.pair.local.admin, &self.pair.local.addresses.environment.clock);
+        let [mut advanced, mut shown] = [clock.monotonic(); 2];
+        loop {
+            let (mut status, now) = (admin.get(endpoints::GET_BACKUP).await?, clock.monotonic());
+            ensure!(status.destination.is_some(), "the backup was stopped");
+            let count = |state| status.buckets.iter().filter(|it| it.state == state).count();
+            let (copying, complete) = (count(BackupState::Copying), count(BackupState::Complete));
+            if copying > 0 {
+                advanced = now;
+            }
+            if complete == status.buckets.len() && self.is_described(&status).await? {
+                return Ok(status);
+            }
+            if now.since(advanced) >= PATIENCE {
+                if !self.is_described(&status).await? {
+                    status
+                        .settings_problem
+                        .get_or_insert("the backup has no current manifest".to_owned());
+                }
+                return Ok(status);
+            }
+            if now.since(shown) >= PROGRESS_INTERVAL {
+                let states = admin.get(endpoints::REPLICATION).await?.replications;
+                let own = states.iter().filter(|it| it.target == backup_label(&it.bucket));
+                let pending: u64 = own.map(|it| it.pending).sum();
+                show(&format!(
+                    "Complete buckets: {complete} of {}. Pending changes: {pending}.",
+                    status.buckets.len()
+                ));
+                shown = now;
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    #[boxed]
+    async fn finish(&self, source: &Source, status: BackupStatus) -> anyhow::Result<Summary> {
+        let mut summary =
+            Summary { omitted: status.settings_problem.into_iter().collect(), ..<_>::default() };
+        let is_used =
+            |copy: &String| status.buckets.iter().any(|it| it.copy.as_ref() == Some(copy));
+        summary.unused =
+            self.coverages.iter().map(|it| it.0.clone()).filter(|it| !is_used(it)).collect();
+        for state in status.buckets {
+            let Some(copy) = state.copy.filter(|_| state.state == BackupState::Complete) else {
+                summary.failed.push(Failure {
+                    bucket: state.bucket,
+                    error: state.problem.unwrap_or_default(),
+                });
+                continue;
+            };
+            let days = self.args.retention_days.filter(|_| self.is_named(&state.bucket));
+            let coverage = self.pair.retain(source, &copy, days).await?;
+            let earliest = coverage.earliest(self.pair.now()).max(coverage.filled.unwrap_or(0));
+            let (bucket, retention_days) = (state.bucket, coverage.retention_days);
+            summary.protected.push(Protected {
+                bucket,
+                retention_days,
+                earliest_unix_ms: earliest * 1_000,
+            });
+        }
+        self.pair.retain_shared(source).await.map(|()| summary)
     }
 }
 
@@ -317,47 +380,20 @@ pub(super) async fn run(
     args: &SetupArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let Pair { local, backup, inventory, .. } = pair;
-    let request = ExportRequest { passphrase: Some(args.pair.passphrase()?) };
-    let export = async || local.admin.call_verbatim(endpoints::EXPORT_CLUSTER, [], &request).await;
+    let passphrase = args.pair.passphrase()?;
     // An unusable passphrase must stop the command before it changes anything.
-    export().await?;
-    let mut buckets = local.buckets().await?;
+    let request = ExportRequest { passphrase: Some(passphrase.clone()) };
+    pair.local.admin.call_verbatim(endpoints::EXPORT_CLUSTER, [], &request).await?;
+    let buckets = pair.local.buckets().await?;
     for name in &args.buckets {
-        let bucket = buckets.iter().find(|it| it.name == *name);
-        bucket.with_context(|| {
-            format!("bucket '{name}' does not exist; see 'quorate bucket list'")
-        })?;
+        let is_known = buckets.iter().any(|it| it.name == *name);
+        ensure!(is_known, "bucket '{name}' does not exist; see 'quorate bucket list'");
     }
-    buckets.retain(|it| args.buckets.is_empty() || args.buckets.contains(&it.name));
-
-    let (now, taken) = (local.clock.wall().0 / 1_000, backup.buckets().await?);
-    let (setup, mut summary) = (Setup { pair, args, now, taken }, Summary::default());
-    inventory.create().await?;
-    setup.check_passphrase(request.passphrase.clone()).await?;
-    let mut started = Vec::new();
-    for bucket in &buckets {
-        show(&format!("Setting up the backup of {}.", bucket.name));
-        match setup.protect_as_owner(bucket).await {
-            Ok(coverage) => started.push((&bucket.name, coverage)),
-            Err(error) => summary.fail(&bucket.name, &error),
-        }
-    }
-    // The export must include the new rules, because an import pauses expiry only where it finds one.
-    let file = export().await?;
-    inventory.add_export(now, &file).await?;
-    summary.omitted = file.omitted;
+    let setup = Setup { pair, args, buckets, coverages: pair.inventory.coverages().await? };
+    let source = setup.start(passphrase).await?;
     show("Waiting for the copies. After an interruption, repeat the command.");
-    for (bucket, coverage) in started {
-        match setup.fill(bucket, coverage).await {
-            Ok(protected) => summary.protected.push(protected),
-            Err(error) => summary.fail(bucket, &error),
-        }
-    }
+    let summary = setup.finish(&source, setup.wait().await?).await?;
     let is_complete = summary.failed.is_empty() && summary.omitted.is_empty();
-    Ok(Report::formatted(output, &summary, render)?.exit(if is_complete {
-        Exit::Ok
-    } else {
-        Exit::Failed
-    }))
+    let exit = if is_complete { Exit::Ok } else { Exit::Failed };
+    Ok(Report::formatted(output, &summary, render)?.exit(exit))
 }

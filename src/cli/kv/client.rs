@@ -12,15 +12,14 @@ use serde::Deserialize;
 use crate::client::{transport_error, unknown_outcome_note};
 use crate::endpoints::EndpointPool;
 use crate::signing::SigningArgs;
-use crate::value_parsers;
-use quorate_base::env::OsClock;
+use crate::{Environment, value_parsers};
 use quorate_network::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Endpoint and credential flags for the key-value API.
 #[derive(Args, Debug)]
-pub(super) struct ClientArgs {
+pub(crate) struct ClientArgs {
     /// URL of the key-value API of any node
     #[arg(
         long,
@@ -29,9 +28,9 @@ pub(super) struct ClientArgs {
         default_value = "http://127.0.0.1:9004",
         value_name = "URL"
     )]
-    pub(super) endpoint: String,
+    pub(crate) endpoint: String,
     #[command(flatten)]
-    pub(super) signing: SigningArgs,
+    pub(crate) signing: SigningArgs,
 }
 
 /// Error response from the key-value API.
@@ -81,6 +80,7 @@ pub(super) struct KvRequest<'a> {
 pub(super) struct KvClient {
     endpoints: EndpointPool,
     client: Client,
+    pub(super) environment: Environment,
 }
 
 impl KvClient {
@@ -94,9 +94,10 @@ impl KvClient {
         let timeout = REQUEST_TIMEOUT.saturating_add(wait);
         let endpoints = EndpointPool::parse(std::slice::from_ref(&args.endpoint))?;
         let trust = endpoints.trust(&args.signing);
-        let clock = Arc::new(OsClock::new());
+        let environment = args.signing.environment.clone();
+        let clock = Arc::clone(&environment.clock);
         let client = Client::new(args.signing.authorization(), &trust, clock, timeout)?;
-        Ok(Self { endpoints, client })
+        Ok(Self { endpoints, client, environment })
     }
 
     /// Sends a request and returns the response if its status is 2xx or 300 (siblings).
@@ -121,10 +122,11 @@ impl KvClient {
             headers,
             body: request.value.into(),
         };
-        let response = self.client.ask(endpoint, http_request).await.map_err(|error| {
-            let next = "select a running node with --endpoint or QUORATE_KV_URL";
-            transport_error(&error, (endpoint, method), ("the key-value API", next))
-        })?;
+        let response =
+            self.environment.ask(&self.client, endpoint, http_request).await.map_err(|error| {
+                let next = "select a running node with --endpoint or QUORATE_KV_URL";
+                transport_error(&error, (endpoint, method), ("the key-value API", next))
+            })?;
         if response.status.is_success()
             || matches!(response.status, StatusCode::MULTIPLE_CHOICES | StatusCode::NOT_MODIFIED)
         {

@@ -11,14 +11,12 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use http::Method;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::OutputFormat;
 use crate::report::Report;
 use crate::restore::point_in_time;
-use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
@@ -26,7 +24,8 @@ use quorate_network::client::KvPrecondition;
 
 use super::client::{ClientArgs, KvApiError, KvClient, KvRequest};
 use super::history::History;
-use super::records::{MergedType, Record, Sibling};
+use super::records::Record;
+use super::source::Scan;
 
 /// Maximum number of attempts for a request that had no effect because the cluster was busy.
 pub(super) const ATTEMPTS_MAX: u32 = 8;
@@ -47,8 +46,7 @@ pub(crate) struct ExportArgs {
     /// Consistency level of the reads: eventual, quorum, strict or all [default: the bucket's level]
     #[arg(long)]
     level: Option<Level>,
-    /// Export the values that a backup had at this time, such as "2 hours ago", and the first value of
-    /// each newer key
+    /// Export the values that a backup had at this time, such as "2 hours ago"
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<String>,
     /// URL of the S3 API, from which --at reads the history
@@ -59,54 +57,9 @@ pub(crate) struct ExportArgs {
     client: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct Page {
-    entries: Vec<Entry>,
-    next: Option<String>,
-}
-
-/// The fields of a scan entry that an export retains.
-#[derive(Deserialize)]
-struct Entry {
-    key: String,
-    #[serde(default)]
-    values: Vec<ScannedValue>,
-    #[serde(rename = "type")]
-    merged_type: Option<MergedType>,
-    value: Option<serde_json::Value>,
-    expires: Option<u64>,
-    error: Option<serde_json::Value>,
-}
-
-#[derive(Deserialize)]
-struct ScannedValue {
-    value: String,
-    content_type: Option<String>,
-    expires: Option<u64>,
-    #[serde(rename = "type")]
-    merged_type: Option<MergedType>,
-}
-
-impl Entry {
-    fn into_record(self) -> anyhow::Result<Record> {
-        let Self { key, values, merged_type, value, expires, error } = self;
-        if error.is_some() || (values.is_empty() && value.is_none()) {
-            bail!("cannot export the key {key:?}; run 'quorate kv get' on it to see the cause");
-        }
-        let values = values.into_iter().map(|it| Sibling {
-            value: it.value,
-            content_type: it.content_type,
-            expires: it.expires,
-            merged_type: it.merged_type,
-        });
-        let expires = expires.filter(|_| merged_type.is_some());
-        Ok(Record { key, values: values.collect(), merged_type, value, expires })
-    }
-}
-
 /// Waits before the retry that follows attempt number `attempt`, which starts at 1.
-pub(super) async fn back_off(attempt: u32) {
-    OsClock::new().sleep(BACKOFF.delay(attempt)).await;
+pub(super) async fn back_off(client: &KvClient, attempt: u32) {
+    client.environment.clock.sleep(BACKOFF.delay(attempt)).await;
 }
 
 /// Sends a scan, or a batch if `body` is not empty, and parses the response. The request is
@@ -142,7 +95,9 @@ async fn send_to_bucket(
             value: body.clone(),
         };
         match client.send(request).await {
-            Err(error) if attempt < ATTEMPTS_MAX && is_busy(&error) => back_off(attempt).await,
+            Err(error) if attempt < ATTEMPTS_MAX && is_busy(&error) => {
+                back_off(client, attempt).await
+            }
             response => return Ok(response?.body),
         }
         attempt += 1;
@@ -155,42 +110,20 @@ pub(super) fn write_record(out: &mut dyn Write, record: &Record) -> anyhow::Resu
 
 /// Writes all records to `out` and returns their number.
 async fn write_records(args: &ExportArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<u64> {
-    let (client, mut out) = (KvClient::new(&args.client)?, BufWriter::new(out));
-    let (mut keys, mut earlier) = (0, None);
+    let mut scan = Scan::new(&args.client, &args.bucket)?;
+    (scan.prefix, scan.level) = (args.prefix.clone(), args.level);
     if let Some(time) = &args.at {
         let (second, url) = (point_in_time::parse_now(time)?, args.s3_endpoint.trim());
-        let mut history = History::after(second, &args.bucket, url, &args.client.signing).await?;
-        while let Some(records) = history.next_records().await? {
-            for record in records.iter().filter(|it| it.key.starts_with(&args.prefix)) {
-                write_record(&mut out, record)?;
-                keys += 1;
-            }
-        }
-        earlier = Some(history);
+        scan.history = Some(History::after(second, &args.bucket, url, &args.client.signing).await?);
     }
-    let mut token = None;
-    loop {
-        let mut query = vec![("values", "true".to_owned()), ("limit", "1000".to_owned())];
-        query.extend(Some(("prefix", args.prefix.clone())).filter(|(_, it)| !it.is_empty()));
-        query.extend(args.level.map(|level| ("level", level.to_string())));
-        query.extend(token.map(|token| ("token", token)));
-        let page: Page = call_bucket(&client, &args.bucket, &query, Bytes::new()).await?;
-        let has_changed = |key: &str| earlier.as_ref().is_some_and(|it| it.changed.contains(key));
-        for entry in page.entries.into_iter().filter(|it| !has_changed(&it.key)) {
-            write_record(&mut out, &entry.into_record()?)?;
-            keys += 1;
-        }
-        token = page.next;
-        if token.is_none() {
-            break;
-        }
-    }
-    // The scan misses a key that was deleted after the history was read.
-    if let Some(history) = &mut earlier {
+    let (mut keys, mut out) = (0, BufWriter::new(out));
+    while let Some(records) = scan.next_records().await? {
         ensure!(
-            history.next_records().await?.is_none(),
+            !scan.has_overlapped,
             "the backup changed during the export; disable its source's replication, and retry"
         );
+        records.iter().try_for_each(|record| write_record(&mut out, record))?;
+        keys += records.len() as u64;
     }
     out.flush().context("cannot write the export")?;
     Ok(keys)

@@ -2,17 +2,17 @@
 //! that were saved after the chosen time, and holds the keys that have changed since then in memory.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use anyhow::{Context, anyhow, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Method};
 use http_body_util::BodyExt as _;
 
-use quorate_base::env::{Clock, OsClock, UnixMillis};
+use quorate_base::env::UnixMillis;
 use quorate_base::types::counted;
 use quorate_macros::boxed;
-use quorate_network::client::s3::{ListQuery, S3Client, S3Request, XmlElement};
+use quorate_network::client::s3::{ListQuery, RemoteObject, S3Client, S3Request, XmlElement};
+use quorate_registry::backup::{COPY_PREFIX, HISTORY_BUCKET};
 use quorate_sync::bucket_replication::exact::{ENTRY_HISTORY_TAG, entry_history_position};
 
 use crate::signing::SigningArgs;
@@ -21,7 +21,7 @@ use super::records::Record;
 
 /// Maximum size of a saved entry, in bytes. It covers the largest replicated entry in Base64.
 const RECORD_BYTES_MAX: u64 = 24 << 20;
-const PAGE_RECORDS: usize = 128;
+pub(super) const PAGE_RECORDS: usize = 128;
 const CONCURRENT_READS: usize = 16;
 
 /// The part of a bucket's history that was saved after some time.
@@ -33,10 +33,34 @@ pub(crate) struct History {
     pub(super) changed: BTreeSet<String>,
 }
 
-async fn history_bucket(client: &S3Client) -> anyhow::Result<String> {
+#[boxed]
+async fn read_record(client: &S3Client, name: String) -> anyhow::Result<Record> {
+    let read = async {
+        let found = client.get_object(&name, None, HeaderMap::new()).await?;
+        let (head, body) = found.context("it has just been deleted; choose a later time")?;
+        ensure!(head.size <= RECORD_BYTES_MAX, "it is too large for a saved entry");
+        let line = body.collect().await.map_err(|error| anyhow!("{error}"))?.to_bytes();
+        Record::parse(&line).map_err(anyhow::Error::msg)
+    };
+    read.await.with_context(|| format!("cannot read {}/{name}", client.bucket()))
+}
+
+/// Reads objects that each hold one record.
+pub(super) async fn read_records(
+    client: &S3Client,
+    objects: Vec<RemoteObject>,
+) -> anyhow::Result<Vec<Record>> {
+    let reads: Vec<_> = objects.into_iter().map(|it| read_record(client, it.key)).collect();
+    stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await
+}
+
+/// Returns the name of the bucket with the history of a backup's entries.
+pub(crate) async fn history_bucket(client: &S3Client) -> anyhow::Result<String> {
     let request = S3Request::bucket(Method::GET).query("tagging", "");
     let name = match client.document(request, "Tagging").await {
-        Err(error) if error.code() == "NoSuchTagSet" => None,
+        Err(error) if error.code() == "NoSuchTagSet" => {
+            client.bucket().starts_with(COPY_PREFIX).then(|| HISTORY_BUCKET.to_owned())
+        }
         result => {
             let (_, tagging) = result?;
             let mut tags = tagging.all("TagSet").flat_map(|set| set.all("Tag"));
@@ -79,11 +103,11 @@ impl History {
         endpoint: &str,
         signing: &SigningArgs,
     ) -> anyhow::Result<Self> {
-        let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
-        let name = history_bucket(&signing.s3_client(endpoint, bucket, &clock)?)
+        let clock = &signing.environment.clock;
+        let name = history_bucket(&signing.s3_client(endpoint, bucket, clock)?)
             .await
             .with_context(|| format!("cannot find the history of bucket {bucket} at {endpoint}"))?;
-        let (client, prefix) = (signing.s3_client(endpoint, &name, &clock)?, format!("{bucket}/"));
+        let (client, prefix) = (signing.s3_client(endpoint, &name, clock)?, format!("{bucket}/"));
         if let Some(days) = retention_days(&client, &prefix).await? {
             ensure!(
                 clock.wall().0 / 1_000 <= second.saturating_add(days.saturating_mul(86_400)),
@@ -99,19 +123,8 @@ impl History {
         })
     }
 
-    #[boxed]
-    async fn read(&self, name: String) -> anyhow::Result<Record> {
-        let read = async {
-            let found = self.client.get_object(&name, None, HeaderMap::new()).await?;
-            let (head, body) = found.context("it has just been deleted; choose a later time")?;
-            ensure!(head.size <= RECORD_BYTES_MAX, "it is too large for a saved entry");
-            let line = body.collect().await.map_err(|error| anyhow!("{error}"))?.to_bytes();
-            Record::parse(&line).map_err(anyhow::Error::msg)
-        };
-        read.await.with_context(|| format!("cannot read {}/{name}", self.client.bucket()))
-    }
-
-    /// Returns the earliest saved state of some more keys, or `None` at the end of the history.
+    /// Returns the earliest saved state of some more keys, or `None` at the end of the history. The
+    /// record of a key that did not exist is empty.
     #[boxed]
     pub(super) async fn next_records(&mut self) -> anyhow::Result<Option<Vec<Record>>> {
         let query = ListQuery {
@@ -123,9 +136,7 @@ impl History {
         let page = self.client.list_objects(query).await;
         let page = page.with_context(|| format!("cannot list {}", self.client.bucket()))?;
         let Some(last) = page.objects.last().map(|it| it.key.clone()) else { return Ok(None) };
-        let reads: Vec<_> = page.objects.into_iter().map(|it| self.read(it.key)).collect();
-        let mut records: Vec<Record> =
-            stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+        let mut records = read_records(&self.client, page.objects).await?;
         records.retain(|record| self.changed.insert(record.key.clone()));
         self.start_after = last;
         Ok(Some(records))

@@ -20,16 +20,14 @@ use serde_json::{Value as Json, json};
 
 use crate::OutputFormat;
 use crate::report::{Exit, Report};
-use crate::signing::SigningArgs;
-use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::counted;
 use quorate_macros::boxed;
 use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient};
 use super::export::{ATTEMPTS_MAX, back_off, call_bucket, write_record};
-use super::history::History;
 use super::records::{Lines, Record, Write};
+use super::source::RecordSource;
 
 /// Maximum number of keys in a batch.
 const BATCH_KEYS_MAX: usize = 250;
@@ -118,9 +116,8 @@ struct Importer<'a> {
     args: &'a ImportArgs,
     client: KvClient,
     mode: KvMode,
-    /// Whether a key is deleted if its record has expired.
+    /// Whether a key is deleted if its record is empty or has expired.
     deletes_expired: bool,
-    clock: OsClock,
     batch: Vec<Pending>,
     batch_keys: BTreeSet<String>,
     batch_bytes: usize,
@@ -144,7 +141,7 @@ impl Importer<'_> {
             if open.is_empty() {
                 break;
             }
-            back_off(attempt).await;
+            back_off(&self.client, attempt).await;
         }
         Ok(results)
     }
@@ -191,7 +188,7 @@ impl Importer<'_> {
         // skip a key that has only some of its siblings.
         let mut failure = None;
         while !open.is_empty() {
-            let now = self.clock.wall().0;
+            let now = self.client.environment.clock.wall().0;
             let writes = open.iter_mut().filter_map(|record| record.writes.pop());
             let operations: Vec<Json> = writes.map(|write| with_ttl(write, now)).collect();
             let results = self.execute(&operations).await?;
@@ -220,7 +217,9 @@ impl Importer<'_> {
     /// Parses a line, and returns its key and the writes that have not expired.
     fn parse(&self, line: &[u8]) -> Result<(String, Vec<Write>), String> {
         let record = Record::parse(line)?;
-        let (mut writes, now) = (record.writes()?, self.clock.wall().0);
+        let writes =
+            if self.deletes_expired && record.is_empty() { Vec::new() } else { record.writes()? };
+        let (mut writes, now) = (writes, self.client.environment.clock.wall().0);
         writes.retain(|write| write.expires.is_none_or(|expires| expires > now));
         if self.mode == KvMode::Strong && writes.len() > 1 {
             return Err(format!(
@@ -285,7 +284,6 @@ async fn connect(args: &ImportArgs) -> anyhow::Result<Importer<'_>> {
         client,
         mode: kv,
         deletes_expired: false,
-        clock: OsClock::new(),
         batch: Vec::new(),
         batch_keys: BTreeSet::new(),
         batch_bytes: 0,
@@ -293,23 +291,21 @@ async fn connect(args: &ImportArgs) -> anyhow::Result<Importer<'_>> {
     })
 }
 
-/// Replaces each key of `bucket` that has changed in `history`, and returns the number of those keys.
+/// Gives each key in `source` the state of its record.
 #[boxed]
-pub(crate) async fn rewind(
-    mut history: History,
+pub(crate) async fn restore(
+    mut source: RecordSource,
     bucket: &str,
-    endpoint: &str,
-    signing: SigningArgs,
-) -> anyhow::Result<u64> {
-    let client = ClientArgs { endpoint: endpoint.to_owned(), signing };
+    client: ClientArgs,
+) -> anyhow::Result<()> {
     let args = ImportArgs { bucket: bucket.to_owned(), file: None, overwrite: true, client };
     let mut importer = Importer { deletes_expired: true, ..connect(&args).await? };
-    while let Some(records) = history.next_records().await? {
+    while let Some(records) = source.next_records().await? {
         let mut lines = Vec::new();
         records.iter().try_for_each(|record| write_record(&mut lines, record))?;
         importer.import(Lines::new(lines.as_slice())).await?;
     }
-    Ok(importer.totals.imported)
+    Ok(())
 }
 
 /// Runs `quorate kv import`.

@@ -8,7 +8,10 @@ mod import;
 mod operations;
 pub(super) mod records;
 
-pub(super) use import::rewind;
+pub(super) mod source;
+
+pub(super) use client::ClientArgs;
+pub(super) use import::restore;
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
@@ -31,7 +34,7 @@ use super::report::{Exit, Report};
 use super::table::{Table, format_time};
 
 use super::terminal::escape;
-use client::{ClientArgs, KvApiError, KvClient, KvRequest};
+use client::{KvApiError, KvClient, KvRequest};
 use documents::{Entry, Page, Tagged, Values, WriteResult};
 use operations::{BatchArgs, CreateBucketArgs, DeleteArgs, MemberArgs, UpdateArgs, WaitArgs};
 

@@ -99,6 +99,11 @@ impl Record {
         })
     }
 
+    /// Returns whether the record says that its key does not exist, as only a history can.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.value.is_none()
+    }
+
     /// Validates the record and returns the writes that restore it. An update comes first, because
     /// the API rejects an update of a key that has a plain value.
     pub(super) fn writes(&self) -> Result<Vec<Write>, String> {

@@ -39,7 +39,6 @@ use writes::VersionCopy;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::uncapped(Duration::from_millis(200));
 const RETRIES_MAX: u32 = 6;
-const CONCURRENCY_DEFAULT: u8 = 16;
 const PART_BYTES_MAX: u64 = 5 << 30;
 
 #[derive(Args, Debug)]
@@ -68,7 +67,7 @@ pub(super) struct RestoreArgs {
     #[arg(short, long)]
     yes: bool,
     /// Number of keys to restore at once
-    #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..))]
     concurrency: u8,
     /// Copy larger objects in parts of this size, from 5MiB to 5GiB
     #[arg(long, value_name = "BYTES", default_value = "5GiB")]
@@ -105,33 +104,6 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
         _ => Exit::Failed,
     };
     Ok(Report::formatted(output, &summary, Summary::render)?.exit(exit))
-}
-
-/// Returns a whole bucket to the end of `second`, and hides the newer keys.
-#[boxed]
-pub(super) async fn rewind(
-    bucket: &str,
-    second: u64,
-    endpoint: &str,
-    signing: SigningArgs,
-) -> anyhow::Result<()> {
-    let args = RestoreArgs {
-        name: bucket.to_owned(),
-        to: format!("@{second}"),
-        prefix: String::new(),
-        dry_run: false,
-        delete: true,
-        include_deleted: false,
-        yes: true,
-        concurrency: CONCURRENCY_DEFAULT,
-        part_size: ByteCount(PART_BYTES_MAX),
-        endpoint: endpoint.to_owned(),
-        signing,
-    };
-    let summary = execute(&args).await?;
-    show(summary.render().trim_end());
-    ensure!(summary.failed == 0, "some objects could not be returned to that time");
-    Ok(())
 }
 
 #[boxed]

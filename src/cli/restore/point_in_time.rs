@@ -13,7 +13,12 @@ const DAY: i64 = 86_400;
 
 /// Works like [`parse`], with this machine's clock and time zone.
 pub(crate) fn parse_now(text: &str) -> anyhow::Result<u64> {
-    parse(text, i64::try_from(OsClock::new().wall().0 / 1_000)?, local_offset)
+    parse_at(text, OsClock::new().wall().0 / 1_000)
+}
+
+/// Works like [`parse`], with this machine's time zone.
+pub(crate) fn parse_at(text: &str, now: u64) -> anyhow::Result<u64> {
+    parse(text, i64::try_from(now)?, local_offset)
 }
 
 /// Returns the Unix time in seconds that `text` names, which must not be after `now`.

@@ -1,0 +1,239 @@
+"""A backup of all present and future buckets in Quorate and in MinIO: its restore after an attack, and its tests."""
+
+import datetime
+import json
+import pathlib
+import time
+from typing import Any
+
+import boto3
+import botocore.exceptions
+import pytest
+
+from cluster import Node, until
+from content import MIB, data
+from kv import Kv
+from replicas import ENABLED, PATIENCE_SECONDS, await_state, catch_up, end_second, put_parts
+from test_backup_commands import Clusters, entries
+from test_backup_manual import write_profile
+from test_bucket_import import minio  # noqa: F401 (fixture)
+from test_console import chromium, new_tab  # noqa: F401 (fixtures)
+from test_ransomware import versions
+
+STORES = ["quorate", pytest.param("minio", marks=[pytest.mark.lengthy, pytest.mark.needs("minio")])]
+# MinIO hides, merges or rejects most of these keys.
+KEYS = ["report", "report/page", "dir/", "a//b", "/../up", "x" * 300, "sp ace!", "é"]
+UNTIL = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)).replace(microsecond=0)
+BUCKETS = ("present", "locked", "unversioned")
+
+
+class Stores(Clusters):
+    """Production, and an S3 client for the owner of its backup."""
+
+    owner: Any
+
+
+@pytest.fixture(params=STORES)
+def stores(request: pytest.FixtureRequest, new_cluster: Any, tmp_path: pathlib.Path) -> Stores:
+    production = new_cluster(1).nodes[0]
+    (tmp_path / "passphrase").write_text("correct horse battery")
+    if request.param == "quorate":
+        backup = new_cluster(1).nodes[0]
+        write_profile(tmp_path / "backup.env", backup, backup.cluster.key)
+        endpoint, key = backup.endpoint, backup.cluster.key
+    else:
+        server = request.getfixturevalue("minio")
+        backup, endpoint, key = production, server.endpoint, server.key
+        lines = [f"AWS_ENDPOINT_URL={endpoint}", f"AWS_ACCESS_KEY_ID={key[0]}", f"AWS_SECRET_ACCESS_KEY={key[1]}"]
+        (tmp_path / "backup.env").write_text("\r\n".join(lines))
+    made = Stores(production, backup, tmp_path)
+    made.owner = s3_client(endpoint, key)
+    production.s3().create_bucket(Bucket="present")
+    production.s3().put_bucket_versioning(Bucket="present", VersioningConfiguration=ENABLED)
+    fill(production, "present")
+    return made
+
+
+def s3_client(endpoint: str, key: tuple[str, str]) -> Any:
+    options = {"aws_access_key_id": key[0], "aws_secret_access_key": key[1], "region_name": "us-east-1"}
+    return boto3.client("s3", endpoint_url=endpoint, **options)
+
+
+def fill(node: Node, bucket: str) -> None:
+    s3 = node.s3()
+    for key in KEYS:
+        s3.put_object(Bucket=bucket, Key=key, Body=key.encode(), Metadata={"a": "b"}, Tagging="state=good")
+    put_parts(s3, bucket, "parts", [5 * MIB, 10])
+    s3.put_object(Bucket=bucket, Key="deleted", Body=data(1, 100))
+    Kv(node).put(bucket, "text", b"good")
+    Kv(node).put(bucket, "deleted", b"good")
+
+
+def status(node: Node) -> Any:
+    return json.loads(node.cli("backup", "status", "-o", "json", check=False).stdout)
+
+
+def await_complete(node: Node, count: int) -> None:
+    def is_complete() -> bool:
+        return [it["state"] for it in status(node)["buckets"]] == ["complete"] * count
+
+    until(is_complete, PATIENCE_SECONDS, lambda: str(status(node)))
+
+
+def settled_second(node: Node, buckets: Any) -> str:
+    """Returns a time at which the backup had all writes and settings."""
+    for bucket in buckets:
+        catch_up(node, bucket)
+    # The worker saves a change in its next step.
+    time.sleep(3)
+    return end_second()
+
+
+def model(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
+    s3, found = node.s3(key), {"entries": entries(node, key, bucket)}
+    for listed in s3.list_objects_v2(Bucket=bucket).get("Contents", []):
+        response = s3.get_object(Bucket=bucket, Key=listed["Key"])
+        kept = {name: it for name, it in response.items() if name in ("ETag", "Metadata") or "ObjectLock" in name}
+        tags = s3.get_object_tagging(Bucket=bucket, Key=listed["Key"])["TagSet"]
+        found[listed["Key"]] = {"body": hash(response["Body"].read()), "tags": tags, **kept}
+    return found
+
+
+def attack(node: Node, bucket: str) -> None:
+    s3 = node.s3()
+    s3.put_object_tagging(Bucket=bucket, Key="report", Tagging={"TagSet": [{"Key": "state", "Value": "bad"}]})
+    catch_up(node, bucket)
+    for key in [*KEYS, "note"]:
+        s3.put_object(Bucket=bucket, Key=key, Body=b"ransom")
+    Kv(node).put(bucket, "text", b"ransom", resolve="lww")
+    Kv(node).put(bucket, "note", b"ransom")
+    catch_up(node, bucket)
+    for key, version in versions(s3, bucket):
+        if key not in ("note", "held", "retained"):
+            s3.delete_object(Bucket=bucket, Key=key, VersionId=version)
+    catch_up(node, bucket)
+
+
+def codes(node: Node) -> set[str]:
+    findings = json.loads(node.cli("status", "-o", "json", check=False).stdout)["health"]["findings"]
+    return {it["code"] for it in findings}
+
+
+def test_a_restore_equals_the_cluster_before_the_attack(stores: Stores, new_cluster: Any) -> None:
+    old, key, s3 = stores.production, stores.production.cluster.key, stores.production.s3()
+    stores.run(old, "setup")
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    s3.create_bucket(Bucket="unversioned")
+    for bucket in BUCKETS[1:]:
+        fill(old, bucket)
+    s3.put_object(Bucket="locked", Key="held", Body=b"held", ObjectLockLegalHoldStatus="ON")
+    s3.put_object(Bucket="locked", Key="retained", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=UNTIL)
+    await_complete(old, 3)
+    for bucket in BUCKETS:
+        name, version = next(it for it in versions(s3, bucket) if it[0] == "deleted")
+        s3.delete_object(Bucket=bucket, Key=name, VersionId=version)
+        Kv(old).delete(bucket, "deleted")
+    # Each of these settings would alter, reject or delete restored objects.
+    default = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=default)
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::present/*"}
+    s3.put_bucket_policy(Bucket="present", Policy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+    expiry = {**ENABLED, "ID": "old", "Filter": {"Prefix": "report"}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}
+    s3.put_bucket_lifecycle_configuration(Bucket="present", LifecycleConfiguration={"Rules": [expiry]})
+    later_key = old.cluster.create_key("later")
+    good, before = {it: model(old, key, it) for it in BUCKETS}, settled_second(old, BUCKETS)
+
+    s3.delete_bucket_policy(Bucket="present")
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
+    for bucket in BUCKETS:
+        attack(old, bucket)
+    planted, new = old.cluster.create_key("planted"), new_cluster(1).nodes[0]
+    assert "finished restore" in stores.run(new, "restore", "--to", before, "--resume-lifecycle", code=1)
+    output = stores.run(new, "restore", "--to", before)
+
+    assert {it: model(new, key, it) for it in BUCKETS} == good
+    keys, restored = new.cli("key", "list").stdout, new.s3(key)
+    assert later_key[0] in keys and planted[0] not in keys
+    assert restored.get_object_lock_configuration(Bucket="locked")["ObjectLockConfiguration"] == default
+    assert "Deny" in restored.get_bucket_policy(Bucket="present")["Policy"]
+    assert "would remove 2 current objects" in output and "starting with report, report/page" in output
+
+    stores.run(new, "setup")
+    stores.run(new, "test", "--all")
+    now = settled_second(new, BUCKETS)
+    for bucket in BUCKETS:
+        stores.run(new, "restore", bucket, "--as", f"{bucket}-2", "--to", now)
+        assert model(new, key, f"{bucket}-2") == good[bucket]
+    assert restored.get_bucket_lifecycle_configuration(Bucket="present")["Rules"][0]["Status"] == "Disabled"
+    stores.run(new, "restore", "--to", before, "--resume-lifecycle")
+    assert restored.get_bucket_lifecycle_configuration(Bucket="present")["Rules"][0]["Status"] == "Enabled"
+
+
+def test_a_test_finds_an_emptied_copy_and_a_setup_repairs_it(stores: Stores) -> None:
+    node, owner = stores.production, stores.owner
+    stores.run(node, "setup")
+    assert "has never passed a test" in node.cli("status", check=False).stdout
+    assert "has passed" in stores.run(node, "test", "--sample", "3")
+    assert "last passed a test 0 minutes ago" in node.cli("status", check=False).stdout
+    passed, copy = status(node)["last_pass_unix_ms"], status(node)["buckets"][0]["copy"]
+    until(lambda: node.metric("quorate_backup_test_passed_timestamp_seconds") == passed // 1000, 30, lambda: "metric")
+    assert owner.get_bucket_lifecycle_configuration(Bucket=copy)["Rules"][0]["NoncurrentVersionExpiration"] == {
+        "NoncurrentDays": 30
+    }
+
+    before = end_second()
+    for name, version in versions(owner, copy):
+        owner.delete_object(Bucket=copy, Key=name, VersionId=version)
+    if copy != "present":
+        owner.delete_bucket(Bucket=copy)
+        owner.create_bucket(Bucket=copy, ObjectLockEnabledForBucket=True)
+        await_state(node, "present", lambda found: found["condition"] == "differs")
+
+    assert "FAILED present" in stores.run(node, "test", code=1)
+    assert "BACKUP_TEST_FAILED" in codes(node) and status(node)["last_pass_unix_ms"] == passed
+    stores.run(node, "setup")
+    stores.run(node, "test", "--all")
+    if copy != "present":
+        assert "newer than that time" in stores.run(node, "restore", "present", "--as", "old", "--to", before, code=1)
+    assert not any(code.startswith("BACKUP") for code in codes(node))
+    stores.run(node, "restore", "present", "--as", "again", "--to", settled_second(node, ["present"]))
+    assert model(node, node.cluster.key, "again") == model(node, node.cluster.key, "present")
+
+
+def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
+    node, s3 = stores.production, stores.production.s3()
+    stores.run(node, "setup")
+    rules = s3.get_bucket_replication(Bucket="present")["ReplicationConfiguration"]
+    target = rules["Rules"][0]["Destination"]["Bucket"].split(":")[-1]
+    assert "backup stop" in node.cli("target", "remove", target, "--force", check=False).stderr
+    assert "(backup)" in node.cli("target", "list", "-o", "json").stdout
+    node.cli("target", "test", target)
+
+    s3.delete_bucket_replication(Bucket="present")
+    s3.delete_object(Bucket="present", Key="deleted")
+    until(lambda: node.cli("replication", "status", check=False).stdout.count(target), 30, lambda: "no rule")
+    await_complete(node, 1)
+    stores.run(node, "restore", "present", "--as", "again", "--to", settled_second(node, ["present"]))
+    assert model(node, node.cluster.key, "again") == model(node, node.cluster.key, "present")
+
+    rules["Rules"][0]["Status"] = "Disabled"
+    s3.put_bucket_replication(Bucket="present", ReplicationConfiguration=rules)
+    until(lambda: "BACKUP_INCOMPLETE" in codes(node), 30, lambda: str(status(node)))
+    node.cli("backup", "stop")
+    with pytest.raises(botocore.exceptions.ClientError, match="ReplicationConfigurationNotFound"):
+        s3.get_bucket_replication(Bucket="present")
+    assert json.loads(node.cli("target", "list", "-o", "json").stdout) == [] and "BACKUP_INCOMPLETE" not in codes(node)
+
+
+@pytest.mark.lengthy
+@pytest.mark.needs("chromium")
+@pytest.mark.parametrize("stores", ["quorate"], indirect=True)
+def test_the_console_shows_the_age_of_the_last_test(stores: Stores, request: pytest.FixtureRequest) -> None:
+    node = stores.production
+    stores.run(node, "setup")
+    stores.run(node, "test")
+
+    page = request.getfixturevalue("new_tab")(node.admin_url).as_operator(node.cluster.token).page
+
+    assert page.locator("dt:text('Test passed') + dd").inner_text().endswith(" s ago")
+    assert "complete" in page.get_by_role("table", name="Copies").inner_text()
