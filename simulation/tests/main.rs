@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod appends;
+mod backups;
 mod catalog;
 mod cluster;
 mod costs;

@@ -36,6 +36,12 @@ impl Client {
         Self { access_key: access_key.to_owned(), ..self }
     }
 
+    /// Returns the client's connection to all nodes.
+    #[must_use]
+    pub fn network(&self) -> Arc<dyn Outbound> {
+        Arc::clone(&self.uplink)
+    }
+
     /// Returns a client that dates its signatures by `clock`.
     pub(crate) fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
         Self { clock, ..self }
@@ -74,7 +80,10 @@ impl Client {
     }
 
     /// Sends a request to the admin API. `path` starts with `/v1`.
-    pub(crate) async fn admin(
+    ///
+    /// # Errors
+    /// Returns an error if no complete response arrives.
+    pub async fn admin(
         &self,
         (method, path): (Method, &str),
         json: &str,
