@@ -24,16 +24,34 @@ impl Registry {
         bucket: &BucketRecord,
         rules: &BTreeMap<String, Vec<ReplicationRule>>,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.edit_replication(bucket, &|stored| stored.clone_from(rules)).await
+    }
+
+    /// Works like [`Registry::set_replication`], but derives the rules from the stored ones.
+    ///
+    /// # Errors
+    /// Returns the same errors.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn edit_replication(
+        &self,
+        bucket: &BucketRecord,
+        edit: &(dyn Fn(&mut BTreeMap<String, Vec<ReplicationRule>>) + Sync),
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
         self.refresh_entry(&EntryKey::Bucket(bucket.name.clone())).await?;
         let clock = &self.coordinator.context().clock;
         let changed = self
             .change_settings_given_versioning(bucket, &|settings, versioning| {
+                let stored = settings.subscriptions.of(Purpose::Replication);
+                let mut rules =
+                    stored.map(|it| (it.target.clone(), it.replication_rules().to_vec())).collect();
+                edit(&mut rules);
                 if versioning == Versioning::Suspended && !rules.is_empty() {
                     let reason = "Replication cannot be configured while versioning is suspended. \
                               Enable versioning first.";
                     return Err(RegistryError::Refused { reason: reason.to_owned() });
                 }
-                replace_rules(settings, rules, clock.wall());
+                replace_rules(settings, &rules, clock.wall());
                 Ok(())
             })
             .await?;

@@ -4,7 +4,9 @@ import datetime
 import json
 import pathlib
 import time
+import urllib.parse
 from typing import Any
+from unittest import mock
 
 import boto3
 import botocore.exceptions
@@ -13,7 +15,7 @@ import pytest
 from cluster import Node, until
 from content import MIB, data
 from kv import Kv
-from replicas import ENABLED, PATIENCE_SECONDS, await_state, catch_up, end_second, put_parts
+from replicas import ENABLED, PATIENCE_SECONDS, Relay, await_state, catch_up, end_second, put_parts
 from test_backup_commands import Clusters, entries
 from test_backup_manual import write_profile
 from test_bucket_import import minio  # noqa: F401 (fixture)
@@ -24,6 +26,7 @@ STORES = ["quorate", pytest.param("minio", marks=[pytest.mark.lengthy, pytest.ma
 # MinIO hides, merges or rejects most of these keys.
 KEYS = ["report", "report/page", "dir/", "a//b", "/../up", "x" * 300, "sp ace!", "é"]
 UNTIL = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)).replace(microsecond=0)
+KEPT = ("ETag", "Metadata", "WebsiteRedirectLocation", "ServerSideEncryption", "SSEKMSKeyId")
 BUCKETS = ("present", "locked", "unversioned")
 
 
@@ -66,6 +69,7 @@ def fill(node: Node, bucket: str) -> None:
     put_parts(s3, bucket, "parts", [5 * MIB, 10])
     s3.put_object(Bucket=bucket, Key="deleted", Body=data(1, 100))
     Kv(node).put(bucket, "text", b"good")
+    s3.put_object(Bucket=bucket, Key="redirect", WebsiteRedirectLocation="/x")
     Kv(node).put(bucket, "deleted", b"good")
 
 
@@ -93,7 +97,7 @@ def model(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
     s3, found = node.s3(key), {"entries": entries(node, key, bucket)}
     for listed in s3.list_objects_v2(Bucket=bucket).get("Contents", []):
         response = s3.get_object(Bucket=bucket, Key=listed["Key"])
-        kept = {name: it for name, it in response.items() if name in ("ETag", "Metadata") or "ObjectLock" in name}
+        kept = {name: it for name, it in response.items() if name in KEPT or "ObjectLock" in name}
         tags = s3.get_object_tagging(Bucket=bucket, Key=listed["Key"])["TagSet"]
         found[listed["Key"]] = {"body": hash(response["Body"].read()), "tags": tags, **kept}
     return found
@@ -216,6 +220,7 @@ def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
     stores.run(node, "restore", "present", "--as", "again", "--to", settled_second(node, ["present"]))
     assert model(node, node.cluster.key, "again") == model(node, node.cluster.key, "present")
 
+    await_complete(node, 2)
     rules["Rules"][0]["Status"] = "Disabled"
     s3.put_bucket_replication(Bucket="present", ReplicationConfiguration=rules)
     until(lambda: "BACKUP_INCOMPLETE" in codes(node), 30, lambda: str(status(node)))
@@ -223,6 +228,36 @@ def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
     with pytest.raises(botocore.exceptions.ClientError, match="ReplicationConfigurationNotFound"):
         s3.get_bucket_replication(Bucket="present")
     assert json.loads(node.cli("target", "list", "-o", "json").stdout) == [] and "BACKUP_INCOMPLETE" not in codes(node)
+    assert "may lack data" in stores.run(node, "restore", "again", "--as", "stale", "--to", end_second(), code=3)
+
+
+@pytest.mark.lengthy
+@pytest.mark.parametrize("stores", ["quorate"], indirect=True)
+def test_an_archive_keeps_the_kms_key_and_a_cut_link_is_reported(stores: Stores) -> None:
+    node, s3, profile = stores.production, stores.production.s3(), stores.folder / "backup.env"
+    relay = Relay(urllib.parse.urlsplit(stores.backup.endpoint).port)
+    direct = profile.read_text()
+    profile.write_text(direct.replace(stores.backup.endpoint, relay.url))
+    node.cli("encryption", "create", "team")
+    s3.create_bucket(Bucket="plain")
+    s3.put_object(Bucket="plain", Key="secret", Body=b"secret", ServerSideEncryption="aws:kms", SSEKMSKeyId="team")
+    stores.run(node, "setup", "plain")
+    good, before = model(node, node.cluster.key, "plain"), end_second()
+
+    relay.fault = lambda _method, _path: "reject"
+    s3.put_object(Bucket="plain", Key="delayed", Body=b"delayed")
+    during = end_second()
+    until(lambda: status(node)["buckets"][0]["gaps"], PATIENCE_SECONDS, lambda: str(status(node)))
+    assert "changes have been pending" in node.cli("backup", "status", check=False).stdout
+    relay.fault = lambda _method, _path: None
+    await_complete(node, 1)
+
+    assert "lagged" in stores.run(node, "restore", "plain", "--as", "during", "--to", during, code=3)
+    stores.run(node, "restore", "plain", "--as", "before", "--to", before)
+    # The ETag of an SSE-KMS object is not a digest, so its plain copy cannot have it.
+    good["secret"]["ETag"] = mock.ANY
+    assert model(node, node.cluster.key, "before") == good and good["secret"]["SSEKMSKeyId"] == "team"
+    relay.close()
 
 
 @pytest.mark.lengthy

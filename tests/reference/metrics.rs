@@ -32,6 +32,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Outbox", &["outbox_"]),
     ("Event notifications", &["notification_"]),
     ("Bucket replication", &["replication_", "target_"]),
+    ("Backup", &["backup_"]),
     ("Sites", &["site_"]),
     ("HTTP listeners", &["http_"]),
     (

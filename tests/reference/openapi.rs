@@ -216,6 +216,11 @@ impl Builder<'_> {
     }
 
     fn object_schema(&mut self, module: &str, fields: &Fields, container: &Attributes) -> Value {
+        if let Fields::Unnamed(newtype) = fields
+            && newtype.unnamed.len() == 1
+        {
+            return self.field_schema(module, &newtype.unnamed[0].ty, container);
+        }
         let (mut properties, mut required) = (Map::new(), Vec::new());
         for field in fields {
             let ident = field.ident.as_ref().expect("add tuple structs to `custom_schema`");

@@ -12,7 +12,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{Client, REGION, Site};
 
 use super::workload::{BUCKETS, KEYS, VERSIONED, setting, versions, write};
-use super::{Run, urls};
+use super::{DAY_SECONDS, Run, urls};
 
 /// The bucket whose old versions are replicated into the backup of another bucket, which backdates them.
 const DECOY: &str = "decoy";
@@ -82,6 +82,12 @@ impl<'a> Attacker<'a> {
         Credentials { access_key_id, secret_access_key, region: REGION.to_owned() }
     }
 
+    fn backup_client(&self, bucket: &str) -> S3Client {
+        let endpoint = Endpoint::of(&urls(self.run.backup)[1].parse().unwrap()).unwrap();
+        let clock = Arc::clone(&self.run.deployment.clock);
+        S3Client::new(self.client.network(), clock, endpoint, bucket, self.stolen_key())
+    }
+
     /// Replicates the decoy into the copy of the first bucket.
     async fn backdate(&self) {
         let Credentials { access_key_id, secret_access_key, .. } = self.stolen_key();
@@ -93,7 +99,8 @@ impl<'a> Attacker<'a> {
             self.client.admin((Method::POST, "/v1/targets"), &target.to_string()).await.unwrap();
         assert!(added.status.is_success(), "{:?}", added.body);
         self.client.s3_ok(DECOY, replication(DECOY)).await.unwrap();
-        self.run.sleep(5).await;
+        // The backup's lifecycle rule gets the chance to expire the good version.
+        self.run.sleep(DAY_SECONDS / 2).await;
     }
 
     /// Sends a request straight to the backup.
@@ -110,11 +117,9 @@ impl<'a> Attacker<'a> {
             S3Request::new(Method::DELETE, &victim.key),
             S3Request::new(Method::DELETE, &victim.key).query("versionId", &victim.id),
         ];
-        let endpoint = Endpoint::of(&urls(self.run.backup)[1].parse().unwrap()).unwrap();
-        let clock = Arc::clone(&self.run.deployment.clock);
-        let client =
-            S3Client::new(self.client.network(), clock, endpoint, bucket, self.stolen_key());
-        drop(client.execute(choose(seed.of("request"), requests).unwrap()).await);
+        drop(
+            self.backup_client(bucket).execute(choose(seed.of("request"), requests).unwrap()).await,
+        );
     }
 
     async fn misuse_admin_api(&self, bucket: &str, seed: Seed) {
@@ -151,6 +156,10 @@ impl<'a> Attacker<'a> {
             }
         }
         self.run.sleep(10).await;
+        if seed.of("manifest").happens(500) {
+            let forged = S3Request::new(Method::PUT, "m/manifest!!").bytes("ransom");
+            self.backup_client(INVENTORY_BUCKET).execute(forged).await.unwrap();
+        }
         if seed.of("stop").happens(500) {
             drop(self.client.admin((Method::DELETE, "/v1/backup"), "").await);
         }

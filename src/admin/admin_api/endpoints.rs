@@ -11,9 +11,8 @@ use http::{Method, StatusCode};
 
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_registry::ExportFile;
-use quorate_registry::backup::BackupTest;
 use quorate_registry::settings::RateLimitsChange;
-use quorate_sync::backup::{BackupStatus, SetBackupRequest};
+use quorate_sync::backup::{BackupStatus, RecordTestRequest, SetBackupRequest};
 use quorate_sync::bucket_import::CancelReport;
 use quorate_sync::bucket_replication::{
     ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
@@ -321,7 +320,7 @@ endpoints! {
         /// Stop the backup. The destination keeps its data.
         STOP_BACKUP: DELETE "/v1/backup", () => NO_CONTENT ();
         /// Record the result of a test of the backup.
-        RECORD_BACKUP_TEST: POST "/v1/backup/tests", Body<BackupTest> => OK BackupStatus;
+        RECORD_BACKUP_TEST: POST "/v1/backup/tests", Body<RecordTestRequest> => OK BackupStatus;
     }
 
     "targets" {

@@ -18,6 +18,8 @@ pub struct Lifetime {
     pub created: Dated,
     /// The deletion, if there was one.
     pub deleted: Option<Dated>,
+    /// The arrivals of an earlier deletion and of the repair that undid it.
+    pub absence: Option<[u64; 2]>,
 }
 
 /// A past state of a backup.
@@ -39,7 +41,9 @@ impl Cut {
     /// Returns whether a version existed in this state.
     #[must_use]
     pub fn includes(self, lifetime: Lifetime) -> bool {
-        self.has(lifetime.created) && !lifetime.deleted.is_some_and(|it| self.has(it))
+        let is_absent =
+            lifetime.absence.is_some_and(|[from, until]| (from..until).contains(&self.time));
+        self.has(lifetime.created) && !is_absent && !lifetime.deleted.is_some_and(|it| self.has(it))
     }
 
     /// Returns the arrival of a change that came too late, and that would alter this state.
@@ -70,7 +74,8 @@ mod tests {
             ((1, 1), Some((2, 17)), true, Some(17)),
             ((1, 16), Some((2, 17)), false, None),
         ] {
-            let lifetime = Lifetime { created: at(created), deleted: deleted.map(at) };
+            let lifetime =
+                Lifetime { created: at(created), deleted: deleted.map(at), absence: None };
             let found = (cut.includes(lifetime), cut.late_arrival(lifetime));
             assert_eq!(found, (is_included, late), "{lifetime:?}");
         }

@@ -261,7 +261,12 @@ impl ReplicaReceiver<'_> {
             if merged == row.and_then(VersionRow::withdrawal) {
                 return Ok(Step::Skip(ReplicaOutcome::Ignored));
             }
-            let stored = row.and_then(|row| row.stored.clone());
+            let mut stored = row.and_then(|row| row.stored.clone());
+            let undone = row.and_then(VersionRow::withdrawal).filter(|_| merged.is_none());
+            let arrival = stored.as_mut().and_then(|it| it.arrival.as_mut());
+            if let Some((arrival, deleted)) = arrival.zip(undone.and_then(Withdrawal::dated)) {
+                arrival.revive(deleted.arrived, shared.now);
+            }
             let effect = ReplicaEffect {
                 kind: stored.is_some().then_some(EventKind::Existing),
                 version: Some(shared.change.id()),

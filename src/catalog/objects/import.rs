@@ -28,6 +28,7 @@ use quorate_base::compression::Compression;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{Key, SortSmall};
 use quorate_macros::boxed;
+use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, Subscription};
 
@@ -161,7 +162,9 @@ impl Catalog {
         object: &OriginObject,
     ) -> Result<Option<Box<Encryption>>, CatalogError> {
         let rule = bucket.settings.encryption.as_ref();
-        let key_id = match rule.map(|rule| &rule.under) {
+        let archived = object.headers.iter().find(|it| it.0 == KMS_KEY_METADATA);
+        let archived = archived.map(|it| DefaultKey::Named(Some(it.1.clone())));
+        let key_id = match archived.as_ref().or(rule.map(|rule| &rule.under)) {
             Some(DefaultKey::Named(key_id)) => key_id,
             None if !object.is_encrypted && !self.registry.encrypts_all() => return Ok(None),
             None | Some(DefaultKey::Cluster) => {

@@ -21,6 +21,7 @@ use futures_util::stream::BoxStream;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_macros::boxed;
+use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageClass, Subscription, SubscriptionId, Tags};
 
@@ -63,7 +64,9 @@ impl OriginObject {
     /// Returns the metadata in its stored form, without data.
     pub(super) fn into_stored(mut self, class: StorageClass) -> StoredObject {
         let lock = ObjectLock::of_headers(&self.headers).unwrap_or_default();
-        self.headers.retain(|(name, _)| !name.starts_with("x-amz-object-lock-"));
+        self.headers.retain(|(name, _)| {
+            !name.starts_with("x-amz-object-lock-") && name != KMS_KEY_METADATA
+        });
         let (checksums, later_checksums) = split_by_compatibility(self.checksums);
         let part = |(number, size)| PartMetadata::new(number, size, Vec::new());
         let written = Some(self.modified);

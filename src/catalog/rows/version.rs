@@ -48,7 +48,8 @@ impl VersionContents {
 
     /// Returns the time from which the version makes older ones age. A sender cannot backdate it.
     pub(crate) fn effective(&self) -> UnixMillis {
-        let arrived = self.arrival.as_ref().map(|it| it.time).unwrap_or_default();
+        let arrived =
+            self.arrival.as_ref().map(|it| it.revived.unwrap_or(it.time)).unwrap_or_default();
         arrived.max(UnixMillis(self.written.millis()))
     }
 
@@ -58,6 +59,7 @@ impl VersionContents {
         let arrived = self.arrival.as_ref().map_or(stated, |it| it.time.0 / 1_000);
         Lifetime {
             created: Dated { stated, arrived },
+            absence: self.arrival.as_ref().and_then(|it| it.absence),
             deleted: withdrawal.and_then(Withdrawal::dated),
         }
     }

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, ensure};
 use http::Method;
-use http_body_util::BodyExt as _;
 
 use quorate_admin::admin_api::{
     AdminError, BucketInfo, CreateAccessKeyRequest, DeleteQuery, ErrorKind, SetAccessKeyRequest,
     TargetChange, TargetRequest, endpoints,
 };
 use quorate_macros::boxed;
+use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_registry::settings::KvMode;
 
@@ -25,6 +25,13 @@ use crate::target::read_text;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lifetime of a borrowed key, which limits the harm of one that an interrupted command leaves.
 const LOAN_MILLIS: u64 = 14 * 86_400_000;
+
+/// The maximum size of a document, in bytes. It is the limit of an import of settings.
+const DOCUMENT_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Debug, thiserror::Error)]
+#[error("it is not a text of at most 256 MiB")]
+pub(super) struct Unreadable;
 
 pub(super) const NO_LOCK: &str = "ObjectLockConfigurationNotFoundError";
 pub(super) const LOCK_WITHOUT_RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled\
@@ -130,8 +137,11 @@ pub(super) async fn read(
         Err(error) if error.code() == absent => return Ok(None),
         result => result?,
     };
-    let body = response.into_body().collect().await.map_err(|error| anyhow!("{error}"))?;
-    Ok(Some(String::from_utf8(body.to_bytes().into())?))
+    let length =
+        response.headers().get("content-length").and_then(|it| it.to_str().ok()?.parse().ok());
+    ensure!(length <= Some(DOCUMENT_BYTES_MAX), Unreadable);
+    let body = read_body(response.into_body(), DOCUMENT_BYTES_MAX).await?;
+    Ok(Some(String::from_utf8(body.into()).map_err(|_| Unreadable)?))
 }
 
 /// Replaces one configuration of a bucket.

@@ -22,7 +22,7 @@ use quorate_registry::backup::INVENTORY_BUCKET;
 use quorate_registry::settings::{KvMode, Quota};
 use quorate_sync::backup::{MANIFEST_KEY, Manifest, ManifestBucket};
 
-use super::cluster::{Cluster, read};
+use super::cluster::{Cluster, Unreadable, read};
 use super::expiry::Expiry;
 use super::store::Store;
 
@@ -36,6 +36,8 @@ pub(super) struct Source {
     pub(super) cluster: String,
     /// The retention of the copies that have no [`Coverage`] yet.
     pub(super) retention_days: u32,
+    /// The second before which the history of their entries may have expired, in Unix time.
+    pub(super) since: u64,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -197,6 +199,14 @@ impl Inventory {
         self.put(&format!("restores/{}/{bucket}", cluster.id), serde_json::to_vec(new)?).await
     }
 
+    /// Returns the latest manifest, unless it is malformed. An attacker may have written it.
+    pub(super) async fn latest_manifest(&self) -> anyhow::Result<Option<Manifest>> {
+        match self.manifest(None).await {
+            Err(error) if error.is::<serde_json::Error>() || error.is::<Unreadable>() => Ok(None),
+            result => result,
+        }
+    }
+
     /// Returns the manifest that was current at the end of `second`, or the latest one.
     #[boxed]
     pub(super) async fn manifest(&self, second: Option<u64>) -> anyhow::Result<Option<Manifest>> {
@@ -217,7 +227,7 @@ impl Inventory {
         };
         let buckets = self.coverages().await?.into_iter().filter_map(describe).collect();
         let export = Self::get(&self.0, &format!("exports/{name}")).await?;
-        Ok(export.map(|export| Manifest { export, buckets }))
+        Ok(export.map(|export| Manifest { export, buckets, renewed_by: None }))
     }
 }
 

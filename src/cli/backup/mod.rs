@@ -79,7 +79,7 @@ struct PairArgs {
     region: String,
     /// Trust only the CA certificates in this PEM file for those URLs [default: the system's trust
     /// store]
-    #[arg(long, value_name = "PEM")]
+    #[arg(long, env = "AWS_CA_BUNDLE", value_name = "PEM")]
     ca_file: Option<PathBuf>,
 }
 

@@ -82,6 +82,8 @@ struct Summary {
     without_backup: Vec<String>,
     /// The buckets whose copies were not known to be complete at that time.
     incomplete: Vec<String>,
+    /// The time of the source's last report, if that was long before the time to restore.
+    silent_since: Option<String>,
 }
 
 fn render_jobs(summary: &Summary, verb: &str) -> String {
@@ -97,13 +99,19 @@ fn render_jobs(summary: &Summary, verb: &str) -> String {
             state.from
         );
     }
+    if let Some(time) = &summary.silent_since {
+        let _ = writeln!(
+            text,
+            "Warning: the source stopped reporting after {time}, so later changes may be missing."
+        );
+    }
     for name in &summary.without_backup {
         let _ = writeln!(text, "Warning: {name} has no backup from that time.");
     }
     for name in &summary.incomplete {
         let _ = writeln!(
             text,
-            "Warning: {name} may lack data, because its copy was not complete then."
+            "Warning: {name} may lack data, because its copy was incomplete or lagged then."
         );
     }
     text
@@ -170,6 +178,12 @@ impl Restore<'_> {
         if earlier.id.is_none() {
             return Ok(new);
         }
+        ensure!(
+            earlier.copy.is_some() || earlier.step == Step::Finished,
+            "bucket {} is from an unfinished restore of an earlier release; finish it with that release, \
+             or delete the bucket",
+            bucket.name
+        );
         ensure!(
             earlier.to == to
                 && (self.args.arrived_by.is_none() || earlier.arrived_by == arrived_by),
@@ -261,6 +275,26 @@ impl Restore<'_> {
         summary.without_backup.extend(manifest.export.omitted.iter().cloned());
         summary.settings_from = Some(format_time(manifest.export.created_unix_ms));
         Ok(())
+    }
+
+    /// Returns the buckets whose copies were incomplete or lagged at that time. A cut link is reported
+    /// only by a later manifest, or by the source itself.
+    #[boxed]
+    async fn incomplete(&self, jobs: &[Job]) -> anyhow::Result<Vec<String>> {
+        let status = self.pair.local.admin.get(endpoints::GET_BACKUP).await?;
+        let later =
+            self.pair.inventory.latest_manifest().await?.map(|it| it.buckets).unwrap_or_default();
+        let has_lagged = |source: &ManifestBucket| {
+            let reported = later
+                .values()
+                .chain([source])
+                .filter(|it| it.copy == source.copy)
+                .map(|it| &it.gaps);
+            let local = status.buckets.iter().filter(|it| it.copy.as_ref() == Some(&source.copy));
+            reported.chain(local.map(|it| &it.gaps)).any(|it| it.contains(self.cut.time))
+        };
+        let incomplete = jobs.iter().filter(|it| !it.source.is_complete || has_lagged(&it.source));
+        Ok(incomplete.map(|it| it.state.from.clone()).collect())
     }
 
     #[boxed]
@@ -358,12 +392,14 @@ pub(super) async fn run(
     })?;
     let mut summary = Summary { to: to.clone(), dry_run: args.dry_run, ..Summary::default() };
     restore.plan_all(&manifest, &mut summary).await?;
-    let incomplete = summary.buckets.iter().filter(|it| !it.source.is_complete);
-    summary.incomplete = incomplete.map(|it| it.state.from.clone()).collect();
+    summary.incomplete = restore.incomplete(&summary.buckets).await?;
+    let is_outdated = manifest.renewed_by.is_some_and(|it| it < time);
+    summary.silent_since = is_outdated.then(|| format_time(manifest.export.created_unix_ms));
     let is_open = |job: &Job| job.state.step != Step::Finished;
+    let has_preview = summary.buckets.iter().any(|it| it.state.expiry.is_some());
     ensure!(
-        !(args.resume_lifecycle && summary.buckets.iter().any(is_open)),
-        "--resume-lifecycle needs a finished restore, which shows what the rules would remove"
+        !args.resume_lifecycle || (has_preview && !summary.buckets.iter().any(is_open)),
+        "--resume-lifecycle needs a finished restore that has shown what its paused rules would remove"
     );
     let mut import = None;
     if args.bucket.is_none() && !args.resume_lifecycle {
@@ -390,7 +426,8 @@ pub(super) async fn run(
             restore.restore(job).await.context(failure)?;
         }
     }
-    let is_complete = summary.without_backup.is_empty() && summary.incomplete.is_empty();
+    let is_complete =
+        summary.without_backup.is_empty() && summary.incomplete.is_empty() && !is_outdated;
     let exit = if is_complete { Exit::Ok } else { Exit::Warn };
     Ok(Report::formatted(output, &summary, render)?.exit(exit))
 }

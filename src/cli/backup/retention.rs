@@ -52,7 +52,8 @@ impl Pair {
         ensure!(recorded.is_some() || copy.starts_with(COPY_PREFIX), "bucket {copy} is not a copy");
         let mut coverage = recorded.unwrap_or_else(|| Coverage {
             source: source.cluster.clone(),
-            retention_days: days.unwrap_or(source.retention_days),
+            since: source.since,
+            retention_days: source.retention_days,
             ..Coverage::default()
         });
         // A longer retention does not bring back the history that has expired.

@@ -144,11 +144,24 @@ impl Setup<'_> {
         let new = Source {
             id,
             cluster,
+            since: 0,
             retention_days: retention_days.unwrap_or(RETENTION_DAYS_DEFAULT),
         };
         let Some(old) = old else { return Ok(new) };
         let default = retention_days.filter(|_| self.args.buckets.is_empty());
-        Ok(Source { id: old.id, retention_days: default.unwrap_or(old.retention_days), ..new })
+        let kept =
+            Coverage { since: old.since, retention_days: old.retention_days, ..<_>::default() };
+        let since = if default > Some(old.retention_days) {
+            kept.earliest(self.pair.now())
+        } else {
+            old.since
+        };
+        Ok(Source {
+            since,
+            id: old.id,
+            retention_days: default.unwrap_or(old.retention_days),
+            ..new
+        })
     }
 
     /// Refuses a retention that deletes history, and a mistyped passphrase, which only a restore would
@@ -166,7 +179,7 @@ impl Setup<'_> {
                 old.retention_days
             );
         }
-        let Some(manifest) = self.pair.inventory.manifest(None).await? else { return Ok(()) };
+        let Some(manifest) = self.pair.inventory.latest_manifest().await? else { return Ok(()) };
         let opened = self.pair.preview(manifest.export, passphrase.to_owned()).await;
         let failure =
             "the passphrase does not open the backup's last settings; to change it, add --force";
@@ -300,7 +313,7 @@ impl Setup<'_> {
 
     /// Returns whether the backup's manifest calls all complete copies complete.
     async fn is_described(&self, status: &BackupStatus) -> anyhow::Result<bool> {
-        let Some(manifest) = self.pair.inventory.manifest(None).await? else { return Ok(false) };
+        let Some(manifest) = self.pair.inventory.latest_manifest().await? else { return Ok(false) };
         let mut complete = status.buckets.iter().filter(|it| it.state == BackupState::Complete);
         Ok(status.settings_unix_ms.is_some()
             && complete.all(|it| manifest.buckets.get(&it.bucket).is_some_and(|it| it.is_complete)))

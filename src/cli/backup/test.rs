@@ -16,8 +16,8 @@ use quorate_base::codec::Md5;
 use quorate_base::types::{ByteCount, Cut, counted, with_causes};
 use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteHead, S3Client, S3Request};
-use quorate_registry::backup::{BackupTest, backup_label};
-use quorate_sync::backup::{BackupStatus, ManifestBucket};
+use quorate_registry::backup::backup_label;
+use quorate_sync::backup::{BackupStatus, ManifestBucket, RecordTestRequest};
 use quorate_sync::bucket_replication::VerifyReplicasRequest;
 
 use crate::report::{Exit, Report};
@@ -85,7 +85,7 @@ fn render(summary: &Summary) -> String {
     text + if summary.failures.is_empty() {
         "The backup has passed the test.\n"
     } else {
-        "Next: remove the causes, and repeat 'quorate backup setup'\n"
+        "Next: remove the causes, and repeat the test; 'quorate backup setup' resends missing data\n"
     }
 }
 
@@ -265,12 +265,11 @@ pub(super) async fn run(
     let result = examine(pair, args, &status, &mut summary).await;
     summary.failures.extend(result.err().map(|it| with_causes(it.as_ref())));
     if summary.is_recorded {
-        let test = BackupTest {
+        let test = RecordTestRequest {
             is_full: args.all,
             items: summary.buckets.iter().map(|it| it.versions + it.entries).sum(),
             bytes: summary.buckets.iter().map(|it| it.bytes).sum(),
             failure: summary.failures.first().cloned(),
-            ..BackupTest::default()
         };
         pair.local.admin.call(endpoints::RECORD_BACKUP_TEST, [], &test).await?;
     }

@@ -25,6 +25,8 @@ use super::{Pair, show};
 
 /// The number of attempts to copy and verify the objects or the entries.
 const ATTEMPTS_MAX: usize = 3;
+/// The time within which a value may expire while both sides are read, in seconds.
+const COMPARISON_SECONDS: u64 = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of polls between two progress messages.
 const POLLS_PER_MESSAGE: u64 = 20;
@@ -162,10 +164,11 @@ impl Transfer<'_> {
                 false => self.contents.entries().await?,
             };
             kv::restore(source, self.into, client()).await?;
+            let horizon = (self.pair.now() + COMPARISON_SECONDS) * 1_000;
             let restored = RecordSource::Scan(Box::new(Scan::new(&client(), self.into)?))
-                .fingerprint()
+                .fingerprint(horizon)
                 .await?;
-            if self.contents.entries().await?.fingerprint().await? == restored {
+            if self.contents.entries().await?.fingerprint(horizon).await? == restored {
                 return Ok(restored.keys);
             }
         }

@@ -136,7 +136,7 @@ pub(crate) enum RecordSource {
     Archive(Box<S3Client>, Option<Option<String>>),
 }
 
-/// A summary of records that does not depend on their order. It omits the values that expire.
+/// A summary of records that does not depend on their order.
 #[derive(Default, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
     pub(crate) keys: u64,
@@ -167,13 +167,15 @@ impl RecordSource {
         }
     }
 
+    /// Omits the values that expire before `horizon`, in Unix milliseconds.
     #[boxed]
-    pub(crate) async fn fingerprint(mut self) -> anyhow::Result<Fingerprint> {
+    pub(crate) async fn fingerprint(mut self, horizon: u64) -> anyhow::Result<Fingerprint> {
         let mut fingerprint = Fingerprint::default();
         while let Some(records) = self.next_records().await? {
             for record in records {
                 let writes = record.writes().map_err(anyhow::Error::msg)?;
-                let lasting = writes.into_iter().filter(|it| it.expires.is_none());
+                let lasting =
+                    writes.into_iter().filter(|it| it.expires.is_none_or(|it| it > horizon));
                 let mut operations: Vec<String> =
                     lasting.map(|it| it.operation.to_string()).collect();
                 if !operations.is_empty() {

@@ -24,17 +24,30 @@ pub struct Arrival<T> {
     pub time: UnixMillis,
     #[serde(rename = "r", default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     replaced: Vec<Replaced<T>>,
+    /// The start and the end of the longest time for which the version was withdrawn, in Unix seconds.
+    #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
+    pub absence: Option<[u64; 2]>,
+    /// The time at which its last withdrawal was undone.
+    #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
+    pub revived: Option<UnixMillis>,
 }
 
 impl<T> Arrival<T> {
     /// Returns the arrival of a new version.
     #[must_use]
     pub const fn at(time: UnixMillis) -> Self {
-        Self { time, replaced: Vec::new() }
+        Self { time, replaced: Vec::new(), absence: None, revived: None }
     }
 
-    /// Saves attributes that are being replaced. At the limit, the shortest-lived ones are forgotten,
-    /// so that a burst of changes cannot displace those from before it.
+    /// Records that a withdrawal, which arrived in the second `from`, is being undone.
+    pub fn revive(&mut self, from: u64, now: UnixMillis) {
+        let absences = self.absence.into_iter().chain([[from, now.0 / 1_000]]);
+        self.absence = absences.max_by_key(|[from, until]| until.saturating_sub(*from));
+        self.revived = Some(now);
+    }
+
+    /// Saves attributes that are being replaced. At the limit, the shortest-lived ones yield to their
+    /// predecessors, so that a burst of changes cannot displace those from before it.
     pub fn save(&mut self, attributes: T, until: UnixMillis) {
         self.replaced.push(Replaced { until, attributes });
         if self.replaced.len() > REPLACED_MAX {
@@ -42,7 +55,9 @@ impl<T> Arrival<T> {
                 self.replaced[*index].until.0.saturating_sub(self.replaced[index - 1].until.0)
             };
             let shortest = (1..self.replaced.len()).rev().min_by_key(lasted);
-            shortest.into_iter().for_each(|index| drop(self.replaced.remove(index)));
+            if let Some(index) = shortest {
+                self.replaced[index - 1].until = self.replaced.remove(index).until;
+            }
         }
     }
 

@@ -1,10 +1,12 @@
 //! The records of backups: the plan at their source, and the history of versions at their destination.
 
 mod arrival;
+mod gaps;
 mod plan;
 mod withdrawal;
 
 pub use arrival::Arrival;
+pub use gaps::Gaps;
 pub use plan::{
     ARCHIVE_PREFIX, BackupCopy, BackupPlan, BackupTest, COPY_PREFIX, CopyStage, EXACT_PREFIX,
     HISTORY_BUCKET, INVENTORY_BUCKET, SavedManifest, TargetRole, backup_label,

@@ -13,6 +13,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::types::{BucketId, Cut, SortedMap};
 use quorate_macros::boxed;
 
+use super::gaps::Gaps;
 use crate::error::RegistryError;
 use crate::export::ExportKey;
 use crate::records::BucketRecord;
@@ -75,13 +76,14 @@ pub struct BackupCopy {
     pub is_complete: bool,
     /// The reason that the copy does not advance.
     pub problem: Option<String>,
+    /// The latest times in which the copy lagged.
+    pub gaps: Gaps,
 }
 
 /// The result of `quorate backup test`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct BackupTest {
-    /// The end of the test, in Unix milliseconds. The node sets it.
+    /// The end of the test, in Unix milliseconds.
     pub finished_unix_ms: u64,
     /// Whether all data was read, instead of a sample.
     pub is_full: bool,
@@ -167,6 +169,7 @@ impl BackupPlan {
             stage: CopyStage::New,
             is_complete: false,
             problem: None,
+            gaps: Gaps::default(),
         }
     }
 

@@ -42,19 +42,12 @@ fn rule(target: &Target, position: usize) -> ReplicationRule {
     }
 }
 
-/// Returns the rules of `bucket` for all other targets.
-fn other_rules(bucket: &BucketRecord, target: &str) -> BTreeMap<String, Vec<ReplicationRule>> {
-    let others =
-        bucket.settings.subscriptions.of(Purpose::Replication).filter(|it| it.target != target);
-    others.map(|it| (it.target.clone(), it.replication_rules().to_vec())).collect()
-}
-
 /// Removes the rule and the target for the bucket with this name.
 #[boxed]
 pub(super) async fn withdraw(registry: &Registry, name: &str) -> Result<(), BackupError> {
     let target = backup_label(name);
     if let Some(bucket) = registry.bucket(name).filter(|it| subscription_of(it).is_some()) {
-        registry.set_replication(&bucket, &other_rules(&bucket, &target)).await?;
+        registry.edit_replication(&bucket, &|rules| drop(rules.remove(&target))).await?;
     }
     if registry.target(&target).is_some() {
         registry.remove_target(&target).await?;
@@ -143,8 +136,9 @@ impl Enrollment<'_> {
         Ok(metadata.execute(start).await.map(|_| true)?)
     }
 
+    /// Returns whether the copy is still complete. Otherwise, a backfill has been started.
     #[boxed]
-    pub(super) async fn establish(&self) -> Result<(), BackupError> {
+    pub(super) async fn establish(&self) -> Result<bool, BackupError> {
         let (registry, target, name) = (self.registry(), self.target(), &self.bucket.name);
         if self.bucket.level != Level::Strong {
             let remedy = format!("run 'quorate bucket set {name} --level strong'");
@@ -161,15 +155,18 @@ impl Enrollment<'_> {
             None => registry.add_target(target.clone()).await?,
         };
         let Some(subscription) = subscription_of(self.bucket).filter(|_| self.has_rule()) else {
-            let mut rules = other_rules(self.bucket, &target.name);
-            let last = rules.values().flatten().map(|it| it.form.position + 1).max();
-            rules.insert(target.name.clone(), vec![rule(&target, last.unwrap_or(0))]);
-            return Ok(registry.set_replication(self.bucket, &rules).await.map(drop)?);
+            let add = |rules: &mut BTreeMap<String, Vec<ReplicationRule>>| {
+                rules.remove(&target.name);
+                let last = rules.values().flatten().map(|it| it.form.position + 1).max();
+                rules.insert(target.name.clone(), vec![rule(&target, last.unwrap_or(0))]);
+            };
+            return Ok(registry.edit_replication(self.bucket, &add).await.map(|_| false)?);
         };
         let differences = describe_differences(&self.replicator.catalog, self.bucket, subscription);
-        if is_created || differences.is_some() || !self.copy.is_complete {
+        let is_complete = self.copy.is_complete && !is_created && differences.is_none();
+        if !is_complete {
             registry.request_resync(self.bucket, &[subscription.id]).await?;
         }
-        Ok(())
+        Ok(is_complete)
     }
 }

@@ -8,7 +8,7 @@ use quorate_base::codec::Md5;
 use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ArchiveArea, S3Request};
-use quorate_registry::backup::{BackupPlan, SavedManifest};
+use quorate_registry::backup::{BackupPlan, Gaps, SavedManifest};
 use quorate_registry::settings::KvMode;
 use quorate_registry::settings::lifecycle::LifecycleRule;
 use quorate_registry::{BucketRecord, ExportFile};
@@ -24,6 +24,11 @@ pub const MANIFEST_KEY: &str = "manifest";
 /// The key of the object that an archive gets first. Without it, the archive was replaced or emptied.
 pub const START_KEY: &str = "start";
 
+/// The age at which an unchanged manifest is written again, in milliseconds. An idle worker wakes hourly.
+const RENEWAL_MILLIS: u64 = 3_000_000;
+/// The age at which a manifest shows that its source has stopped, in seconds.
+const VALID_SECONDS: u64 = 7_200;
+
 /// The backup of one bucket, and the properties that a restore must give it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -34,6 +39,8 @@ pub struct ManifestBucket {
     pub is_exact: bool,
     /// Whether the copy was known to lack nothing but pending changes.
     pub is_complete: bool,
+    /// The latest times in which it lagged.
+    pub gaps: Gaps,
     /// The key-value mode.
     pub kv: KvMode,
     /// Whether versioning was enabled.
@@ -51,6 +58,8 @@ pub struct Manifest {
     pub export: ExportFile,
     /// The buckets that have a copy, by name.
     pub buckets: SortedMap<String, ManifestBucket>,
+    /// The second, in Unix time, by which a source that works has written another manifest.
+    pub renewed_by: Option<u64>,
 }
 
 fn describe(
@@ -66,6 +75,7 @@ fn describe(
         copy: copy.bucket.clone(),
         is_exact: copy.is_exact,
         is_complete: copy.is_complete && is_intact,
+        gaps: copy.gaps.clone(),
         kv: bucket.settings.kv,
         is_versioned: bucket.is_versioned(),
         has_lock: bucket.lock.is_some(),
@@ -83,7 +93,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Returns the draft, unless the backup already has these contents.
+    /// Returns the draft, unless the backup has recently received these contents.
     pub(super) fn if_changed(replicator: &Replicator, plan: &BackupPlan) -> Option<Self> {
         let registry = replicator.catalog.registry();
         let entry =
@@ -93,7 +103,10 @@ impl Draft {
         let contents =
             serde_json::to_vec(&(registry.export_digest(), &buckets)).unwrap_or_default();
         let digest = hex::encode(Md5::of(&contents));
-        plan.saved.as_ref().is_none_or(|it| it.digest != digest).then_some(Self { buckets, digest })
+        let now = replicator.catalog.coordinator().context().clock.wall();
+        let is_due =
+            |it: &SavedManifest| it.digest != digest || now.0.abs_diff(it.time.0) > RENEWAL_MILLIS;
+        plan.saved.as_ref().is_none_or(is_due).then_some(Self { buckets, digest })
     }
 
     /// Stores the manifest. Also returns the entries that it lacks.
@@ -105,8 +118,9 @@ impl Draft {
     ) -> Result<(SavedManifest, Vec<String>), BackupError> {
         let Replicator { catalog, connector, .. } = replicator;
         let (clock, export) = (&catalog.coordinator().context().clock, Some(&plan.export_key));
-        let manifest =
-            Manifest { export: catalog.registry().export_with(export)?, buckets: self.buckets };
+        let renewed_by = Some(clock.wall().0 / 1_000 + VALID_SECONDS);
+        let export = catalog.registry().export_with(export)?;
+        let manifest = Manifest { export, buckets: self.buckets, renewed_by };
         let json = serde_json::to_vec(&manifest).map_err(BackupError::other)?;
         let inventory =
             s3_client(&plan.destination, connector, clock).map_err(BackupError::other)?;

@@ -17,6 +17,8 @@ mod verification;
 mod worker;
 
 pub use manifest::{MANIFEST_KEY, Manifest, ManifestBucket, START_KEY};
-pub use setup::{BackupError, ExistingCopy, SetBackupRequest, record_test, set_up, stop};
+pub use setup::{
+    BackupError, ExistingCopy, RecordTestRequest, SetBackupRequest, record_test, set_up, stop,
+};
 pub use status::{BackupBucket, BackupState, BackupStatus, backup_status};
 pub use worker::backup_worker;

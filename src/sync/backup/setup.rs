@@ -1,10 +1,11 @@
 //! The operator's changes of the backup plan.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::UnixMillis;
+use quorate_base::env::{UnixMillis, deadline_in, timeout_at};
 use quorate_catalog::Catalog;
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
@@ -15,8 +16,13 @@ use quorate_registry::{
     BucketRecord, ExportError, RegistryError, RemoteBucket, Target, TargetError,
 };
 
-use super::enrollment::withdraw;
+use crate::bucket_replication::Replicator;
 
+use super::enrollment::withdraw;
+use super::manifest::Draft;
+
+/// The time for the last manifest, which tells a restore that the copies are no longer complete.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum length of the recorded fault of a test, in characters.
 const FAILURE_CHARS_MAX: usize = 500;
 
@@ -82,6 +88,20 @@ pub struct SetBackupRequest {
     pub chosen: Option<Vec<String>>,
     /// The copies to use for buckets that have none yet.
     pub copies: Vec<ExistingCopy>,
+}
+
+/// The result of a test, as `quorate backup test` reports it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RecordTestRequest {
+    /// Whether all data was read, instead of a sample.
+    pub is_full: bool,
+    /// The number of versions and entries that were read.
+    pub items: u64,
+    /// Their size, in bytes.
+    pub bytes: u64,
+    /// The first fault; `null` if the test passed.
+    pub failure: Option<String>,
 }
 
 impl SetBackupRequest {
@@ -151,9 +171,25 @@ pub async fn set_up(catalog: &Catalog, request: &SetBackupRequest) -> Result<(),
 /// # Errors
 /// Returns an error if the metadata voters have no quorum.
 #[boxed]
-pub async fn stop(catalog: &Catalog) -> Result<(), BackupError> {
-    let registry = catalog.registry();
+pub async fn stop(replicator: &Replicator) -> Result<(), BackupError> {
+    let (registry, clock) =
+        (replicator.catalog.registry(), &*replicator.catalog.coordinator().context().clock);
+    let last = registry.backup_plan();
     registry.change_backup_plan(&|stored| *stored = None).await?;
+    if let Some(mut plan) = last.map(|it| BackupPlan { saved: None, ..BackupPlan::clone(&it) }) {
+        plan.copies.values_mut().for_each(|it| it.is_complete = false);
+        // An unreachable backup must not prevent the stop. Its last manifest becomes outdated instead.
+        if let Some(draft) = Draft::if_changed(replicator, &plan) {
+            drop(
+                timeout_at(
+                    clock,
+                    deadline_in(clock, FAREWELL_TIMEOUT),
+                    draft.upload(replicator, &plan),
+                )
+                .await,
+            );
+        }
+    }
     for target in registry.targets() {
         let is_backup = target.connection().role.is_some_and(|it| it.is_backup());
         let is_own = |name: &&String| registry.bucket(name).is_none_or(|it| it.settings.is_home());
@@ -169,9 +205,11 @@ pub async fn stop(catalog: &Catalog) -> Result<(), BackupError> {
 /// # Errors
 /// Returns an error if the metadata voters have no quorum.
 #[boxed]
-pub async fn record_test(catalog: &Catalog, mut test: BackupTest) -> Result<(), BackupError> {
-    test.finished_unix_ms = catalog.coordinator().context().clock.wall().0;
-    test.failure = test.failure.map(|it| it.chars().take(FAILURE_CHARS_MAX).collect());
+pub async fn record_test(catalog: &Catalog, request: RecordTestRequest) -> Result<(), BackupError> {
+    let RecordTestRequest { is_full, items, bytes, failure } = request;
+    let failure = failure.map(|it| it.chars().take(FAILURE_CHARS_MAX).collect());
+    let finished_unix_ms = catalog.coordinator().context().clock.wall().0;
+    let test = BackupTest { finished_unix_ms, is_full, items, bytes, failure };
     let pass = test.failure.is_none().then_some(UnixMillis(test.finished_unix_ms));
     let record = |stored: &mut Option<BackupPlan>| {
         if let Some(plan) = stored {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_catalog::Catalog;
 use quorate_registry::BucketRecord;
-use quorate_registry::backup::{BackupPlan, BackupTest, CopyStage};
+use quorate_registry::backup::{BackupPlan, BackupTest, CopyStage, Gaps};
 
 use crate::bucket_replication::{describe_differences, describe_rejections};
 
@@ -38,6 +38,8 @@ pub struct BackupBucket {
     pub state: BackupState,
     /// The cause of the state `failing`.
     pub problem: Option<String>,
+    /// The latest times in which the copy lagged.
+    pub gaps: Gaps,
 }
 
 /// The backup of a cluster.
@@ -66,6 +68,34 @@ pub struct BackupStatus {
     pub last_pass_unix_ms: Option<u64>,
 }
 
+/// The age of a pending change from which a copy lags, in seconds.
+const LAG_SECONDS: u64 = 10;
+/// The lag that is a problem although deliveries succeed, in seconds.
+const LAG_SECONDS_MAX: u64 = 300;
+
+/// The delay of the oldest pending change of a copy.
+pub(super) struct Lag {
+    /// The second of that change, in Unix time.
+    pub(super) since: u64,
+    problem: Option<String>,
+}
+
+impl Lag {
+    pub(super) fn of(catalog: &Catalog, bucket: &BucketRecord) -> Option<Self> {
+        let (backlogs, target) = (catalog.target_backlogs(), &subscription_of(bucket)?.target);
+        let backlog = backlogs.iter().find(|it| it.target == *target)?;
+        let seconds =
+            catalog.coordinator().context().clock.wall().0.saturating_sub(backlog.oldest.0) / 1_000;
+        let slow = (seconds >= LAG_SECONDS_MAX).then(|| "the backup is too slow".to_owned());
+        let problem = backlog
+            .error
+            .clone()
+            .or(slow)
+            .map(|it| format!("changes have been pending for {seconds} s: {it}"));
+        (seconds >= LAG_SECONDS).then_some(Self { since: backlog.oldest.0 / 1_000, problem })
+    }
+}
+
 fn describe(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> BackupBucket {
     let copy = plan.copy_of(bucket);
     let is_verified = copy.is_some_and(|it| it.stage == CopyStage::Verified);
@@ -73,7 +103,10 @@ fn describe(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> Back
         describe_rejections(catalog.registry(), bucket, it)
             .or_else(|| describe_differences(catalog, bucket, it))
     });
-    let problem = copy.and_then(|it| it.problem.clone()).or(gap);
+    let problem = copy
+        .and_then(|it| it.problem.clone())
+        .or(gap)
+        .or_else(|| Lag::of(catalog, bucket).filter(|_| is_verified)?.problem);
     BackupBucket {
         bucket: bucket.name.to_string(),
         copy: copy.map(|it| it.bucket.clone()),
@@ -84,6 +117,7 @@ fn describe(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> Back
             None => BackupState::Copying,
         },
         problem,
+        gaps: copy.map(|it| it.gaps.clone()).unwrap_or_default(),
     }
 }
 

@@ -17,7 +17,7 @@ use super::enrollment::{Enrollment, subscription_of, withdraw};
 use super::manifest::Draft;
 use super::metrics;
 use super::setup::BackupError;
-use super::status::backup_status;
+use super::status::{Lag, backup_status};
 use super::verification::{Progress, Verification};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -87,7 +87,9 @@ impl BackupWorker {
         let saved = self.save_manifest().await;
         let next = match (&copied, &saved) {
             (Ok(Some(pause)), _) => NextStep::after(*pause),
-            (Ok(None), Ok(true)) => NextStep::after(INTERVAL).unless_idle_for(PROBE_INTERVAL),
+            (Ok(None), Ok(true)) if self.replicator.catalog.target_backlogs().is_empty() => {
+                NextStep::after(INTERVAL).unless_idle_for(PROBE_INTERVAL)
+            }
             _ => NextStep::after(INTERVAL),
         };
         next.with_error_of(&copied.and(saved))
@@ -128,6 +130,8 @@ impl BackupWorker {
             } else {
                 self.attempts.remove(&bucket.id);
             }
+            let lag = Lag::of(&self.replicator.catalog, bucket).filter(|_| copy.is_complete);
+            copy.gaps.observe(lag.map(|it| it.since), wall.0 / 1_000);
             if stored != Some(&copy) {
                 self.edit(&|plan| drop(plan.copies.insert(bucket.name.to_string(), copy.clone())))
                     .await?;
@@ -181,7 +185,12 @@ impl BackupWorker {
     ) -> Duration {
         let result =
             Enrollment { replicator: &self.replicator, plan, bucket, copy }.establish().await;
+        copy.is_complete &= result.as_ref().is_ok_and(|it| *it);
         copy.problem = result.err().map(|error| error.to_string());
+        // A concurrent stop may have missed the new target.
+        if self.registry().backup_plan().is_none() {
+            drop(withdraw(self.registry(), bucket.name.as_str()).await);
+        }
         if copy.problem.is_some() {
             return RETRY_INTERVAL;
         }

@@ -14,7 +14,7 @@ use quorate_base::env::{Clock, UnixMillis};
 use quorate_base::types::{BucketId, Key, SortSmall};
 use quorate_catalog::{CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject};
 use quorate_network::client::outbound::OutboundBody;
-use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client, S3Request};
+use quorate_network::client::s3::{KMS_KEY_METADATA, RemoteError, RemoteHead, S3Client, S3Request};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::Tags;
 
@@ -231,6 +231,8 @@ impl RemoteOrigin {
         }
         let mut object = OriginObject { parts, ..object_of(&head)? };
         object.headers.extend(self.lock_headers(bucket, key, &head).await?);
+        // Only a backup may choose among this cluster's keys.
+        object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
         // Some stores never send the count, and S3 omits it if the caller may not read the tags.
         let count = head.header("x-amz-tagging-count");
         if count != Some("0") {

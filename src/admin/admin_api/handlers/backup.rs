@@ -1,8 +1,9 @@
 //! The handlers for the backup of the cluster. No response contains a secret.
 
-use quorate_registry::backup::BackupTest;
 use quorate_registry::{ExportError, TargetError};
-use quorate_sync::backup::{self, BackupError, BackupStatus, SetBackupRequest, backup_status};
+use quorate_sync::backup::{
+    self, BackupError, BackupStatus, RecordTestRequest, SetBackupRequest, backup_status,
+};
 
 use super::replication::replicator;
 use super::sites::registry_error;
@@ -43,10 +44,12 @@ async fn set_up(Call { control, input, .. }: Call<0, SetBackupRequest>) -> ApiRe
 }
 
 async fn stop(Call { control, .. }: Call) -> ApiResult<()> {
-    backup::stop(replicator(&*control)?.catalog()).await.map_err(backup_error)
+    backup::stop(replicator(&*control)?).await.map_err(backup_error)
 }
 
-async fn record_test(Call { control, input, .. }: Call<0, BackupTest>) -> ApiResult<BackupStatus> {
+async fn record_test(
+    Call { control, input, .. }: Call<0, RecordTestRequest>,
+) -> ApiResult<BackupStatus> {
     let (catalog, test) = (replicator(&*control)?.catalog(), input?);
     backup::record_test(catalog, test).await.map_err(backup_error)?;
     Ok(backup_status(catalog))

@@ -106,12 +106,14 @@ fn write_version(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
         listing::write_object_fields(xml, record);
         xml.text("StorageClass", record.class.reported().name());
     }
-    let Lifetime { created, deleted } = version.lifetime();
+    let Lifetime { created, deleted, absence } = version.lifetime();
     let arrival = |it: Dated| Some(it.arrived).filter(|arrived| *arrived != it.stated);
     for (name, second) in [
         ("QuorateArrived", arrival(created)),
         ("QuorateDeleted", deleted.map(|it| it.stated)),
         ("QuorateDeletionArrived", deleted.and_then(arrival)),
+        ("QuorateAbsentFrom", absence.map(|it| it[0])),
+        ("QuorateAbsentUntil", absence.map(|it| it[1])),
     ] {
         if let Some(second) = second {
             xml.text(name, &dates::iso_seconds(UnixMillis(second * 1_000)));

@@ -19,6 +19,11 @@ use super::{RemoteError, S3Client, S3Request};
 /// The prefix of the metadata in which a plain replica records its origin.
 pub const ORIGIN_METADATA_PREFIX: &str = "x-amz-meta-quorate-source-";
 
+/// The metadata with the KMS key ID of an archived object. A past version keeps it for the import.
+pub const KMS_KEY_METADATA: &str = "x-amz-meta-quorate-source-kms-key";
+/// The metadata with its website redirect, which MinIO would drop.
+pub const REDIRECT_METADATA: &str = "x-amz-meta-quorate-source-redirect";
+
 /// The number of version IDs that a view remembers, because a copy sends several requests for a key.
 const KNOWN_MAX: usize = 2_048;
 
@@ -55,11 +60,18 @@ impl ArchiveView {
         name.strip_prefix(self.area).and_then(decode).map(|key| *name = key).is_some()
     }
 
-    /// Removes the headers of a past version that its original did not have.
+    /// Gives a past version the headers of its original.
     pub(super) fn clean(&self, headers: &mut HeaderMap) {
-        let is_added = |name: &&HeaderName| name.as_str().starts_with(ORIGIN_METADATA_PREFIX);
-        let added = headers.keys().filter(is_added).filter(|_| self.time.is_some());
-        for name in added.cloned().collect::<Vec<_>>() {
+        if self.time.is_none() {
+            return;
+        }
+        if let Some(redirect) = headers.get(REDIRECT_METADATA).cloned() {
+            headers.insert("x-amz-website-redirect-location", redirect);
+        }
+        let is_added = |name: &&HeaderName| {
+            name.as_str().starts_with(ORIGIN_METADATA_PREFIX) && *name != KMS_KEY_METADATA
+        };
+        for name in headers.keys().filter(is_added).cloned().collect::<Vec<_>>() {
             headers.remove(name);
         }
     }

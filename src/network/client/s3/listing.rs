@@ -215,7 +215,9 @@ fn lifetime(entry: &XmlElement, written: u64) -> Result<Lifetime, RemoteError> {
     let second = |name| entry.text_of(name).map(|it| date(it).map(|it| it.0 / 1_000)).transpose();
     let dated = |stated, arrived: Option<u64>| Dated { stated, arrived: arrived.unwrap_or(stated) };
     let deletion_arrived = second("QuorateDeletionArrived")?;
+    let absence = second("QuorateAbsentFrom")?.zip(second("QuorateAbsentUntil")?);
     Ok(Lifetime {
+        absence: absence.map(Into::into),
         created: dated(written, second("QuorateArrived")?),
         deleted: second("QuorateDeleted")?.map(|stated| dated(stated, deletion_arrived)),
     })

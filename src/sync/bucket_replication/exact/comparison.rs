@@ -304,7 +304,10 @@ impl Comparer<'_> {
                 (None, Some(_)) => Ordering::Greater,
                 (Some(ours), Some(theirs)) => ours.coordinate.cmp(&theirs.coordinate),
             };
-            if order.is_lt() && self.is_unreplicated_expiry(&local, &remote).await? {
+            if order.is_lt()
+                && (self.may_have_expired(&local, &remote).await?
+                    || self.is_unreplicated_expiry(&local, &remote).await?)
+            {
                 local.buffered.pop_front();
                 continue;
             }
@@ -363,14 +366,24 @@ impl Comparer<'_> {
         self.catalog.registry().target_role(self.subscription) == Some(TargetRole::ExactBackup)
     }
 
-    /// Returns whether the retention of a backup can remove this version, which is not a current object.
-    async fn may_have_expired(&self, version: &VersionCoordinate) -> Result<bool, ExactError> {
-        if self.subject != Subject::Objects || !self.is_backup() {
+    /// Returns whether the retention of a backup can have removed the next local version. That applies
+    /// to a noncurrent version, and to a delete marker that hides nothing there.
+    #[boxed]
+    async fn may_have_expired(
+        &self,
+        local: &Listing,
+        remote: &Listing,
+    ) -> Result<bool, ExactError> {
+        let is_backup = self.subject == Subject::Objects && self.is_backup();
+        let Some(ours) = local.buffered.front().map(|it| &it.coordinate).filter(|_| is_backup)
+        else {
             return Ok(false);
-        }
-        match self.catalog.head_object(self.bucket, &version.key, None).await {
-            Ok((current, _)) => Ok(current.version != Some(version.id())),
-            Err(CatalogError::NoSuchKey | CatalogError::DeleteMarker { .. }) => Ok(true),
+        };
+        let is_alone = remote.buffered.front().is_none_or(|it| it.coordinate.key != ours.key);
+        match self.catalog.head_object(self.bucket, &ours.key, None).await {
+            Ok((current, _)) => Ok(current.version != Some(ours.id())),
+            Err(CatalogError::DeleteMarker { version, .. }) => Ok(version != ours.id() || is_alone),
+            Err(CatalogError::NoSuchKey) => Ok(true),
             Err(error) => Err(error.into()),
         }
     }
@@ -441,7 +454,6 @@ impl Comparer<'_> {
                     tally.result.pending += 1;
                     continue;
                 }
-                (_, None) if Box::pin(self.may_have_expired(&suspect)).await? => continue,
                 (_, None) => DifferenceKind::Missing,
                 (None, _) if !hiding.contains(&suspect) => DifferenceKind::Extra,
                 _ => DifferenceKind::Different,

@@ -4,12 +4,34 @@
 //! A stored version never changes. New tags or locks cause another upload, so that a restore finds the
 //! earlier ones.
 
-use quorate_catalog::ObjectRecord;
-use quorate_network::client::s3::RemoteHead;
+use quorate_catalog::{MasterKeyRef, ObjectRecord};
+use quorate_network::client::s3::{KMS_KEY_METADATA, REDIRECT_METADATA, RemoteHead};
 
 use super::attributes::has_tags_of;
 use super::headers::has_content_of;
 use super::{PlainDelivery, PlainError, Remote};
+
+/// Returns the metadata for the properties of `record` that the archive would otherwise lose.
+pub(super) fn archive_metadata(record: &ObjectRecord) -> [(&'static str, Option<String>); 2] {
+    let kms_key = record.encryption.as_ref().and_then(|encryption| match &encryption.kept_by {
+        MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. } => {
+            let written = encryption.kms_attributes().and_then(|it| it.key_id.clone());
+            written.or_else(|| Some(name.to_string()))
+        }
+        MasterKeyRef::Cluster { .. } | MasterKeyRef::Client => None,
+    });
+    let redirect = record.headers.iter().find(|it| it.0 == "x-amz-website-redirect-location");
+    [(KMS_KEY_METADATA, kms_key), (REDIRECT_METADATA, redirect.map(|it| it.1.clone()))]
+}
+
+/// Returns whether an archived object equals `record`, although another write may have produced it.
+pub(super) fn is_archived_as(head: &RemoteHead, record: &ObjectRecord) -> bool {
+    has_content_of(head, record)
+        && (record.encryption.is_none() || head.header("x-amz-server-side-encryption").is_some())
+        && archive_metadata(record)
+            .iter()
+            .all(|(name, value)| head.header(name) == value.as_deref())
+}
 
 impl PlainDelivery<'_> {
     /// Returns whether the change can matter to an archive only through the key's current state.
@@ -27,7 +49,7 @@ impl PlainDelivery<'_> {
         record: &ObjectRecord,
     ) -> Result<Option<&'r RemoteHead>, PlainError> {
         let is_equal = |head: &&RemoteHead| {
-            (self.keeps(head, record) || has_content_of(head, record))
+            (self.keeps(head, record) || is_archived_as(head, record))
                 && self.lock_changes(record, head).is_empty()
         };
         let Some(head) = remote.head().filter(is_equal) else { return Ok(None) };

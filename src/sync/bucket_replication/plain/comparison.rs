@@ -24,9 +24,10 @@ use quorate_network::client::s3::{ListQuery, RemoteError, RemoteObject, S3Client
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ReplicationRule, Subscription, Tags};
 
+use super::archive::is_archived_as;
 use super::attributes::has_tags_of;
 use super::evidence::{confirm_absence, is_denied, is_unsupported, lacks_data};
-use super::headers::{digest, has_content_of, is_replica_of};
+use super::headers::{digest, is_replica_of};
 use super::{PlainError, Remote, existing};
 
 /// The number of objects in one page of the local listing.
@@ -229,7 +230,7 @@ impl Comparer<'_> {
             (None, None) => return Ok(Finding::Equal),
             (Some(ours), Some(theirs))
                 if is_replica_of(theirs, ours)
-                    || (self.client.is_archive() && has_content_of(theirs, ours)) =>
+                    || (self.client.is_archive() && is_archived_as(theirs, ours)) =>
             {
                 if self.has_same_tags(ours).boxed().await?
                     && !self.has_failed(key).await?
