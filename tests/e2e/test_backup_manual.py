@@ -14,7 +14,8 @@ from cluster import REGION, Node
 from programs import run
 from replicas import MIB, catch_up, end_second, put_parts, state
 
-PAGES = [pathlib.Path(__file__).parents[2] / f"docs/operations/{it}.md" for it in ("backup-and-restore", "manual-backups")]
+OPERATIONS = pathlib.Path(__file__).parents[2] / "docs/operations"
+PAGES = [OPERATIONS / "backup-and-restore.md", OPERATIONS / "manual-backups.md"]
 BUCKET = {"Bucket": "photos"}
 
 
