@@ -12,7 +12,7 @@ import pytest
 
 from cluster import Node, clean_environment, until
 from kv import Kv
-from replicas import ENABLED, PATIENCE_SECONDS, Relay, catch_up, end_second, state
+from replicas import ENABLED, PATIENCE_SECONDS, Relay, add_target, catch_up, end_second, replicate, rule, state
 from test_backup_manual import write_profile
 from test_entry_history import kv, values
 from test_ransomware import GOOD, contents, versions
@@ -200,3 +200,31 @@ def test_a_repeated_setup_keeps_the_default_retention_of_the_backup(clusters: Cl
     clusters.run(clusters.production, "setup")
 
     assert backup.get_object_lock_configuration(**BUCKET)["ObjectLockConfiguration"] == retained
+
+
+def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Clusters, new_cluster: Any) -> None:
+    """The first form of `backup setup` left only an export and a record for each bucket in the inventory."""
+    node, backup, key = clusters.production, clusters.backup, clusters.backup.cluster.key
+    history, owner, export = "backup-photos-history", backup.s3(), clusters.folder / "export.json"
+    for name in ("quorate-backup", history):
+        owner.create_bucket(Bucket=name)
+    backup.cli("bucket", "create", "photos", "--kv", "strong", "--owner", key[0])
+    owner.put_bucket_versioning(**BUCKET, VersioningConfiguration=ENABLED)
+    owner.put_bucket_tagging(**BUCKET, Tagging={"TagSet": [{"Key": "quorate:entry-history", "Value": history}]})
+    arn = add_target(node, backup.endpoint, "photos", key)
+    replicate(node.s3(), "photos", rule(arn, ExistingObjectReplication=ENABLED))
+    catch_up(node, "photos")
+    node.cli("cluster", "export", "--passphrase-file", str(clusters.folder / "passphrase"), str(export))
+    source, shape = json.loads(export.read_text())["cluster_id"], {"kv": "strong", "has_lock": False}
+    coverage = {"source": source, "shape": shape, "since": 1, "retention_days": 9, "is_filled": True}
+    owner.put_object(Bucket="quorate-backup", Key="buckets/photos", Body=json.dumps(coverage))
+    owner.put_object(Bucket="quorate-backup", Key="exports/2020-01-01T00:00:00.000Z", Body=export.read_bytes())
+    good, before = entries(node, node.cluster.key, "photos"), end_second()
+    node.s3().delete_bucket_replication(**BUCKET)
+
+    assert " 9d " in clusters.run(node, "setup")
+    clusters.attack()
+    new = new_cluster(1).nodes[0]
+    clusters.run(new, "restore", "--to", before)
+
+    assert contents(new.s3(node.cluster.key), "photos") == GOOD and entries(new, node.cluster.key, "photos") == good
