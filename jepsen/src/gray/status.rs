@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use super::Trial;
 use crate::operator::node_name;
 
-/// The health codes of a member that does not count toward all quorums.
-const RECOVERING: [&str; 4] = ["NODE_DOWN", "REBUILDING", "NO_VOTE", "DISK_HUNG"];
+/// The health codes of a member that does not count toward all quorums. A healed link stays broken
+/// until its next dial, which a backoff can delay by seconds.
+const RECOVERING: [&str; 5] = ["NODE_DOWN", "REBUILDING", "NO_VOTE", "DISK_HUNG", "LINK_BROKEN"];
 
 /// Minimum number of probe rounds during a fault.
 pub(super) const ROUNDS_MIN: u32 = 3;
