@@ -3,8 +3,8 @@
 //!
 //! # Invariants
 //! 1. The cluster receives only keys that cannot erase the backup.
-//! 2. No command changes a bucket that it has not created, so each records a bucket in the inventory
-//!    before it creates that bucket.
+//! 2. A command changes only buckets with reserved names, and buckets that it recorded in the inventory
+//!    before it created them.
 //! 3. The backup holds all progress, so repeating an interrupted command completes it.
 
 mod backlog;

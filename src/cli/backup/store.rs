@@ -88,7 +88,7 @@ impl Store {
         ]
     }
 
-    /// Calls MinIO's admin API. A missing user or policy is no error for a deletion.
+    /// Calls MinIO's admin API. Deleting a missing user or policy succeeds.
     #[boxed]
     async fn call_minio(
         &self,

@@ -4,8 +4,8 @@
 //! and stores a manifest with the settings and the list of copies whenever either changes.
 //!
 //! # Invariants
-//! 1. The source only adds to the backup. Its key cannot delete versions or set a retention, so a new
-//!    copy keeps everything until the operator's next command.
+//! 1. The source only adds to the backup. Its key cannot delete versions or set lifecycle rules, so a
+//!    new copy keeps everything until the operator's next command.
 //! 2. A manifest calls a copy complete only after a comparison, and only while its rule was in force.
 
 mod enrollment;

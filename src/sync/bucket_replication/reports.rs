@@ -174,7 +174,7 @@ pub struct ReplicaComparison {
 }
 
 impl ReplicaComparison {
-    /// Returns the reason that the destination may lack data. Extra objects are none.
+    /// Returns the reason that the destination may lack data. Extra objects do not count.
     #[doc(hidden)]
     #[must_use]
     pub fn describe_gap(&self) -> Option<String> {
