@@ -79,6 +79,9 @@ pub use objects::{
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
+pub use origin::history::{
+    Histories, HistoryPage, ImportPlace, MIGRATION_TARGET, OriginVersion, VersionRead, is_migrating,
+};
 pub use origin::listing::{ImportComparison, ImportState};
 pub use origin::{
     Origin, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginRead, OriginReader, import_of,

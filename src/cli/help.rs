@@ -11,7 +11,10 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Monitor and diagnose", &["status", "trace", "top", "workers", "report"]),
     ("Change the cluster", &["cluster", "node", "disk", "layout", "ring", "transfers", "upgrade"]),
     ("Check and repair data", &["repair", "hints", "locate", "object", "loss", "salvage"]),
-    ("Store and replicate data", &["bucket", "kv", "replication", "backup", "target", "site"]),
+    (
+        "Store and replicate data",
+        &["bucket", "kv", "replication", "backup", "migrate", "target", "site"],
+    ),
     ("Control access", &["key", "user", "group", "policy", "role", "session", "import-iam"]),
     ("Manage encryption", &["encryption", "secret"]),
     ("Tools", &["bench", "check", "completions"]),

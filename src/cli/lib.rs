@@ -41,6 +41,7 @@ mod log_queue;
 mod loss;
 mod maintenance;
 mod manual;
+mod migrate;
 mod minio;
 mod node;
 mod object;
@@ -226,6 +227,9 @@ enum Command {
     /// Set up and test a backup in a second cluster or in MinIO, or restore from it
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Move all buckets and identities here from MinIO, another S3 server or salvaged data
+    #[command(subcommand)]
+    Migrate(migrate::MigrateCommand),
     /// Manage the webhooks, brokers and S3 endpoints that receive events and replicas
     #[command(subcommand)]
     Target(target::TargetCommand),
@@ -354,6 +358,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
         Command::Replication(command) => replication::run(&admin()?, command, output).await,
         Command::Backup(command) => backup::run(admin()?, command, output).await,
+        Command::Migrate(command) => migrate::run(&global, command).await,
         Command::Target(command) => target::run(&admin()?, command, output).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,

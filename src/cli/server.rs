@@ -30,6 +30,7 @@ use quorate_supervisor::{
 
 use super::local_node::{ConfigArgs, local_url, shell_exports};
 use super::log_queue::{self, LabelledStderr};
+use super::migrate::TakeOverArgs;
 use super::minio::MinioFlags;
 use super::report::{Exit, Report};
 use super::terminal::EscapedFields;
@@ -55,6 +56,8 @@ pub(super) struct ServerArgs {
     #[arg(long, env = "QUORATE_ADOPT", value_parser = value_parsers::boolean)]
     adopt: bool,
     #[command(flatten)]
+    take_over: TakeOverArgs,
+    #[command(flatten)]
     minio: MinioFlags,
 }
 
@@ -67,14 +70,26 @@ impl ServerArgs {
             );
         }
         let source = self.minio.apply(self.config.source().with_data(self.folders.clone()))?;
-        Ok(NodeOptions { source, rebuild: self.rebuild, upgrade_hold: self.upgrade_hold })
+        let (source, take_over) = self.take_over.apply(source)?;
+        Ok(NodeOptions {
+            source,
+            rebuild: self.rebuild,
+            upgrade_hold: self.upgrade_hold,
+            take_over,
+        })
     }
 
-    /// Logs the warnings about the configuration, and returns the message for the end of startup.
-    fn announce(&self, resolved: &ResolvedConfig) -> anyhow::Result<StartupMessage> {
+    /// Checks a takeover, logs the warnings about the configuration, and returns the message for the end of startup.
+    fn announce(
+        &self,
+        options: &NodeOptions,
+        resolved: &ResolvedConfig,
+    ) -> anyhow::Result<StartupMessage> {
         let ResolvedConfig { config, generated, initial_resources, fileless, .. } = resolved;
-        let minio = MinioVariables::new(relevant_variables(std::env::vars_os())?);
-        for (remedy, names) in minio.ignored_by_remedy() {
+        if let Some(take_over) = &options.take_over {
+            take_over.check(initial_resources.root.as_ref(), generated.as_ref())?;
+        }
+        for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(
                 remedy,
                 "ignored unsupported MinIO environment variables: {}",
@@ -212,7 +227,7 @@ async fn host_nodes(
         bail!("the configuration no longer lists the disks of a server; restart the service");
     };
     let on_reload = Arc::new(start_logging(&plan.resolved.config.log)?);
-    let mut message = args.announce(&plan.resolved)?;
+    let mut message = args.announce(&options, &plan.resolved)?;
     message.directories = plan.disks().to_vec();
     if options.source.lists_disks() {
         message.env_command += &format!(" --data {}", message.config.node.data_dir.display());
@@ -233,10 +248,10 @@ async fn serve(
     tasks: Arc<dyn Tasks>,
 ) -> anyhow::Result<Outcome> {
     let (empty, is_dev) = (options.empty_directory(), options.source.is_development());
-    let NodeOptions { source, upgrade_hold, .. } = options;
+    let NodeOptions { source, upgrade_hold, take_over, .. } = options.clone();
     let reloader = Reloader::new(resolved.config.clone(), move || source.reload());
     reloader.subscribe(start_logging(&resolved.config.log)?);
-    let message = args.announce(&resolved)?;
+    let message = args.announce(&options, &resolved)?;
     let ResolvedConfig { config, generated, initial_resources, .. } = resolved;
     let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
     let (ready, is_ready) = oneshot::channel();
@@ -249,6 +264,7 @@ async fn serve(
         reloader: Some(reloader),
         upgrade_hold,
         supervision: Supervision::default(),
+        take_over,
         ready,
         tasks: Arc::clone(&tasks),
     };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_admin::admin_api::{
-    ApiResult, ClusterStatus, Finding, LinksReport, MediumUsage, ServerReport, StopReport,
-    UsageReport,
+    ApiResult, ClusterStatus, Finding, LinksReport, MediumUsage, MigrationPlan, ServerReport,
+    StartMigrationRequest, StopReport, UsageReport,
 };
 use quorate_admin::backend::{LocalNode, NodeParts, QueryError, SelfCheck};
 use quorate_base::env::Workers;
@@ -15,7 +15,7 @@ use quorate_cluster::membership::PeerState;
 use quorate_cluster::tables::{Level, ReplicationError};
 use quorate_macros::boxed;
 use quorate_network::http::Tls;
-use quorate_sync::bucket_import::Importer;
+use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::Notifier;
 use quorate_sync::sites::{Placements, Sites};
@@ -141,6 +141,13 @@ impl LocalNode for Node {
 
     async fn link_matrix(&self) -> LinksReport {
         self.links_report().await
+    }
+
+    async fn start_migration(
+        &self,
+        request: StartMigrationRequest,
+    ) -> Result<MigrationPlan, ImportError> {
+        self.migrate(request).await
     }
 
     async fn poll_trace(&self, query: &TraceQuery) -> ApiResult<TraceReport> {

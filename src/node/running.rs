@@ -70,8 +70,15 @@ impl RunningNode {
         opened: OpenedNode,
         certificate: Option<Tls>,
     ) -> anyhow::Result<Self> {
-        let ServeOptions { mut config, initial_resources, ready, webhooks, supervision, .. } =
-            options;
+        let ServeOptions {
+            mut config,
+            initial_resources,
+            ready,
+            webhooks,
+            supervision,
+            take_over,
+            ..
+        } = options;
         let OpenedNode { stored_state, links, has_real_disk } = opened;
         build_info::publish_metric();
         STARTED.set(i64::try_from(stored_state.seams.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
@@ -81,6 +88,7 @@ impl RunningNode {
         }
         let node = start_node(&config, &supervision, &secrets, stored_state, &links).await?;
         let release = supervision.0.is_some().then(|| ReleaseOnDrop(Arc::clone(&node)));
+        node.awaits_take_over.store(take_over.is_some(), std::sync::atomic::Ordering::Relaxed);
         start_workers(&config, &node)?;
         if has_real_disk {
             node.workers.start([super::metadata_backups::worker(&node, &config)]);
@@ -97,6 +105,7 @@ impl RunningNode {
         let provisioning = Some(ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
+            take_over: take_over.map(|it| it.with_root(initial_resources.root.as_ref())),
             resources: initial_resources,
             webhooks,
             ready,

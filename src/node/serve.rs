@@ -49,6 +49,8 @@ pub struct ServeOptions {
     pub upgrade_hold: bool,
     /// The server, if the node is one of its disks.
     pub supervision: Supervision,
+    /// The request to migrate from the drives on which the node runs.
+    pub take_over: Option<super::migration::TakeOver>,
 }
 
 impl ServeOptions {

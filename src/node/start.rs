@@ -258,6 +258,8 @@ pub struct Node {
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
+    /// Whether the S3 port is closed, because the buckets on MinIO's drives may not all exist yet.
+    pub(super) awaits_take_over: Arc<std::sync::atomic::AtomicBool>,
     /// The source of outbound HTTP clients, which [`Node::connector`] returns.
     pub(super) connector: OnceLock<Arc<dyn quorate_network::client::outbound::Connector>>,
     /// The sender of event notifications, which is set before the dispatcher starts.
@@ -417,6 +419,7 @@ impl Node {
             connector: OnceLock::new(),
             notifier: OnceLock::new(),
             importer: OnceLock::new(),
+            awaits_take_over: <_>::default(),
             supervision: OnceLock::new(),
             sites: OnceLock::new(),
             placements: OnceLock::new(),

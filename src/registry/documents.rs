@@ -100,6 +100,17 @@ fn decode<T: DeserializeOwned>(name: &str, text: Option<&str>) -> Result<T, Regi
 }
 
 impl Registry {
+    /// The name of the document that describes the latest migration. It is never removed.
+    #[doc(hidden)]
+    pub const MIGRATION_DOCUMENT: &'static str = "local/migration";
+
+    /// Returns whether any version can have the ID that another store gave it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_migrated(&self) -> bool {
+        self.cache.documents().0.read().contains_key(Self::MIGRATION_DOCUMENT)
+    }
+
     /// Returns a document from this node's replica, or `None` if it does not exist.
     ///
     /// # Errors

@@ -69,6 +69,11 @@ impl<'a> Buckets<'a> {
         self.selection.bucket.as_deref().is_none_or(|selected| selected == name)
     }
 
+    /// Iterates over the selected buckets that have a record.
+    pub(super) fn selected(&self) -> impl Iterator<Item = &BucketRecord> {
+        self.existing.values().filter(|bucket| self.is_selected(bucket.name.as_str()))
+    }
+
     /// Returns the bucket of a key, unless the bucket is deleted or the key is not selected.
     pub(super) fn select(&self, routing: &[u8], key: &[u8]) -> Option<Bucket<'_>> {
         let id =
@@ -111,7 +116,7 @@ impl<'a> Buckets<'a> {
                     .to_owned(),
             );
         }
-        for bucket in self.existing.values().filter(|it| self.is_selected(it.name.as_str())) {
+        for bucket in self.selected() {
             let is_in_doubt = |ScanRange { routing, start: sort, .. }: ScanRange| {
                 let row = RowKey { table: TableId::Objects, routing, sort };
                 let witnesses: Vec<_> =

@@ -115,6 +115,25 @@ impl Index {
         self.store.write(&[batch], Durability::Derived)
     }
 
+    /// Stores a line of the report at its position in the sorted indexes.
+    pub(super) fn add_line(&self, position: Vec<u8>, line: Vec<u8>) -> Result<(), StoreError> {
+        let mut batch = Batch::new();
+        batch.put(Family::Inline, position, line);
+        self.store.write(&[batch], Durability::Derived)
+    }
+
+    /// Visits the lines whose positions start with `prefix`, in order.
+    pub(super) fn lines(
+        &self,
+        prefix: Vec<u8>,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), StoreError> {
+        self.store.scan(Family::Inline, &KeyRange::prefix(prefix), &mut |_, line| {
+            visit(line);
+            Visit::Next
+        })
+    }
+
     pub(super) fn has(&self, mark: Mark<'_>) -> Result<bool, StoreError> {
         Ok(self.store.get(Family::Local, &mark.key())?.is_some())
     }

@@ -16,6 +16,7 @@ mod index;
 mod inputs;
 mod keys;
 mod ledger;
+mod load_index;
 mod objects;
 mod rows;
 mod salvager;
@@ -87,6 +88,7 @@ impl Job<'_> {
         }
         let mut salvager = Salvager { sources, buckets, index, keys: &keys, destination, ledger };
         salvager.read_objects()?;
+        salvager.write_indexes()?;
         salvager.read_values()?;
         if unreferenced {
             salvager.read_unreferenced()?;

@@ -10,7 +10,7 @@ use quorate_catalog::stored::{
     BodyLocation, ObjectRow, VersionContents, VersionLocation, VersionRow, VersionState,
     parse_version_key, version_row_of,
 };
-use quorate_catalog::{LegalHold, ObjectRecord, VersionId, VersionName};
+use quorate_catalog::{Encryption, LegalHold, MasterKeyRef, ObjectRecord, VersionId, VersionName};
 use quorate_cluster::tables::{Record as _, RowKey, TableId};
 use quorate_registry::RetentionMode;
 use quorate_registry::settings::{Grantee, Permission};
@@ -25,8 +25,12 @@ use super::rows::StoredRow;
 use super::salvager::Salvager;
 
 fn version_id(name: VersionName, contents: &VersionContents) -> String {
-    let id = if contents.is_null { VersionId::Null } else { VersionId::Named(name) };
-    id.to_string()
+    let id = if contents.is_null {
+        VersionId::Null
+    } else {
+        VersionId::Named(name.with_tail(contents.tail))
+    };
+    id.shown()
 }
 
 fn describe_grant((grantee, permission): &(Grantee, Permission)) -> Value {
@@ -43,6 +47,19 @@ fn describe_grant((grantee, permission): &(Grantee, Permission)) -> Value {
         Permission::FullControl => "FULL_CONTROL",
     };
     json!({ "grantee": grantee, "permission": permission })
+}
+
+fn kms_key_id(encryption: &Encryption) -> Option<String> {
+    let (MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. }) = &encryption.kept_by
+    else {
+        return None;
+    };
+    Some(
+        encryption
+            .kms_attributes()
+            .and_then(|it| it.key_id.clone())
+            .unwrap_or_else(|| name.to_string()),
+    )
 }
 
 fn describe(head: &ObjectRecord) -> Value {
@@ -70,6 +87,8 @@ fn describe(head: &ObjectRecord) -> Value {
         "owner": head.settings.owner,
         "grants": grants,
         "encryption": head.encryption.as_ref().map(|it| it.kept_by.to_string()),
+        "kms_key_id": head.encryption.as_deref().and_then(kms_key_id),
+        "has_client_key": head.encryption.as_ref().is_some_and(|it| it.kept_by == MasterKeyRef::Client),
     })
 }
 
@@ -117,7 +136,7 @@ impl Salvager<'_> {
         let record = match merged.record {
             Ok(Some(record)) => record,
             Ok(None) => return Ok(()),
-            Err(reason) => return self.ledger.record_loss(item, reason),
+            Err(reason) => return self.record_lost(item, None, reason),
         };
         let Some(state) = VersionState::of(&record) else { return Ok(()) };
         let mut contents = VersionContents::of(&record, &state, Bytes::new());
@@ -132,11 +151,13 @@ impl Salvager<'_> {
                 // The deletion of the version was interrupted.
                 Ok(Some(None)) => return Ok(()),
                 Ok(None) => {
-                    return self
-                        .ledger
-                        .record_loss(item, "the row of the version is missing".to_owned());
+                    return self.record_lost(
+                        item,
+                        None,
+                        "the row of the version is missing".to_owned(),
+                    );
                 }
-                Err(reason) => return self.ledger.record_loss(item, reason),
+                Err(reason) => return self.record_lost(item, None, reason),
             };
         } else if let Some(BodyLocation::Inline { crc, .. }) =
             contents.object.as_ref().map(|it| &it.body)
@@ -148,7 +169,7 @@ impl Salvager<'_> {
         }
         let is_reserved = self.index.has(Mark::Directory(bucket.id, &item.key))?;
         let place = Place { area: "objects", name: item.key.clone(), is_reserved };
-        self.read_version(&bucket, item, &contents, place)
+        self.read_version(&bucket, (item, None), &contents, place)
     }
 
     fn read_noncurrent(&mut self, row: &StoredRow) -> anyhow::Result<()> {
@@ -166,7 +187,7 @@ impl Salvager<'_> {
             _ if state.is_some_and(|state| state.name == name) => return Ok(()),
             Ok(Some(contents)) => contents,
             Ok(None) => return Ok(()),
-            Err(reason) => return self.ledger.record_loss(item, reason),
+            Err(reason) => return self.record_lost(item, Some(name), reason),
         };
         // Only a reliable object record shows that a row is garbage.
         if object.doubt.is_none() && !state.is_some_and(|it| it.is_valid_row(name, &contents)) {
@@ -177,23 +198,33 @@ impl Salvager<'_> {
         let place =
             Place { area: "versions", name: format!("{}@{id}", item.key), is_reserved: false };
         item.version = Some(id);
-        self.read_version(&bucket, item, &contents, place)
+        self.read_version(&bucket, (item, Some(name)), &contents, place)
+    }
+
+    fn record_lost(
+        &mut self,
+        mut item: Item,
+        name: Option<VersionName>,
+        reason: String,
+    ) -> anyhow::Result<()> {
+        item.lose(reason);
+        self.record_version(&item, name)
     }
 
     fn read_version(
         &mut self,
         bucket: &Bucket<'_>,
-        mut item: Item,
+        (mut item, name): (Item, Option<VersionName>),
         contents: &VersionContents,
         place: Place,
     ) -> anyhow::Result<()> {
         item.modified = contents.written.millis();
         let Some(object) = &contents.object else {
-            return self.ledger.record(&Item { kind: Kind::DeleteMarker, ..item });
+            return self.record_version(&Item { kind: Kind::DeleteMarker, ..item }, name);
         };
         let key = match Key::new(item.key.clone()) {
             Ok(key) => key,
-            Err(error) => return self.ledger.record_loss(item, error.to_string()),
+            Err(error) => return self.record_lost(item, name, error.to_string()),
         };
         let mut head = object.to_record(&key, UnixMillis(item.modified));
         (item.size, item.metadata) = (head.size, Some(describe(&head)));
@@ -215,6 +246,6 @@ impl Salvager<'_> {
         if item.status != Status::Lost && etag.is_some_and(|it| !it.matches(&head.etag)) {
             item.doubt(Some("the data matches its checksums, but not its ETag".to_owned()));
         }
-        self.ledger.record(&item)
+        self.record_version(&item, name)
     }
 }

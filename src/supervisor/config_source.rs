@@ -5,21 +5,23 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use anyhow::{anyhow, bail};
+use anyhow::{anyhow, bail, ensure};
 use rustix::process::geteuid;
 use rustix::system::uname;
 
 use quorate_base::env::OsEntropy;
+use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_node::config::{
     CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
     Log, MinioVariables, StartingUser, with_minio_env_file,
 };
+use quorate_node::{OWN_DIRECTORY, drive_of};
 
 use super::assignment::DiskAssignment;
 use super::directory::reject_server_disk;
 use super::near_misses::{reject_as_data_directory, reject_near_misses};
 use super::startup::{ExistingNode, ServerPlan};
-use super::volumes::names_server;
+use super::volumes::{Volumes, names_server};
 
 /// The name of the environment variable for the data directory, and the value that Quorate's
 /// container image gives it. That value counts as a default, not as an explicit choice.
@@ -40,6 +42,8 @@ pub struct ConfigSource {
     disk: Option<Box<DiskAssignment>>,
     /// The settings from other flags, as pairs of an environment variable name and its value.
     overrides_from_flags: Vec<(String, String)>,
+    /// Whether the directories are MinIO's drives, on which the nodes run in a subdirectory.
+    pub(super) takes_over: bool,
 }
 
 /// Fully resolved configuration of a node.
@@ -129,6 +133,46 @@ impl ConfigSource {
         self
     }
 
+    /// Treats the directories as MinIO's drives.
+    #[must_use]
+    pub fn taking_over(self) -> Self {
+        Self { takes_over: true, ..self }
+    }
+
+    /// Returns the `MINIO_*` variables that the node must apply or reject.
+    ///
+    /// # Errors
+    /// Returns an error if the environment cannot be read.
+    pub fn minio_variables(&self) -> anyhow::Result<MinioVariables> {
+        let variables = MinioVariables::new(relevant_variables(std::env::vars_os())?);
+        Ok(if self.takes_over { variables.after_take_over() } else { variables })
+    }
+
+    /// Returns the absolute paths of the drives that the configuration lists.
+    ///
+    /// # Errors
+    /// Returns an error if the configuration is invalid or lists several servers.
+    pub fn drives(&self) -> anyhow::Result<Vec<PathBuf>> {
+        let config = self.read(std::env::vars_os())?;
+        if config.node.volumes.is_empty() {
+            return Ok(vec![std::path::absolute(drive_of(&config.node.data_dir))?]);
+        }
+        let volumes = Volumes::parse(&config.node.volumes, config.s3.listen)?;
+        ensure!(
+            volumes.others.is_empty(),
+            "cannot take over the drives of several servers; run 'quorate migrate start URL' on new disks instead"
+        );
+        Ok(volumes.local.iter().map(|it| drive_of(it).to_owned()).collect())
+    }
+
+    /// Returns the directory of a separate node that the operator has given `directory`.
+    fn own_directory(&self, directory: PathBuf) -> PathBuf {
+        let own = drive_of(&directory).join(OWN_DIRECTORY);
+        let is_taken_over =
+            self.takes_over || (own.is_dir() && !directory.join(IDENTITY_FILE).exists());
+        if is_taken_over && self.disk.is_none() { own } else { directory }
+    }
+
     /// Selects the node of one disk of the server.
     pub(super) fn for_disk(mut self, disk: DiskAssignment) -> Self {
         self.disk = Some(Box::new(disk));
@@ -190,7 +234,7 @@ impl ConfigSource {
         let data_dir = self.data.as_ref().or(self.positional.first());
         let data_dir = data_dir.unwrap_or(&config.node.data_dir);
         config.node.data_dir = match config.node.volumes.is_empty() {
-            true => minio.data_dir(data_dir, choice)?,
+            true => self.own_directory(minio.data_dir(data_dir, choice)?),
             false => data_dir.clone(),
         };
         Ok(config)
@@ -252,7 +296,7 @@ impl ConfigSource {
     }
 
     fn read_for_start(&self) -> anyhow::Result<Config> {
-        MinioVariables::new(relevant_variables(std::env::vars_os())?).check()?;
+        self.minio_variables()?.check()?;
         let config = self.read(std::env::vars_os())?;
         match &config.node.volumes[..] {
             _ if self.disk.is_some() => {}
@@ -321,7 +365,7 @@ impl ConfigSource {
         config.check()?;
         let fileless = self.fileless();
         if initial_resources.root.is_none()
-            && (fileless.is_some() || !initial_resources.buckets.is_empty())
+            && (fileless.is_some() || self.takes_over || !initial_resources.buckets.is_empty())
         {
             initial_resources.root = root;
         }

@@ -16,7 +16,7 @@ use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_node::config::GeneratedSettings;
-use quorate_node::minio_drive_fault;
+use quorate_node::{OWN_DIRECTORY, drive_of, minio_drive_fault};
 
 use super::label::{Label, ServerRecord, Stage};
 use super::mounts::reject_unmounted;
@@ -71,6 +71,8 @@ pub struct Inspection {
     pub inode: Option<(u64, u64)>,
     /// Whether the disk has completed a write, which is tried only while its node reports a failure.
     pub has_recovered: bool,
+    /// Whether the directory is a drive that was taken over, whose node is in a subdirectory.
+    pub is_taken_over: bool,
 }
 
 impl Contents {
@@ -125,6 +127,7 @@ pub(super) fn inspect(path: &Path) -> Inspection {
             certificate: directory.certificate(),
             inode: Some((metadata.dev(), metadata.ino())),
             has_recovered: false,
+            is_taken_over: path.join(OWN_DIRECTORY).is_dir(),
         })
     });
     inspected.unwrap_or_else(|error| {
@@ -149,7 +152,10 @@ pub(super) fn update(
 pub(super) fn check_location(path: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
     match minio_drive_fault(path) {
         Some(reason) => bail!("{reason}"),
-        None => reject_unmounted(path, disks),
+        None => {
+            let drives: Vec<PathBuf> = disks.iter().map(|it| drive_of(it).to_owned()).collect();
+            reject_unmounted(drive_of(path), &drives)
+        }
     }
 }
 
@@ -163,6 +169,12 @@ pub(super) fn initialize(path: &Path, label: &Label) -> io::Result<()> {
 pub(super) fn claim(path: &Path, label: &Label) -> anyhow::Result<()> {
     let disks: Vec<PathBuf> = label.server.active().map(|(_, it)| it.path.clone()).collect();
     check_location(path, &disks)?;
+    if path.ends_with(OWN_DIRECTORY)
+        && !path.exists()
+        && inspect(drive_of(path)).contents == Contents::Empty
+    {
+        fs::create_dir(path).context("cannot write to the directory")?;
+    }
     let contents = inspect(path).contents;
     ensure!(contents == Contents::Empty, "{}; mount an empty disk there", contents.describe());
     let directory = Directory::open(path)?;

@@ -35,6 +35,8 @@ pub struct NodeOptions {
     pub rebuild: bool,
     /// Whether the node keeps the formats of the previous release.
     pub upgrade_hold: bool,
+    /// The request to migrate from the drives on which the nodes run.
+    pub take_over: Option<quorate_node::migration::TakeOver>,
 }
 
 impl NodeOptions {
@@ -73,7 +75,7 @@ impl OsMachine {
         let source = self.options.source.clone().for_disk(self.assignment(&launch));
         let NodeLaunch { disk, tasks, supervisor, .. } = launch;
         let rebuild = self.options.rebuild || disk.awaits_rebuild();
-        let options = NodeOptions { source: source.clone(), rebuild, ..self.options };
+        let options = NodeOptions { source: source.clone(), rebuild, ..self.options.clone() };
         take_over(&disk.path, &tasks).await?;
         let prepare = move || {
             directory::prepare_for_node(&disk.path, disk.stage)?;
@@ -104,6 +106,7 @@ impl OsMachine {
             reloader: Some(reloader),
             upgrade_hold,
             supervision: Supervision(Some(supervisor)),
+            take_over: self.options.take_over.clone(),
         };
         serve_disk(options).await
     }

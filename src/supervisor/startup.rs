@@ -12,6 +12,7 @@ use quorate_base::types::SortedMap;
 use quorate_cluster::membership::MEMBERS_MAX;
 use quorate_network::http::Tls;
 use quorate_node::config::{Config, GeneratedSettings};
+use quorate_node::{OWN_DIRECTORY, drive_of};
 use quorate_store::OfflineMeta;
 
 use super::config_source::{ConfigSource, ResolvedConfig};
@@ -57,9 +58,18 @@ impl ServerPlan {
             config.node.disks.is_empty() && config.node.fast_disks.is_empty(),
             "a server with several disks cannot use node.disks or node.fast_disks; remove them"
         );
-        let volumes = Volumes::parse(&config.node.volumes, config.s3.listen)?;
+        let mut volumes = Volumes::parse(&config.node.volumes, config.s3.listen)?;
         ensure!(volumes.total <= MEMBERS_MAX, "a cluster has at most {MEMBERS_MAX} such disks");
-        let found = survey(&volumes.local)?;
+        let mut found = survey(&volumes.local)?;
+        if source.takes_over || found.values().any(|it| it.is_taken_over) {
+            // A disk that was added later has its label at the top.
+            let has_label = |path: &PathBuf| found.get(path).is_some_and(|it| it.label.is_some());
+            let own = |path: &PathBuf| {
+                if has_label(path) { path.clone() } else { drive_of(path).join(OWN_DIRECTORY) }
+            };
+            volumes.local = volumes.local.iter().map(own).collect();
+            found = survey(&volumes.local)?;
+        }
         let stored = stored_record(found.values())?;
         let adopted = found.iter().find(|(_, it)| it.contents == Contents::Node).map(|it| it.0);
         let settings = match (&stored, adopted) {
@@ -132,7 +142,9 @@ impl ServerPlan {
         }
         let is_relative = self.volumes.own.is_none()
             && config.node.volumes.iter().all(|it| Path::new(it).is_relative());
-        if is_relative || config.node.accept_no_redundancy {
+        // MinIO's files show that the directories are not bare mount points.
+        let is_taken_over = self.volumes.local.iter().any(|it| it.ends_with(OWN_DIRECTORY));
+        if is_relative || is_taken_over || config.node.accept_no_redundancy {
             return Ok(());
         }
         reject_single_mount(&self.volumes.local)
@@ -216,7 +228,7 @@ impl ServerPlan {
 
 fn survey(paths: &[PathBuf]) -> std::io::Result<SortedMap<PathBuf, Inspection>> {
     let found = in_parallel(paths, SHORT_WAIT, inspect)?;
-    let labels = found.values().filter(|it| it.label.is_some()).count();
+    let labels = found.values().filter(|it| it.label.is_some() || it.is_taken_over).count();
     match labels >= paths.len() - found.len() {
         true => Ok(found),
         false => in_parallel(paths, LONG_WAIT, inspect),

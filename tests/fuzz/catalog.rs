@@ -77,6 +77,7 @@ fn versions() {
         written: TIME,
         inline: Bytes::new(),
         arrival: None,
+        tail: None,
     };
     let row = VersionRow {
         outbox: None,

@@ -5,10 +5,10 @@ use std::io::Cursor;
 use serde_json::Value;
 use zip::CompressionMethod;
 
-use super::export::Export;
-use super::plan::Plan;
 use super::tests::{archive, files};
+use quorate_admin::admin_api::IamPlan as Plan;
 use quorate_fuzz::Target;
+use quorate_minio::iam_export::Export;
 
 const DICTIONARY: [&str; 8] =
     ["null", "[]", "{}", "\"admin\"", "\"ann\"", "\"off\"", "\"ldapUser\":1,", ",readonly"];

@@ -1,9 +1,9 @@
 //! Fuzz targets for the encrypted bodies and the policies of the MinIO admin API.
 
-use super::encryption::{Header, Suite};
 use super::policy_documents::parse_policy;
 use quorate_base::env::OsEntropy;
 use quorate_fuzz::Target;
+use quorate_minio::admin_cipher::{Header, Suite};
 use quorate_registry::settings::policy::IdentityPolicy;
 
 const POLICIES: [&str; 2] = [

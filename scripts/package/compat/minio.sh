@@ -15,6 +15,7 @@ while (($#)); do
         --address) s3=${2:?--address needs a value} && shift ;;
         --console-address) console=${2:?--console-address needs a value} && shift ;;
         --quiet | --anonymous | --json | --compat | --no-compat | --rebuild | --dev | -*=*) arguments+=("$1") ;;
+        --take-over | --free-old-files | --skip-unsupported) arguments+=("$1") ;;
         -*)
             arguments+=("${@:1:2}")
             (($# == 1)) || shift
@@ -43,6 +44,8 @@ list=MINIO_DEFAULT_BUCKETS
 [[ -z ${QUORATE_BUCKETS:-} ]] || list=QUORATE_BUCKETS
 for path in "${MINIO_VOLUMES:-${directory:-${QUORATE_NODE__DATA_DIR:-/data}}}"/*/; do
     path=${path%/} name=${path##*/}
+    # A takeover creates the buckets of MinIO's drive.
+    [[ ! -d ${path%/*}/.minio.sys && ! -d ${path%/*}/.quorate ]] || continue
     [[ ! $name =~ ^(meta|segments|tls)$ && ${QUORATE_NODE__DISKS:-} != *"$path"* ]] || continue
     [[ $name =~ ^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$ ]] || continue
     export "$list=${!list:-} $name"

@@ -9,7 +9,7 @@ use futures_util::future::join;
 
 use quorate_base::env::{Clock, UnixMillis};
 use quorate_catalog::{
-    BodyError, BodySource, DeletionRequest, ListUploads, OriginObject, VerifiedBody, WriteCondition,
+    BodyError, BodySource, DeletionRequest, ImportPlace, ListUploads, OriginObject, VerifiedBody, WriteCondition,
 };
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
@@ -104,7 +104,8 @@ fn copy_outlasts_the_purge_lag() {
             let listed = OriginObject::listed(10, "etag-2".to_owned(), UnixMillis(1_000));
             let object = OriginObject { parts: vec![4, 6], ..listed };
             let mut body = SlowBody(Arc::clone(&node.environment().clock), "slow origin".bytes());
-            uploads.import_in_chunks(&bucket, &key(name), object, &mut body).await.unwrap()
+            let at = (&*bucket, &key(name));
+            uploads.import_in_chunks(at, ImportPlace::Only, object, &mut body).await.unwrap()
         };
         let deletion = async {
             harness.sleep(5).await;

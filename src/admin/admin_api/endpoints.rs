@@ -51,6 +51,10 @@ use super::imports::{
 };
 use super::layout::CommitRequest;
 use super::links::LinksReport;
+use super::migration::{
+    ChangesQuery, CompareMigrationRequest, FinishMigrationRequest, LatestMigration, MigrationPlan,
+    StartMigrationRequest,
+};
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::{MaintenanceRequest, StopReport, StopRequest};
 use super::object_health::{Losses, ObjectList, ObjectListQuery};
@@ -67,6 +71,7 @@ use super::targets::{TargetChange, TargetReport, TargetTest};
 use super::time::{ConfirmTimeRequest, TimeReport};
 use super::upgrade::{FinalizeRequest, UpgradeReport};
 use super::workers::{BacklogsReport, WorkersReport};
+use quorate_sync::bucket_import::migration::{ChangesPage, MigrationStatus};
 
 macro_rules! endpoints {
     ($($tag:literal {$(
@@ -310,6 +315,22 @@ endpoints! {
         /// Queue every object that a bucket's replication rules select.
         RESYNC_REPLICATION: POST "/v1/buckets/{name}/replication/resync",
             Body<ResyncRequest> => OK ReplicationReport;
+    }
+
+    "migration" {
+        /// Get the progress of the latest migration.
+        GET_MIGRATION: GET "/v1/migration", () => OK LatestMigration;
+        /// Start to migrate the buckets and identities of another installation.
+        START_MIGRATION: POST "/v1/migration", Body<StartMigrationRequest> => OK MigrationPlan;
+        /// Start a new comparison with the source.
+        COMPARE_MIGRATION: POST "/v1/migration/compare",
+            Body<CompareMigrationRequest> => OK MigrationStatus;
+        /// Finish the migration after a clean comparison. A takeover removes MinIO's files.
+        FINISH_MIGRATION: POST "/v1/migration/finish",
+            Body<FinishMigrationRequest> => OK MigrationStatus;
+        /// List the writes to a bucket that the source lacks.
+        MIGRATION_CHANGES: GET "/v1/buckets/{name}/migration/changes",
+            Query<ChangesQuery> => OK ChangesPage;
     }
 
     "backup" {

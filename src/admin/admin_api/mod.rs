@@ -25,10 +25,12 @@ mod error;
 mod export;
 mod handlers;
 mod iam_import;
+mod iam_plan;
 mod identity;
 mod imports;
 mod layout;
 mod links;
+mod migration;
 mod model;
 mod nodes;
 mod object_health;
@@ -78,6 +80,7 @@ pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
     ImportedUser, RejectedEntity,
 };
+pub use iam_plan::IamPlan;
 pub use identity::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, AccountInfo, CreateAccessKeyRequest,
     CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest,
@@ -89,6 +92,10 @@ pub use identity::{
 pub use imports::{BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest};
 pub use layout::{CommitRequest, LayoutChange};
 pub use links::{LinkFault, LinkState, LinksReport, NodeLinks};
+pub use migration::{
+    ChangesQuery, CompareMigrationRequest, FinishMigrationRequest, LatestMigration, MigrationPlan,
+    StartMigrationRequest,
+};
 pub use model::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,
     NodeStatus, QuorumShortfall, READ_ONLY, RebuildProgress, Replica, ReplicaContent, RingNode,

@@ -7,9 +7,11 @@ use crate::admin_api::{
 };
 use crate::minio_admin::changes::{self, Status};
 use crate::minio_admin::{ApiError, parse_policy};
-use quorate_base::env::UnixMillis;
+use quorate_base::env::{Entropy, UnixMillis};
+use quorate_macros::boxed;
 use quorate_registry::identities::limits::ACCOUNT_BYTES_MAX;
 use quorate_registry::identities::{AccountEdit, IamError, IdentityKind, NewAccessKey, Secret};
+use quorate_registry::{OwnerId, Registry};
 
 use super::control::AdminBackend;
 
@@ -26,14 +28,35 @@ pub(super) async fn run(
         let message = format!("account '{}' does not exist", request.account);
         AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
     })?;
-    let IamImportRequest { policies, groups, users, access_keys, .. } = &request;
+    match import_identities(&registry, &owner, &request).await {
+        Ok(rejected) => Ok(IamImportReport { rejected }),
+        Err(IamError::Registry(error)) => Err(backend.registry_error(error)),
+        Err(IamError::ValidationError(message)) => {
+            Err(AdminError::new(ErrorKind::Invalid, message))
+        }
+        Err(error) => Err(AdminError::new(ErrorKind::Conflict, error.to_string())),
+    }
+}
+
+/// Stores all entities of `request` in the account `owner`, or stores nothing and returns those that
+/// are invalid.
+///
+/// # Errors
+/// Returns an error if the account cannot hold the entities, or if the registry is unavailable.
+#[boxed]
+pub async fn import_identities(
+    registry: &Registry,
+    owner: &OwnerId,
+    request: &IamImportRequest,
+) -> Result<Vec<RejectedEntity>, IamError> {
+    let IamImportRequest { policies, groups, users, access_keys, .. } = request;
     if policies.len() + groups.len() + users.len() + access_keys.len() > ENTITIES_MAX {
         let message = format!("cannot import more than {ENTITIES_MAX} entities into one account");
-        return Err(AdminError::new(ErrorKind::Invalid, message));
+        return Err(IamError::ValidationError(message));
     }
     let mut discarded = None;
-    let changed = Box::pin(registry.change_account(&owner, |edit| {
-        let rejected = apply(edit, &request);
+    let changed = Box::pin(registry.change_account(owner, |edit| {
+        let rejected = apply(edit, request);
         if rejected.is_empty() && !request.dry_run {
             discarded = None;
             return Ok(());
@@ -42,12 +65,17 @@ pub(super) async fn run(
         Err(IamError::ValidationError("the import was discarded".to_owned()))
     }))
     .await;
-    match (changed, discarded) {
-        (_, Some(rejected)) => Ok(IamImportReport { rejected }),
-        (Ok(()), None) => Ok(IamImportReport { rejected: Vec::new() }),
-        (Err(IamError::Registry(error)), None) => Err(backend.registry_error(error)),
-        (Err(error), None) => Err(AdminError::new(ErrorKind::Conflict, error.to_string())),
-    }
+    discarded.map_or_else(|| changed.map(|()| Vec::new()), Ok)
+}
+
+/// Returns the entities that even an empty account would reject.
+#[must_use]
+pub fn rejected_identities(
+    request: &IamImportRequest,
+    now: UnixMillis,
+    entropy: &dyn Entropy,
+) -> Vec<RejectedEntity> {
+    apply(&mut AccountEdit::trial(now, entropy), request)
 }
 
 /// Applies every entity, and returns those that failed. The edit is incomplete after a failure.

@@ -18,7 +18,7 @@ use quorate_cluster::membership::Membership;
 use quorate_cluster::tables::{Coordinator, Repair};
 use quorate_network::http::Tls;
 use quorate_registry::Registry;
-use quorate_sync::bucket_import::Importer;
+use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::Notifier;
 use quorate_sync::sites::{Placements, Sites};
@@ -26,7 +26,8 @@ use quorate_topology::Topology;
 
 use super::stop_evidence::{QueryError, SelfCheck};
 use crate::admin_api::{
-    ApiResult, LinksReport, MediumUsage, NodeReload, ReloadState, ServerDiskChange, ServerReport,
+    ApiResult, LinksReport, MediumUsage, MigrationPlan, NodeReload, ReloadState, ServerDiskChange,
+    ServerReport, StartMigrationRequest,
 };
 use crate::object_health::ObjectMonitor;
 
@@ -111,6 +112,12 @@ pub trait LocalNode: Send + Sync + 'static {
 
     /// Collects the state of the links between all nodes.
     async fn link_matrix(&self) -> LinksReport;
+
+    /// Starts or continues a migration, unless it would drop something without consent.
+    async fn start_migration(
+        &self,
+        request: StartMigrationRequest,
+    ) -> Result<MigrationPlan, ImportError>;
 
     /// Polls a trace session on all members.
     async fn poll_trace(&self, query: &TraceQuery) -> ApiResult<TraceReport>;

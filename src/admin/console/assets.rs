@@ -41,6 +41,7 @@ const ASSETS: &[Asset] = assets![
     "access.js",
     "api.js",
     "backup.js",
+    "migration.js",
     "bucket.js",
     "buckets.js",
     "cluster.js",

@@ -15,8 +15,8 @@ use quorate_base::env::{Entropy, Tasks, blocking};
 use quorate_network::http::admission::{Permit, PermitPool};
 use quorate_registry::OwnerId;
 
-use super::encryption::{EncryptionError, Header, Suite};
 use super::error::{ApiError, Code};
+use quorate_minio::admin_cipher::{EncryptionError, Header, Suite};
 
 /// Maximum number of requests in the queue.
 const REQUESTS_MAX: usize = 64;

@@ -24,7 +24,6 @@ mod buckets;
 mod call;
 pub mod changes;
 mod cipher_queue;
-mod encryption;
 mod error;
 mod frontend;
 mod groups;
@@ -36,7 +35,6 @@ mod policy_documents;
 mod trace;
 mod users;
 
-pub use encryption::encrypt_request;
 pub use error::ApiError;
 pub use frontend::{MinioAdminConfig, MinioAdminFrontend};
 pub use info::{ClusterSummary, ClusterView, NodeSummary};

@@ -75,7 +75,7 @@ impl Call {
             true => "s3:ObjectRemoved:DeleteMarkerCreated",
             false => "s3:ObjectRemoved:Delete",
         };
-        let version_id = result.version.map(|version| version.to_string());
+        let version_id = result.version.map(|version| version.shown());
         let detail = EventDetail { version_id, ..self.event_detail(name.to_owned()) };
         self.publish(hub, Feed::ObjectWrites, key, detail);
     }
@@ -92,7 +92,7 @@ impl Call {
         let detail = EventDetail {
             size: record.size,
             etag: record.etag.clone(),
-            version_id: record.version.map(|version| version.to_string()),
+            version_id: record.version.map(|version| version.shown()),
             headers: record.headers.iter().filter(is_reported).cloned().collect(),
             ..self.event_detail(format!("s3:{group}:{name}"))
         };

@@ -257,6 +257,16 @@ impl S3Frontend {
 
     /// Parses the request line and headers, taking the bucket from the host or the path.
     pub(super) fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
+        let may_name_version =
+            parts.uri.query().is_some() || parts.headers.contains_key("x-amz-copy-source");
+        let mut request = self.parse_address(parts)?;
+        if may_name_version && self.shared.catalog.registry().has_migrated() {
+            request.version_syntax = super::request::VersionSyntax::Any;
+        }
+        Ok(request)
+    }
+
+    fn parse_address(&self, parts: Parts) -> Result<Request, S3Error> {
         if let Some(forwarded) = parts.extensions.get::<Arc<Forwarded>>() {
             let bucket = forwarded.host_bucket.clone();
             return Request::from_parts(parts, |_| bucket);

@@ -60,6 +60,7 @@ pub use access_log::{AccessLog, AccessLogConfig};
 pub use endpoints::health::Health;
 pub use endpoints::welcome::ConsolePorts;
 pub use frontend::{S3Config, S3Frontend};
+pub use ops::stored_configuration::BucketConfiguration;
 pub use request::ignored_headers::{IgnoredHeader, IgnoredHeaderError};
 pub use website::WebsiteFrontend;
 

@@ -14,6 +14,7 @@ mod format;
 mod md5;
 mod message;
 mod msgpack_scan;
+pub mod multipart_checksum;
 mod murmur;
 pub mod object_checksum;
 mod reader;

@@ -50,6 +50,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("quorate_cli", "quorate::cli"),
     ("quorate_cluster::tables", "quorate::replication"),
     ("quorate_cluster", "quorate"),
+    ("quorate_minio", "quorate::minio"),
     ("quorate_network::signature", "quorate::auth"),
     ("quorate_network", "quorate"),
     ("quorate_node::cluster", "quorate::node"),

@@ -25,6 +25,7 @@ mod replica_failures;
 mod slab;
 mod sorted;
 mod user_input;
+mod version_id;
 pub mod wide_extent;
 mod zone;
 
@@ -46,4 +47,5 @@ pub use regrouper::Regrouper;
 pub use replica_failures::{FailureCause, ReplicaFailures};
 pub use sorted::{SortSmall, SortedEntry, SortedMap, SortedSet};
 pub use user_input::{StringOrNumber, TextDecodeError, decode_text, scale_decimal, trim_value};
+pub use version_id::{InvalidVersionId, VersionId, VersionName};
 pub use zone::Zone;

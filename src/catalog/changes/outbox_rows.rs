@@ -39,7 +39,7 @@ const OVERFLOW_ORDER: u64 = u64::MAX;
 /// Returns the key of the overflow row whose last entry has this sequencer. The rows of one object
 /// sort by sequencer.
 pub(crate) fn overflow_row(object: &ObjectName, sequencer: u64) -> RowKey {
-    version_row_of(object, VersionName { order: OVERFLOW_ORDER, salt: !sequencer })
+    version_row_of(object, VersionName::new(OVERFLOW_ORDER, !sequencer))
 }
 
 /// Returns the sort key prefix of an object's overflow rows.
@@ -50,7 +50,7 @@ pub(crate) fn overflow_prefix(key: &[u8]) -> Bytes {
 /// Returns the last sequencer of the overflow row with this sort key, or `None` for another row.
 pub(crate) fn overflow_sequencer(sort: &[u8]) -> Option<u64> {
     let (_, name) = parse_version_key(sort)?;
-    (name.order == OVERFLOW_ORDER).then_some(!name.salt)
+    (name.order() == OVERFLOW_ORDER).then_some(!name.salt())
 }
 
 pub(crate) fn row_to_change<'a, R: OutboxRow>(

@@ -176,9 +176,9 @@ impl ReplicaChange {
     /// a marker is written later than that version, but shares its order.
     pub(super) fn is_resynced_expiry_of(&self, version: VersionName) -> bool {
         self.is_resynced_marker
-            && self.name.order == version.order
+            && self.name.order() == version.order()
             && self.name > version
-            && self.written.0 > version.order
+            && self.written.0 > version.order()
     }
 
     pub(super) const fn object(&self) -> Option<&SourceObject> {

@@ -165,6 +165,8 @@ impl DigestScope {
         let access = object.filter(|_| self.rules.is_none());
         let access = access.map(|it| (&it.settings.owner, &it.settings.acl, it.lock));
         let tags: SortedMap<&str, &str> = tags.iter().collect();
+        let coordinate =
+            VersionCoordinate { name: coordinate.name.with_tail(None), ..coordinate.clone() };
         let fields = (coordinate, modified, data, tags, access);
         let encoded = match withdrawal {
             Some(_) => encode_message(&(fields, "withdrawn"))?,
@@ -367,7 +369,7 @@ impl Catalog {
         version: &VersionCoordinate,
         older: &VersionCoordinate,
     ) -> Result<bool, CatalogError> {
-        if version.key != older.key || version.name.order != older.name.order {
+        if version.key != older.key || version.name.order() != older.name.order() {
             return Ok(false);
         }
         let (key, id) = (&version.key, version.id());

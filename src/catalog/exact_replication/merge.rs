@@ -289,11 +289,12 @@ impl Incoming {
     /// Returns the contents of the replica if it replaces the state `replaced`, or `None`
     /// if its data is missing.
     pub(super) fn contents(&self, replaced: ChangeStamp) -> Option<VersionContents> {
-        let (is_null, written) = (self.change.is_null, self.change.written);
+        let (is_null, written, tail) =
+            (self.change.is_null, self.change.written, self.change.name.tail());
         let arrival = self.retains_versions.then(|| Box::new(Arrival::at(self.now)));
         let Some(source) = self.change.object() else {
             let inline = Bytes::new();
-            return Some(VersionContents { object: None, is_null, written, inline, arrival });
+            return Some(VersionContents { object: None, is_null, written, inline, arrival, tail });
         };
         let body = self.body.as_ref()?;
         let (checksums, later_checksums) = split_by_compatibility(source.checksums.clone());
@@ -317,7 +318,7 @@ impl Incoming {
             stamps: Some(Box::new(self.stamps(replaced))),
         };
         let inline = body.inline.clone();
-        Some(VersionContents { object: Some(object), is_null, written, inline, arrival })
+        Some(VersionContents { object: Some(object), is_null, written, inline, arrival, tail })
     }
 
     /// Returns `local` with the metadata of `object`. A backup saves the tags and locks that change.

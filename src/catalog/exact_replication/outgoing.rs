@@ -147,13 +147,13 @@ impl Catalog {
                 .filter(|it| may_delete && !(it.is_expiry && rules.is_some()));
             return Ok(deleted.map(|stamps| without_data(deletion(VersionName::FIRST, stamps))));
         };
-        let VersionContents { object, written, inline, .. } = contents;
+        let VersionContents { object, written, inline, tail, .. } = contents;
         let marker = ReplicaChange {
             written,
             state: SourceState::Marker,
             withdrawal,
             null_term: record.as_ref().filter(|_| id == VersionId::Null).and_then(null_term_of),
-            ..deletion(name, Stamps::default())
+            ..deletion(name.with_tail(tail), Stamps::default())
         };
         match object {
             Some(mut object) => {

@@ -18,7 +18,7 @@ use crate::versions::{OutgoingVersion, VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
-use quorate_cluster::tables::{NewRow, ReadDetail, RowToChange, Version, VersionOrder, era_of};
+use quorate_cluster::tables::{NewRow, ReadDetail, RowToChange, VersionOrder, era_of};
 use quorate_registry::settings::EventKind;
 
 use super::change::ReplicaOutcome;
@@ -26,14 +26,6 @@ use super::merge::{Decision, Incoming};
 use super::pending_link::pending_link;
 use super::receiver::{ReplicaReceiver, SkipReason, Step};
 use super::unversioned::merge_in_record;
-
-/// Returns the source of a row that was not copied from the object record. It sorts before every
-/// write, and differs from the source of a row that only restates absence.
-fn received_source() -> VersionOrder {
-    let mut version = Version::unminted();
-    version.dot.counter = 1;
-    version.order()
-}
 
 /// Returns whether an object record holds the data of the version `name`.
 pub(super) fn holds_version(record: Option<&ObjectRow>, name: VersionName) -> bool {
@@ -358,5 +350,5 @@ pub(super) fn merge_in_row(
 /// Returns the source of a row that a received change replaces. Keeping the source of a copied row
 /// makes the replicas reject a delayed copy of the same write.
 pub(super) fn source_after(row: Option<&VersionRow>) -> VersionOrder {
-    row.map_or_else(received_source, |row| row.source.max(received_source()))
+    VersionRow::source_of(row).max(VersionRow::received_source())
 }

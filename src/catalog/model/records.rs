@@ -12,9 +12,8 @@ use quorate_registry::settings::{Acl, StorageClass, Tags};
 use super::locks::ObjectLock;
 use super::version_name::VersionId;
 use crate::encryption::Encryption;
-use quorate_base::codec::object_checksum::{
-    Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility,
-};
+pub use quorate_base::codec::multipart_checksum::PartMetadata;
+use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 
 /// The mutable settings of an object, other than its headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,33 +113,6 @@ impl NewObject {
     #[must_use]
     pub fn begun_with(&self) -> Option<(ChecksumAlgorithm, ChecksumKind)> {
         self.checksum.or(self.later_checksum)
-    }
-}
-
-/// A part of a completed multipart object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartMetadata {
-    /// The part number, from 1 to 10,000.
-    #[serde(rename = "n")]
-    pub number: u16,
-    /// The size, in bytes.
-    #[serde(rename = "s")]
-    pub size: u64,
-    #[serde(rename = "c", default, skip_serializing_if = "Vec::is_empty")]
-    checksums: Vec<Checksum>,
-    #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
-    later_checksums: Vec<Checksum>,
-}
-
-impl PartMetadata {
-    pub(crate) fn new(number: u16, size: u64, checksums: Vec<Checksum>) -> Self {
-        let (checksums, later_checksums) = split_by_compatibility(checksums);
-        Self { number, size, checksums, later_checksums }
-    }
-
-    /// Returns the part's checksums. They are not stored for objects with more than 64 parts.
-    pub fn checksums(&self) -> impl Iterator<Item = &Checksum> {
-        self.checksums.iter().chain(&self.later_checksums)
     }
 }
 

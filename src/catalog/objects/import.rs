@@ -18,10 +18,12 @@ use crate::encryption::{Encryption, NewEncryption};
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::object_record::RecordUpdate;
+use crate::origin::history::{ImportPlace, OriginVersion};
 use crate::origin::listing::{EMPTY_PAGES_MAX, earlier_end};
 use crate::origin::{OriginObject, OriginQuery, import_of, is_vacant};
-use crate::rows::{ObjectRow, StoredObject};
+use crate::rows::{ObjectRow, StoredObject, VersionContents, VersionRow};
 use crate::service::Catalog;
+use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::compression::Compression;
@@ -30,7 +32,7 @@ use quorate_base::types::{Key, SortSmall};
 use quorate_macros::boxed;
 use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, Subscription};
+use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount};
 
 use super::bodies::SmallBodies;
 use super::list::{ListEntry, ListObjects, ListPage};
@@ -62,7 +64,25 @@ impl Catalog {
         object: OriginObject,
         body: &mut dyn BodySource,
     ) -> Result<bool, CatalogError> {
-        let Some(import) = import_of(bucket) else { return Ok(false) };
+        self.store_imported_at((bucket, key), ImportPlace::Only, Some((object, body))).await
+    }
+
+    /// Works like [`Catalog::store_imported`] for any version. A delete marker has no `contents`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Catalog::put_object`].
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn store_imported_at(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        place: ImportPlace,
+        contents: Option<(OriginObject, &mut dyn BodySource)>,
+    ) -> Result<bool, CatalogError> {
+        let Some((object, body)) = contents else {
+            let (marker, started_at) = (RecordUpdate::default(), self.coordinator.context().now());
+            return Box::pin(self.commit_imported((bucket, key), place, marker, started_at)).await;
+        };
         let reservation = self.reserve_quota(bucket, StorageAmount::one(object.size)).await?;
         let encryption = Box::pin(self.import_encryption(bucket, key, &object)).await?;
         let started_at = self.coordinator.context().now();
@@ -74,7 +94,7 @@ impl Catalog {
             Box::pin(self.follow_rotation(bucket, key, stored, *original)).await;
         }
         let new = RecordUpdate { object: Some(metadata), inline, ..RecordUpdate::default() };
-        let commit = self.commit_imported((bucket, key), import, new, started_at);
+        let commit = self.commit_imported((bucket, key), place, new, started_at);
         let is_stored = Box::pin(commit).await?;
         if is_stored {
             reservation.done();
@@ -119,17 +139,23 @@ impl Catalog {
     pub(crate) async fn commit_imported(
         &self,
         (bucket, key): (&BucketRecord, &Key),
-        import: &Subscription,
-        new: RecordUpdate,
+        place: ImportPlace,
+        mut new: RecordUpdate,
         started_at: HybridTime,
     ) -> Result<bool, CatalogError> {
+        let Some(import) = import_of(bucket) else { return Ok(false) };
+        if let ImportPlace::Current { version, .. } = place {
+            (new.version_state, new.written) = (place.version_state(), Some(version.written()));
+        }
+        let new = Arc::new(new);
         self.check_master_key_exists(new.object.as_ref().and_then(|it| it.encryption.as_deref()))?;
         let source = ChangeSource::Import(import.target.clone());
         let (catalog, import) = (self.with_context(WriteContext::of(source)), import.id);
+        let record = Arc::clone(&new);
         let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
             let is_empty = current.is_none_or(|row| row.object.is_none());
             match is_vacant(current, import) || (is_empty && has_bug("import-over-deletion")) {
-                true => Ok(new.clone()),
+                true => Ok(RecordUpdate::clone(&record)),
                 false => Err(CatalogError::ConditionFailed),
             }
         });
@@ -139,9 +165,18 @@ impl Catalog {
             if !is_running && !has_bug("import-after-end") {
                 return Ok(false);
             }
-            let result = catalog.update_object_row(&bucket, key, update.clone(), started_at).await;
+            let result = match place {
+                ImportPlace::Noncurrent(version) => {
+                    Box::pin(self.store_imported_row((&bucket, key), version, &new, started_at))
+                        .await
+                }
+                _ => catalog
+                    .update_object_row(&bucket, key, update.clone(), started_at)
+                    .await
+                    .map(drop),
+            };
             match result {
-                Ok(_) => return Ok(true),
+                Ok(()) => return Ok(true),
                 Err(CatalogError::ConditionFailed) => return Ok(false),
                 Err(CatalogError::BucketChanging)
                     if self.coordinator.context().clock.monotonic() < deadline =>
@@ -151,6 +186,51 @@ impl Catalog {
                 Err(error) => return Err(error.after_deadline().without_condition()),
             }
         }
+    }
+
+    /// Stores a noncurrent version unless its row exists. A client can delete the version only once
+    /// the key is not vacant, so that tombstone is later than `started_at` and rejects this write.
+    async fn store_imported_row(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: OriginVersion,
+        RecordUpdate { object, inline, .. }: &RecordUpdate,
+        started_at: HybridTime,
+    ) -> Result<(), CatalogError> {
+        self.origin_if_vacant(bucket, key).await?.ok_or(CatalogError::ConditionFailed)?;
+        let (object, inline, source) =
+            (object.clone(), inline.clone(), VersionRow::received_source());
+        let (is_null, written, tail) = (version.is_null, version.written(), version.name.tail());
+        let stored =
+            Some(VersionContents { object, is_null, written, inline, arrival: None, tail });
+        let update = move |row: Option<&VersionRow>| match row {
+            // The `null` version of an origin that has changed can have the name of an earlier one.
+            Some(VersionRow { stored: Some(it), .. }) if is_null && it.written < written => {
+                Ok(VersionUpdate { source, stored: stored.clone() })
+            }
+            Some(row) if row.source >= source => Err(CatalogError::Superseded),
+            _ => Ok(VersionUpdate { source, stored: stored.clone() }),
+        };
+        let row = version_row(bucket, key, version.name);
+        match self.update_version_row(bucket, &row, started_at, update).await {
+            Err(CatalogError::Superseded) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns whether an interrupted copy has already stored a noncurrent version.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn has_imported(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: OriginVersion,
+    ) -> Result<bool, CatalogError> {
+        let stored = self.read_version_row(bucket, &version_row(bucket, key, version.name)).await?;
+        Ok(stored.is_some_and(|it| it.written == version.written()))
     }
 
     /// Creates the encryption that the bucket's default requires. Like any other copy of an
@@ -210,7 +290,8 @@ impl Catalog {
             let ListObjects { prefix, delimiter, after, max } = request.clone();
             // After a run of deleted keys, small pages would need too many requests.
             let query = OriginQuery { prefix, delimiter, after, max: max.max(skipped * 500) };
-            let origin = self.unimported_entries(bucket, &query).await?;
+            let listed = self.origin()?.list(bucket, &query).await?;
+            let origin = self.unimported_entries(bucket, &query, listed).await?;
             let mut page = self.list_own_objects(bucket, &request, None).await?;
             page.entries.extend(origin.entries.iter().filter_map(|entry| match entry.object {
                 Some(_) => entry.to_record(bucket).map(ListEntry::Object),

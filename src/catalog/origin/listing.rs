@@ -132,13 +132,13 @@ impl Catalog {
         Ok(Some(ImportComparison { objects: objects.collect(), next: window.end }))
     }
 
-    /// Returns the entries of the origin that a listing must add to the bucket's own entries.
+    /// Returns the entries of the origin's `page` that a listing must add to the bucket's own entries.
     pub(crate) async fn unimported_entries(
         &self,
         bucket: &BucketRecord,
         query: &OriginQuery,
+        page: OriginPage,
     ) -> Result<OriginPage, CatalogError> {
-        let page = self.origin()?.list(bucket, query).await?;
         let Some(window) = self.window(bucket, query, page).await? else {
             return Ok(OriginPage::default());
         };

@@ -9,6 +9,7 @@
 //! 2. An operation that depends on a key's current object first copies that object, if the key is
 //!    vacant. Its Paxos round therefore needs no knowledge of the origin.
 
+pub(crate) mod history;
 pub(crate) mod listing;
 
 use std::ops::Range;
@@ -28,9 +29,11 @@ use quorate_registry::settings::{Purpose, StorageClass, Subscription, Subscripti
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
 use crate::model::records::{ObjectSettings, PartMetadata};
-use crate::rows::{BodyLocation, ObjectRow, StoredObject};
+use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::service::Catalog;
+use history::{HistoryPage, VersionRead};
 use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
+use quorate_cluster::tables::ReadDetail;
 
 /// The description of an object in the origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,6 +161,29 @@ pub trait Origin: Send + Sync + 'static {
         bucket: &BucketRecord,
         query: &OriginQuery,
     ) -> Result<OriginPage, CatalogError>;
+
+    /// Looks up a version, or the current one. Returns `None` if the origin has no history.
+    #[doc(hidden)]
+    async fn open_version(
+        &self,
+        _key: (&BucketRecord, &Key),
+        _version: Option<VersionId>,
+        _want: ReadDetail,
+    ) -> Result<Option<VersionRead>, CatalogError> {
+        Ok(None)
+    }
+
+    /// Works like [`Origin::list`] for all versions. With a `marker`, the page also has the versions
+    /// of the key `query.after` that follow it.
+    #[doc(hidden)]
+    async fn list_histories(
+        &self,
+        bucket: &BucketRecord,
+        query: &OriginQuery,
+        _marker: Option<VersionId>,
+    ) -> Result<HistoryPage, CatalogError> {
+        Ok(HistoryPage { page: self.list(bucket, query).await?, ..HistoryPage::default() })
+    }
 }
 
 /// Returns the subscription of the bucket's import, if one is running.
@@ -204,7 +230,9 @@ impl Catalog {
     }
 
     /// Returns the origin if it determines the state of `key`.
-    pub(super) async fn origin_if_vacant(
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn origin_if_vacant(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -231,7 +259,7 @@ impl Catalog {
         if import_of(bucket).is_none() {
             return Ok(());
         }
-        match Box::pin(self.origin_if_vacant(bucket, key)).await? {
+        match self.origin_if_vacant(bucket, key).await? {
             Some(origin) => origin.copy(bucket, key).await,
             None => Ok(()),
         }

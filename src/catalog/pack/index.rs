@@ -37,7 +37,7 @@ impl IndexEntry {
     pub(super) fn new(key: &Key, version: VersionId, length: u64) -> Self {
         let name = match version {
             VersionId::Null => None,
-            VersionId::Named(name) => Some(name),
+            VersionId::Named(name) => Some(name.with_tail(None)),
         };
         Self { key: key.to_bytes(), name, length }
     }
@@ -141,7 +141,8 @@ mod tests {
     use quorate_base::types::{ClusterId, Key, NodeId, Zone};
 
     fn index_of(keys: &[String]) -> PackIndex {
-        let version = VersionId::Named(VersionName { order: u64::MAX, salt: u64::MAX });
+        let version =
+            VersionId::Named(VersionName::new(u64::MAX, u64::MAX).with_tail(Some(u64::MAX)));
         let entry =
             |key: &String| IndexEntry::new(&Key::new(key.clone()).unwrap(), version, 1 << 24);
         PackIndex { entries: keys.iter().map(entry).collect() }

@@ -37,13 +37,17 @@ pub struct VersionContents {
     /// The arrival of a replica whose sender may not delete versions, with its earlier tags and locks.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub arrival: Option<Box<Arrival<(Tags, ObjectLock)>>>,
+    /// The part of a migrated version's former ID that the row key omits.
+    #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
+    pub tail: Option<u64>,
 }
 
 impl VersionContents {
     /// Copies the version from an object record.
     pub fn of(row: &ObjectRow, version_state: &VersionState, inline: Bytes) -> Self {
         let (is_null, written) = (version_state.is_null, row.written());
-        Self { object: row.object.clone(), is_null, written, inline, arrival: None }
+        let tail = version_state.name.tail();
+        Self { object: row.object.clone(), is_null, written, inline, arrival: None, tail }
     }
 
     /// Returns the time from which the version makes older ones age. A sender cannot backdate it.
@@ -122,6 +126,14 @@ impl VersionRow {
     /// Returns the source of `row`. That of a missing row applies to no write.
     pub(crate) fn source_of(row: Option<&Self>) -> VersionOrder {
         row.map_or_else(|| Version::unminted().order(), |row| row.source)
+    }
+
+    /// Returns the source of a row that was not copied from the object record. It sorts before every
+    /// write, and differs from the source of a row that only restates absence.
+    pub(crate) fn received_source() -> VersionOrder {
+        let mut version = Version::unminted();
+        version.dot.counter = 1;
+        version.order()
     }
 
     /// Returns the upload from which the version was completed, if any.

@@ -68,12 +68,12 @@ impl VersionState {
         retained: Option<VersionName>,
     ) -> Self {
         let before = current.and_then(Self::of);
-        let next = before.map_or(0, |before| before.name.order.saturating_add(1));
+        let next = before.map_or(0, |before| before.name.order().saturating_add(1));
         // Other clusters reject a `null` version that is older than a deleted one.
         let null_floor = current.and_then(|row| row.outbox.as_ref()?.null_floor);
-        let next = null_floor.map_or(next, |floor| next.max(floor.order.saturating_add(1)));
+        let next = null_floor.map_or(next, |floor| next.max(floor.order().saturating_add(1)));
         let order = next.max(entry.started_at.0).max(entry.previous_order);
-        let name = VersionName { order, salt: entry.salt };
+        let name = VersionName::new(order, entry.salt);
         let is_null = entry.versioning == Versioning::Suspended;
         Self {
             name,
@@ -96,8 +96,8 @@ impl VersionState {
         let floor =
             expired.outbox.as_ref().and_then(|outbox| outbox.null_floor).filter(|_| self.is_null);
         let Some(below) = Self::of(expired).map(|state| state.name).max(floor) else { return };
-        if let Some(offset) = self.name.salt.checked_rem(u64::MAX - below.salt) {
-            self.name = VersionName { order: below.order, salt: below.salt + 1 + offset };
+        if let Some(offset) = self.name.salt().checked_rem(u64::MAX - below.salt()) {
+            self.name = VersionName::new(below.order(), below.salt() + 1 + offset);
         }
     }
 

@@ -15,11 +15,11 @@ use quorate_blob::ExtentRef;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
 
-use super::composite::multipart_etag;
 use super::handle::Uploads;
 use super::lookup::ScannedParts;
 use super::object_checksum::{ExpectedChecksum, object_checksum};
 use super::parts::{CompletedPart, StoredPart, joined_compression};
+use quorate_base::codec::multipart_checksum::multipart_etag;
 
 /// The minimum size of every part except the last (S3 user guide, multipart limits).
 const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;

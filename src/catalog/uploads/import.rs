@@ -18,6 +18,7 @@ use crate::error::CatalogError;
 use crate::model::records::NewObject;
 use crate::object_record::RecordUpdate;
 use crate::objects::adopt_checksums;
+use crate::origin::history::ImportPlace;
 use crate::origin::{OriginObject, import_of};
 use quorate_base::codec::object_checksum::Checksum;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log};
@@ -98,8 +99,8 @@ impl<'a> Uploads<'a> {
     #[boxed('a)]
     pub async fn import_in_chunks(
         self,
-        bucket: &BucketRecord,
-        key: &Key,
+        (bucket, key): (&BucketRecord, &Key),
+        place: ImportPlace,
         object: OriginObject,
         body: &mut dyn BodySource,
     ) -> Result<bool, CatalogError> {
@@ -109,7 +110,7 @@ impl<'a> Uploads<'a> {
         let staged =
             NewObject { class: Some(bucket.settings.class), encryption, ..NewObject::default() };
         let upload = self.open_staging((bucket, key), ID_PREFIX, staged).await?;
-        let result = Box::pin(self.copy_chunks((bucket, key), upload, object, body)).await;
+        let result = Box::pin(self.copy_chunks((bucket, key), (upload, place), object, body)).await;
         if let Err(error) = self.abort(bucket, key, upload).await {
             log::debug!(bucket = %bucket.name, %error, "failed to abort the upload of an import");
         }
@@ -119,7 +120,7 @@ impl<'a> Uploads<'a> {
     async fn copy_chunks(
         self,
         (bucket, key): (&BucketRecord, &Key),
-        upload: UploadId,
+        (upload, place): (UploadId, ImportPlace),
         object: OriginObject,
         origin: &mut dyn BodySource,
     ) -> Result<bool, CatalogError> {
@@ -157,7 +158,7 @@ impl<'a> Uploads<'a> {
         adopt_checksums(&mut metadata, chunks.checksums);
         let new = RecordUpdate { object: Some(metadata), ..RecordUpdate::default() };
         let is_stored =
-            Box::pin(catalog.commit_imported((bucket, key), import, new, started_at)).await?;
+            Box::pin(catalog.commit_imported((bucket, key), place, new, started_at)).await?;
         if is_stored {
             reservation.done();
         }

@@ -3,7 +3,6 @@
 mod abort;
 mod assembly;
 mod completion;
-mod composite;
 mod conditional_completion;
 mod current_record;
 mod handle;

@@ -8,7 +8,9 @@ use crate::error::CatalogError;
 use crate::model::records::PartMetadata;
 use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 
-use super::composite::{CompositeError, combined_checksum, matches_expected};
+use quorate_base::codec::multipart_checksum::{
+    CompositeError, combined_checksum, matches_expected,
+};
 
 /// The checksum that a client expects when it completes an upload. A field that is `None` is not
 /// checked.

@@ -35,6 +35,7 @@ use super::quota_ledger::{QuotaLedger, QuotaReservation, QuotaScope};
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::scan_ranges_of;
 use crate::messages::{CatalogReply, CatalogRequest};
+use crate::origin::history::MIGRATION_TARGET;
 use crate::service::Catalog;
 use crate::usage::{CountResult, CountedKeys, ShardUsage};
 
@@ -93,7 +94,10 @@ impl Catalog {
             QuotaReservation { ledgers: Vec::new(), amount: amount_needed, clock };
         // Another site has acknowledged the write, so a rejection would only make the sites diverge.
         let source = self.context.as_ref().map(|context| &context.source);
-        if matches!(source, Some(ChangeSource::Site(_))) {
+        // The source of a migration has admitted its objects under the same quota.
+        let is_migrated =
+            matches!(source, Some(ChangeSource::Import(it)) if it == MIGRATION_TARGET);
+        if is_migrated || matches!(source, Some(ChangeSource::Site(_))) {
             return Ok(reservation);
         }
         let quota = bucket.settings.quota;

@@ -35,8 +35,9 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         let started_at = self.coordinator.context().now();
         let null = record.and_then(VersionState::of).and_then(|state| state.null());
-        let lead =
-            |name: VersionName| HybridTime(name.order).millis().saturating_sub(started_at.millis());
+        let lead = |name: VersionName| {
+            HybridTime(name.order()).millis().saturating_sub(started_at.millis())
+        };
         let name = match id {
             VersionId::Null => VersionName::FIRST,
             VersionId::Named(name) if name == VersionName::FIRST || null == Some(name) => {

@@ -125,7 +125,7 @@ impl Catalog {
         {
             version_state.rank_directly_above(expired);
         }
-        pending.previous_order = version_state.name.order;
+        pending.previous_order = version_state.name.order();
         let expected_write = current.map(|row| row.version.first_order());
         let update = Arc::clone(update);
         let (rule, context) = (bucket.lock.unwrap_or_default(), self.coordinator.context());

@@ -94,7 +94,8 @@ impl VersionCursor {
                 }
                 let (sort, row) = self.buffered.pop_front().unzip();
                 let named = sort.as_deref().and_then(parse_version_key).map(|(_, name)| name);
-                return Ok(named.zip(row));
+                let tail = row.as_ref().and_then(|row| row.stored.as_ref()?.tail);
+                return Ok(named.map(|name| name.with_tail(tail)).zip(row));
             }
             // An empty page may already have passed the key. The following ranges are then not read
             // until a later key needs them.

@@ -9,7 +9,8 @@ use crate::changes::delivery_state::DeliveryState;
 use crate::error::CatalogError;
 use crate::model::records::ObjectRecord;
 use crate::model::row_keys::{object_name, object_row};
-use crate::origin::{OriginRead, OriginReader, import_of, is_vacant};
+use crate::origin::history::{OriginVersion, VersionRead};
+use crate::origin::{OriginObject, OriginRead, OriginReader, import_of, is_vacant};
 use crate::rows::{
     ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
 };
@@ -18,6 +19,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, UploadId, boxed_future};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::cursor::VersionCursor;
@@ -58,14 +60,6 @@ pub(crate) struct FoundVersion {
     id: Option<VersionId>,
 }
 
-/// The result of looking a vacant key up in the origin of an import.
-enum OriginLookup {
-    Absent,
-    Found(Box<FoundVersion>),
-    /// The key has been copied, or the import has ended, so the row must be read again.
-    Outdated,
-}
-
 impl FoundVersion {
     /// Returns the version's metadata for the frontends.
     pub(crate) fn to_record(&self, key: &Key) -> ObjectRecord {
@@ -91,19 +85,22 @@ impl Catalog {
         let not_found = || {
             if requested.is_some() { CatalogError::NoSuchVersion } else { CatalogError::NoSuchKey }
         };
-        let mut import =
-            import_of(bucket).filter(|_| requested.is_none_or(|id| id == VersionId::Null));
+        let (mut import, mut resolved) = (import_of(bucket), requested);
         for _ in 0..LOOKUPS_MAX {
             let read =
                 boxed_future(|| self.read::<ObjectRow>(&row, ReplicationParams::of(bucket), want))
                     .await?;
             if import.take().is_some_and(|import| is_vacant(read.row.as_ref(), import.id)) {
                 let seen = (read.row.map_or(0, |row| row.bucket_epoch), read.served);
-                match boxed_future(|| self.find_in_origin(bucket, key, want, seen)).await? {
-                    OriginLookup::Absent => return Err(not_found()),
-                    OriginLookup::Found(found) => return Ok(*found),
-                    OriginLookup::Outdated => continue,
+                match boxed_future(|| self.find_in_origin((bucket, key), (requested, want), seen))
+                    .await?
+                {
+                    Some(found) => return Ok(found),
+                    None => continue,
                 }
+            }
+            if let Some(id) = resolved.filter(|id| id.is_unresolved()) {
+                resolved = Some(self.resolve_foreign((bucket, key), id).await?);
             }
             let current = read.row.ok_or_else(not_found)?;
             let version_state = VersionState::of(&current).ok_or_else(not_found)?;
@@ -112,7 +109,7 @@ impl Catalog {
             {
                 continue;
             }
-            let name = requested.map_or(Some(version_state.name), |id| version_state.resolve(id));
+            let name = resolved.map_or(Some(version_state.name), |id| version_state.resolve(id));
             let name = name.ok_or_else(not_found)?;
             let is_current = name == version_state.name;
             let stored = if is_current && version_state.location == VersionLocation::ObjectRecord {
@@ -144,49 +141,76 @@ impl Catalog {
                 is_current,
                 is_replica: object.is_replica(),
             };
-            return Ok(FoundVersion {
-                object,
-                inline,
-                served: read.served,
-                delivery,
-                origin: None,
-                written,
-                id,
-            });
+            let (served, origin) = (read.served, None);
+            return Ok(FoundVersion { object, inline, served, delivery, origin, written, id });
         }
         let reason = "the key's current version was deleted repeatedly during the read".to_owned();
         Err(CatalogError::SlowDown { reason })
     }
 
-    /// Looks up a key whose row was vacant and had the bucket epoch `row_epoch`.
+    /// Looks up a key whose row was vacant and had the bucket epoch `row_epoch`. After `None`, the row
+    /// must be read again: the key may have been copied, and even removed from the origin since.
+    #[boxed]
     async fn find_in_origin(
         &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        want: ReadDetail,
+        (bucket, key): (&BucketRecord, &Key),
+        (asked, want): (Option<VersionId>, ReadDetail),
         (row_epoch, served): (u64, ServiceLevel),
-    ) -> Result<OriginLookup, CatalogError> {
+    ) -> Result<Option<FoundVersion>, CatalogError> {
         if !self.is_import_running(bucket, row_epoch).await? {
-            return Ok(OriginLookup::Outdated);
+            return Ok(None);
         }
-        let (object, origin) = match want {
-            ReadDetail::RecordAndBytes => match self.origin()?.open(bucket, key).await? {
-                OriginRead::Absent => (None, None),
-                OriginRead::Copied => return Ok(OriginLookup::Outdated),
-                OriginRead::Remote(object, reader) => (Some(object), Some(reader)),
-            },
-            _ => (self.origin()?.describe(bucket, key).await?, None),
+        let origin = self.origin()?;
+        let only = |it: OriginObject, reader| {
+            VersionRead::Object(OriginVersion::only(it.modified), Box::new(it), reader)
         };
-        let Some(object) = object else { return Ok(OriginLookup::Absent) };
-        Ok(OriginLookup::Found(Box::new(FoundVersion {
-            written: HybridTime::from_millis(object.modified.0),
-            object: object.into_stored(bucket.settings.class),
-            inline: Bytes::new(),
-            served,
-            delivery: DeliveryState::default(),
-            origin,
-            id: bucket.is_versioned().then_some(VersionId::Null),
-        })))
+        let read = match (origin.open_version((bucket, key), asked, want).await?, want) {
+            (Some(read), _) => read,
+            _ if asked.is_some_and(|id| id != VersionId::Null) => VersionRead::Absent,
+            (None, ReadDetail::RecordAndBytes) => match origin.open(bucket, key).await? {
+                OriginRead::Absent | OriginRead::Copied => VersionRead::Absent,
+                OriginRead::Remote(object, reader) => only(object, Some(reader)),
+            },
+            _ => {
+                origin.describe(bucket, key).await?.map_or(VersionRead::Absent, |it| only(it, None))
+            }
+        };
+        match read {
+            VersionRead::Absent | VersionRead::Copied => Ok(None),
+            VersionRead::Marker(it) => {
+                Err(CatalogError::DeleteMarker { version: it.id(), modified: it.modified, asked })
+            }
+            VersionRead::Object(version, object, origin) => Ok(Some(FoundVersion {
+                written: version.written(),
+                object: object.into_stored(bucket.settings.class),
+                inline: Bytes::new(),
+                served,
+                delivery: DeliveryState::default(),
+                origin,
+                id: bucket.is_versioned().then_some(version.id()),
+            })),
+        }
+    }
+
+    /// Returns the ID of the version that has the foreign ID `id`, or else `id` itself.
+    #[boxed]
+    pub(super) async fn resolve_foreign(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        id: VersionId,
+    ) -> Result<VersionId, CatalogError> {
+        // A version is in its own row before it leaves the object record, so the record goes first.
+        let state = self.read_object_row(bucket, key).await?.row.and_then(|it| it.version_state);
+        let Some(VersionState { mut name, .. }) = state else { return Ok(id) };
+        let object = object_name(&object_row(bucket, key));
+        let mut rows = VersionCursor::of_key(&object, ReplicationParams::of(bucket));
+        while !id.selects(name) {
+            let Some(next) = rows.next_of(&self.coordinator, &object.sort).await? else {
+                return Ok(id);
+            };
+            name = next.0;
+        }
+        Ok(VersionId::Named(name))
     }
 
     /// Returns the ID of the version that has the same upload and parts as `completed`. Returns

@@ -7,6 +7,7 @@ use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::condition::WriteCondition;
 use crate::model::records::ObjectRecord;
+use crate::origin::history::{HistoryPage, OriginVersion};
 use crate::origin::{OriginEntry, OriginQuery, import_of};
 use crate::rows::{
     ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionRow, VersionState,
@@ -70,6 +71,29 @@ pub struct ListedVersion {
 }
 
 impl ListedVersion {
+    fn noncurrent(
+        key: &Key,
+        name: VersionName,
+        stored: VersionContents,
+        withdrawal: Option<Withdrawal>,
+    ) -> Self {
+        let modified = UnixMillis(stored.written.millis());
+        let marker =
+            || ObjectRecord { modified, ..ObjectRecord::of_deleted(key, &Version::unminted()) };
+        Self {
+            id: if stored.is_null { VersionId::Null } else { VersionId::Named(name) },
+            is_latest: false,
+            is_marker: stored.object.is_none(),
+            record_write: None,
+            name,
+            withdrawal,
+            effective: stored.effective(),
+            lifetime: stored.lifetime(withdrawal),
+            is_above_current: false,
+            head: stored.object.map_or_else(marker, |object| object.to_record(key, modified)),
+        }
+    }
+
     /// Returns the time at which the source of a backup deleted this noncurrent version, if it did.
     #[doc(hidden)]
     #[must_use]
@@ -165,10 +189,30 @@ impl Catalog {
         if import_of(bucket).is_some() {
             return Box::pin(self.list_versions_with_origin(bucket, request)).await;
         }
-        self.list_versions_in(bucket, None, request).await
+        self.list_own_versions(bucket, request).await
     }
 
-    /// Lists one page in which each object that an import has not copied yet is a `null` version.
+    /// Works like [`Catalog::list_versions`] without the origin of an import.
+    ///
+    /// # Errors
+    /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn list_own_versions(
+        &self,
+        bucket: &BucketRecord,
+        request: &ListVersions,
+    ) -> Result<VersionsPage, CatalogError> {
+        let mut request = request.clone();
+        if let Some(id) = request.after_version.filter(|id| id.is_unresolved())
+            && let Ok(key) = Key::new(request.after_key.clone())
+        {
+            request.after_version = Some(self.resolve_foreign((bucket, &key), id).await?);
+        }
+        self.list_versions_in(bucket, None, &request).await
+    }
+
+    /// Lists one page that includes the versions which an import has not copied yet.
     async fn list_versions_with_origin(
         &self,
         bucket: &BucketRecord,
@@ -176,29 +220,33 @@ impl Catalog {
     ) -> Result<VersionsPage, CatalogError> {
         let ListVersions { prefix, delimiter, after_key: after, max, .. } = request.clone();
         let query = OriginQuery { prefix, delimiter, after, max };
-        let origin = self.unimported_entries(bucket, &query).await?;
-        let mut page = self.list_versions_in(bucket, None, request).await?;
-        let is_new = |entry: &&OriginEntry| {
+        let listed = self.origin()?.list_histories(bucket, &query, request.after_version).await?;
+        let HistoryPage { page, mut histories } = listed;
+        let origin = self.unimported_entries(bucket, &query, page).await?;
+        let mut page = self.list_own_versions(bucket, request).await?;
+        let is_new = |entry: &OriginEntry| {
             page.entries.binary_search_by(|own| own.position().cmp(&entry.position[..])).is_err()
         };
-        let added = origin.entries.iter().filter(is_new).filter_map(|entry| {
-            if entry.object.is_none() {
-                return Some(VersionEntry::CommonPrefix(entry.position.clone()));
+        let mut added = Vec::new();
+        for OriginEntry { position, object } in origin.entries.into_iter().filter(is_new) {
+            let Some(object) = object else {
+                added.push(VersionEntry::CommonPrefix(position));
+                continue;
+            };
+            let only = || vec![(OriginVersion::only(object.modified), Some(object))];
+            let versions = histories.remove(&position).unwrap_or_else(only);
+            let is_continued = position == query.after;
+            let Ok(key) = Key::new(position) else { continue };
+            for (index, (version, object)) in versions.into_iter().enumerate() {
+                let object = object.map(|it| it.into_stored(bucket.settings.class));
+                let (is_null, written, inline) = (version.is_null, version.written(), Bytes::new());
+                let stored =
+                    VersionContents { object, is_null, written, inline, arrival: None, tail: None };
+                let listed = ListedVersion::noncurrent(&key, version.name, stored, None);
+                let is_latest = index == 0 && !is_continued;
+                added.push(VersionEntry::Version(Box::new(ListedVersion { is_latest, ..listed })));
             }
-            Some(VersionEntry::Version(Box::new(ListedVersion {
-                head: entry.to_record(bucket)?,
-                id: VersionId::Null,
-                is_latest: true,
-                is_marker: false,
-                record_write: None,
-                name: VersionName::FIRST,
-                withdrawal: None,
-                is_above_current: false,
-                effective: UnixMillis(0),
-                lifetime: Lifetime::default(),
-            })))
-        });
-        let added: Vec<VersionEntry> = added.collect();
+        }
         page.entries.extend(added);
         // The sort is stable, so the versions of a key stay in order.
         page.entries.sort_small_by(|one, other| one.position().cmp(other.position()));
@@ -373,27 +421,13 @@ impl VersionsPage {
         stored: VersionContents,
         withdrawal: Option<Withdrawal>,
     ) {
-        let key = listed_key.key;
-        let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
-        let modified = UnixMillis(stored.written.millis());
-        let (is_marker, effective) = (stored.object.is_none(), stored.effective());
-        let lifetime = stored.lifetime(withdrawal);
-        let marker =
-            || ObjectRecord { modified, ..ObjectRecord::of_deleted(key, &Version::unminted()) };
-        let record = stored.object.map_or_else(marker, |object| object.to_record(key, modified));
         let is_latest = name == listed_key.version_state.name;
-        let record_write = is_latest.then_some(listed_key.record_write);
         let listed = ListedVersion {
-            head: record,
-            id,
             is_latest,
-            is_marker,
-            record_write,
-            name,
+            record_write: is_latest.then_some(listed_key.record_write),
             withdrawal: withdrawal.filter(|_| !is_latest),
-            effective,
-            lifetime,
             is_above_current: name > listed_key.version_state.name,
+            ..ListedVersion::noncurrent(listed_key.key, name, stored, withdrawal)
         };
         self.entries.push(VersionEntry::Version(Box::new(listed)));
     }

@@ -10,6 +10,7 @@ use crate::model::condition::WriteCondition;
 use crate::model::locks::Bypass;
 use crate::model::row_keys::{object_name, object_row, upload_row};
 use crate::object_record::RecordUpdate;
+use crate::origin::history::is_migrating;
 use crate::rows::{
     ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionContents, VersionId,
     VersionLocation, VersionName, VersionRow, VersionState, Withdrawal, without_data,
@@ -99,11 +100,14 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        version: VersionId,
+        mut version: VersionId,
         deletion: DeletionRequest,
     ) -> Result<DeletionResult, CatalogError> {
-        if version == VersionId::Null {
+        if version == VersionId::Null || is_migrating(bucket) {
             self.fetch_from_origin(bucket, key).await?;
+        }
+        if version.is_unresolved() {
+            version = self.resolve_foreign((bucket, key), version).await?;
         }
         let clock = &self.coordinator.context().clock;
         let deadline = self.retry_deadline();

@@ -8,9 +8,9 @@ use quorate_admin::admin_api::{
     CreateAccessKeyRequest, CreateUserRequest, DeleteQuery, ErrorKind, InlinePolicy, PolicyChanges,
     SetAccessKeyRequest, SetUserRequest, endpoints,
 };
-use quorate_admin::minio_admin::encrypt_request;
 use quorate_base::env::{Entropy as _, OsEntropy};
 use quorate_macros::boxed;
+use quorate_minio::admin_cipher::encrypt_request;
 use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_registry::backup::{ARCHIVE_PREFIX, EXACT_PREFIX, INVENTORY_BUCKET};

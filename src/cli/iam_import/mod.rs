@@ -7,9 +7,6 @@
 //! 3. A skipped policy or group may contain a Deny, so the users and keys that depend on it are
 //!    skipped too.
 
-mod export;
-mod plan;
-
 #[cfg(test)]
 mod tests;
 
@@ -23,16 +20,15 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use quorate_admin::admin_api::{AccountInfo, ImportedKind, RejectedEntity, endpoints};
+use quorate_admin::admin_api::{AccountInfo, IamPlan as Plan, RejectedEntity, endpoints};
 use quorate_macros::boxed;
+use quorate_minio::iam_export::Export;
 
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 
 use super::terminal::escape;
-use export::Export;
-use plan::Plan;
 
 #[derive(Args, Debug)]
 pub(super) struct ImportArgs {
@@ -122,20 +118,11 @@ fn select(mut accounts: Vec<AccountInfo>, selector: Option<&str>) -> anyhow::Res
     }
 }
 
-const fn noun(kind: ImportedKind) -> &'static str {
-    match kind {
-        ImportedKind::Policy => "policy",
-        ImportedKind::Group => "group",
-        ImportedKind::User => "user",
-        ImportedKind::AccessKey => "service account",
-    }
-}
-
 fn render(outcome: &Outcome, exit: Exit) -> String {
     let Outcome { account, imported, policies, groups, users, access_keys, skipped } = outcome;
     let mut text = String::new();
     for RejectedEntity { kind, name, reason } in skipped {
-        let line = format!("Cannot import the {} '{name}': {reason}", noun(*kind));
+        let line = format!("Cannot import the {} '{name}': {reason}", kind.noun());
         text += &escape(&line);
         text.push('\n');
     }

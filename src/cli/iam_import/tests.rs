@@ -8,8 +8,8 @@ use zip::{CompressionMethod, ZipWriter};
 
 use quorate_admin::admin_api::{ImportedKind, RejectedEntity};
 
-use super::export::{Export, FILE_BYTES_MAX};
-use super::plan::Plan;
+use quorate_admin::admin_api::IamPlan as Plan;
+use quorate_minio::iam_export::{Export, FILE_BYTES_MAX};
 
 fn policy(effect: &str, actions: &[&str]) -> Value {
     let statement = json!({ "Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::*"] });

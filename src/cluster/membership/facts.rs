@@ -43,7 +43,7 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. `features.rs` lists the features of each revision.
-pub const CURRENT_REVISION: u32 = 14;
+pub const CURRENT_REVISION: u32 = 15;
 /// The revision of version 0.2.2, the earliest release to which a cluster can roll back.
 pub const ROLLBACK_REVISION_MIN: u32 = OUTBOX_REVISION;
 /// The feature revision that introduced the outbox, targets, sites, and the expiry and data types of

@@ -133,6 +133,8 @@ features! {
     ImportedLocks = 13,
     /// The cluster's backup plan, and the targets of backups and restores.
     Backups = 14,
+    /// Migrations, and the former IDs of migrated versions.
+    Migrations = 15,
 }
 
 impl Feature {

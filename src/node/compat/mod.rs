@@ -67,6 +67,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
         reloader: None,
         upgrade_hold: false,
         supervision: <_>::default(),
+        take_over: None,
     });
     serving.await
 }

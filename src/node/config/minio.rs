@@ -34,6 +34,10 @@ const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
 /// Variables that Quorate applies, in addition to [`VOLUMES`] and the credential variables.
 const SUPPORTED: [&str; 4] = [ENV_FILE, AUTO_ENCRYPTION, KEY_FILE, DOMAIN];
 
+const KEY: &str = "MINIO_KMS_SECRET_KEY";
+const COMPRESSION: [&str; 3] =
+    ["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"];
+
 /// Variables that determine where or how data is stored but have no equivalent in Quorate, each
 /// with a remedy. A name that ends in `_` is a prefix.
 const UNSUPPORTED: [(&[&str], &str); 7] = [
@@ -47,10 +51,7 @@ const UNSUPPORTED: [(&[&str], &str); 7] = [
         "Quorate stores replicas or erasure-coded fragments on different nodes, as \
          QUORATE_CLASSES__STANDARD specifies",
     ),
-    (
-        &["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"],
-        "run 'quorate bucket set NAME --compression on' instead",
-    ),
+    (&COMPRESSION, "run 'quorate bucket set NAME --compression on' instead"),
     (&["MINIO_WORM"], "create buckets with object lock instead"),
     (&["MINIO_ETCD_", "MINIO_DNS_WEBHOOK_ENDPOINT"], "Quorate does not federate buckets"),
     (&["MINIO_CONFIG"], "Quorate reads its own configuration file, from QUORATE_CONFIG"),
@@ -108,6 +109,43 @@ impl MinioVariables {
         }
         self.webhooks()?;
         minio_audit::translate(&self.0).map(drop)
+    }
+
+    /// Removes the variables that describe MinIO's drives, which a takeover reads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_take_over(mut self) -> Self {
+        let describes_drives = |name: &str| {
+            [KEY, KEY_FILE, "MINIO_ERASURE_SET_DRIVE_COUNT"].contains(&name)
+                || COMPRESSION.contains(&name)
+        };
+        self.0.retain(|name, _| !describes_drives(name));
+        self
+    }
+
+    /// Returns whether MinIO compressed objects.
+    pub(crate) fn compresses(&self) -> bool {
+        COMPRESSION
+            .iter()
+            .any(|name| self.0.get(*name).is_some_and(|it| parse_switch(it) == Some(true)))
+    }
+
+    /// Returns the static key of MinIO's KMS, from its variable or its file.
+    ///
+    /// # Errors
+    /// Returns a [`MinioError`] if the file exists but cannot be read.
+    #[doc(hidden)]
+    pub fn kms_key(&self) -> Result<Option<String>, MinioError> {
+        let Some(path) = self.0.get(KEY_FILE).map(|it| secret_path(it)).filter(|it| it.exists())
+        else {
+            return Ok(self.0.get(KEY).map(|it| trim_value(it).to_owned()));
+        };
+        let text = std::fs::read(&path)
+            .and_then(|bytes| decode_text(bytes).map_err(std::io::Error::other));
+        let text = text.map_err(|error| {
+            rejected(KEY_FILE, format!("cannot read '{}': {error}", path.display()))
+        })?;
+        Ok(Some(text.trim().to_owned()))
     }
 
     /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.

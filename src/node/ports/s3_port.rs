@@ -4,9 +4,11 @@
 //! requests, and a request that no other frontend recognizes is an S3 request.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::Body;
-use http::{Request, Response};
+use axum::response::IntoResponse as _;
+use http::{Request, Response, StatusCode};
 
 use quorate_access::iam_api::{IamConfig, IamFrontend, reject_s3_control};
 use quorate_access::identity_providers::Federation;
@@ -20,6 +22,7 @@ use quorate_network::http::Limits;
 use quorate_sync::sites::Sites;
 
 use crate::config::Config;
+use crate::process::readiness::TAKING_OVER;
 use crate::start::Node;
 use crate::sync::placements::SiteFrontends;
 use quorate_base::types::{ByteCount, boxed_future};
@@ -39,6 +42,7 @@ pub(crate) struct S3Port {
     pub(crate) sites: Sites,
     /// The requests that other sites forward or replicate.
     pub(crate) frontends: Arc<SiteFrontends>,
+    awaits_take_over: Arc<AtomicBool>,
 }
 
 impl S3Port {
@@ -111,12 +115,33 @@ impl S3Port {
         .with_watch_hub(node.watch_hub.clone());
         let frontends = SiteFrontends::new(node, frontend.clone(), kv);
         let sites = node.sites().clone();
-        Self { s3: frontend, iam, minio_admin, sites, frontends }
+        Self {
+            s3: frontend,
+            iam,
+            minio_admin,
+            sites,
+            frontends,
+            awaits_take_over: Arc::clone(&node.awaits_take_over),
+        }
     }
 
     /// Handles one request with the frontend that recognizes it.
     #[boxed]
     pub(crate) async fn handle(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
+        // A client must not take a bucket that is still being set up for a missing or an empty one.
+        if self.awaits_take_over.load(Ordering::Relaxed)
+            && !request.uri().path().starts_with("/minio/health/")
+        {
+            let error = format!(
+                "<Error><Code>ServiceUnavailable</Code><Message>Retry the request, because {TAKING_OVER}.</Message></Error>"
+            );
+            return (
+                StatusCode::SERVICE_UNAVAILABLE,
+                [("content-type", "application/xml"), ("retry-after", "1")],
+                error,
+            )
+                .into_response();
+        }
         if Sites::is_call(&request) {
             return self.sites.serve(request.map(boxed_body)).await.map(Body::new);
         }

@@ -13,6 +13,9 @@ use super::control::NodeProcess;
 /// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
 const VOTE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The reason why a node serves no S3 request at the start of a takeover.
+pub(crate) const TAKING_OVER: &str = "the buckets and identities of MinIO are still being created";
+
 impl NodeProcess {
     /// Returns the reason why this node cannot serve requests, if there is one.
     pub(crate) fn unavailable_reason(&self) -> Option<String> {
@@ -52,6 +55,9 @@ impl NodeProcess {
             .or_else(|| {
                 self.peers
                     .unready_reason(self.node.environment().clock.monotonic(), has_sloppy_bucket)
+            })
+            .or_else(|| {
+                self.node.awaits_take_over.load(Ordering::Relaxed).then(|| TAKING_OVER.to_owned())
             })
             .or_else(|| is_provisioning().then(|| reason.to_owned()))
             .or_else(|| self.vote_wait_reason())

@@ -1,14 +1,16 @@
-//! Detection of MinIO's drives. Quorate cannot read MinIO's format. A node that started on such a
-//! drive would appear empty to its clients, and would write its own files among MinIO's buckets.
+//! Detection of MinIO's drives. Without a takeover, a node that started on such a drive would appear
+//! empty to its clients, and would write its own files among MinIO's buckets.
 
 use std::path::{Path, PathBuf};
 
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_minio::METADATA_DIRECTORY as MINIO_METADATA;
 
 use crate::config::{Fault, MIGRATION_GUIDE, Node};
 
-/// The directory in which MinIO stores its metadata, at the top of every drive.
-const MINIO_METADATA: &str = ".minio.sys";
+/// The directory in which a node runs on a drive that it has taken over. MinIO ignores it, because no
+/// bucket can have this name.
+pub const OWN_DIRECTORY: &str = ".quorate";
 /// The file that marks a directory in `node.disks` as already in use by a node.
 const DISK_LABEL: &str = "disk.json";
 
@@ -25,15 +27,22 @@ pub(crate) fn faults(node: &Node) -> Vec<Fault> {
     unused.filter_map(fault).collect()
 }
 
+/// Returns the drive on which the node in `directory` runs.
+#[must_use]
+pub fn drive_of(directory: &Path) -> &Path {
+    directory.parent().filter(|_| directory.ends_with(OWN_DIRECTORY)).unwrap_or(directory)
+}
+
 /// Returns the reason why `directory` cannot be used, if it overlaps a MinIO drive.
 #[must_use]
 pub fn minio_drive_fault(directory: &Path) -> Option<String> {
+    let drive = overlapping_drive(directory).filter(|_| !directory.ends_with(OWN_DIRECTORY))?;
     Some(format!(
-        "cannot use '{}', because '{}' holds MinIO's data ({MINIO_METADATA}), which Quorate \
-         cannot read. Nothing was written. Give Quorate an empty volume, and copy the objects as \
-         {MIGRATION_GUIDE} describes",
+        "cannot use '{}', because '{}' holds MinIO's data ({MINIO_METADATA}). Nothing was written. To \
+         migrate on the same disks, stop MinIO, name its drives, and add --take-over or \
+         QUORATE_TAKE_OVER=true (see {MIGRATION_GUIDE})",
         directory.display(),
-        overlapping_drive(directory)?.display()
+        drive.display()
     ))
 }
 

@@ -50,6 +50,7 @@ pub(crate) struct ProvisioningTask {
     pub(crate) peers: Vec<HostPort>,
     pub(crate) resources: InitialResources,
     pub(crate) webhooks: Vec<quorate_registry::Target>,
+    pub(crate) take_over: Option<crate::migration::TakeOver>,
     pub(crate) ready: oneshot::Sender<()>,
 }
 
@@ -84,13 +85,15 @@ fn count_nodes(peers: &[PeerState], expect: usize) -> NodeCount {
 impl NodeProcess {
     /// Provisions the cluster, and retries until every requested resource exists.
     pub(crate) async fn provision(self: Arc<Self>, task: ProvisioningTask) {
-        let ProvisioningTask { expect, peers, resources, webhooks, ready } = task;
+        let ProvisioningTask { expect, peers, resources, webhooks, take_over, ready } = task;
         let clock = Arc::clone(&self.node.environment().clock);
         if expect > 0 {
             self.initialize_when_complete(usize::try_from(expect).unwrap_or(usize::MAX), &peers)
                 .await;
         }
         self.wait_to_serve().await;
+        // A restarted node serves even if the next steps must wait for other nodes.
+        self.node.open_after_take_over();
         if resources.encrypts_all {
             self.turn_on_encryption().await;
         }
@@ -107,8 +110,14 @@ impl NodeProcess {
             }
             clock.sleep(RETRY_DELAY).await;
         }
+        if let Some(request) = &take_over {
+            self.node.take_over(request).await;
+        }
         self.is_provisioned.store(true, Ordering::Relaxed);
         let _receiver_may_be_gone = ready.send(());
+        if let Some(request) = &take_over {
+            self.node.update_take_over(request).await;
+        }
     }
 
     /// Enables encryption of all new objects, and retries indefinitely. This step runs before the

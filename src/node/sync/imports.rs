@@ -9,6 +9,7 @@ impl Node {
     pub(crate) fn start_importer(&self) {
         let importer =
             self.importer.get_or_init(|| Importer::new(self.catalog.clone(), self.connector()));
+        importer.open_directories_with(crate::migration::OPENER);
         self.workers.start([importer.worker()]);
     }
 }

@@ -21,6 +21,15 @@ pub struct AccountEdit<'a> {
     pub(super) is_key_taken: &'a dyn Fn(&str) -> bool,
 }
 
+impl<'a> AccountEdit<'a> {
+    /// Returns an edit of an empty account that is never stored, to check changes without a cluster.
+    #[doc(hidden)]
+    pub fn trial(now: UnixMillis, entropy: &'a dyn Entropy) -> Self {
+        let account = Account::new(crate::Registry::root_account());
+        Self { account, now, entropy, root_name: "root", is_key_taken: &|_| false }
+    }
+}
+
 impl Deref for AccountEdit<'_> {
     type Target = Account;
 

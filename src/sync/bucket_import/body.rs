@@ -15,7 +15,8 @@ use http_body_util::BodyExt as _;
 use quorate_base::codec::Md5;
 use quorate_base::env::Clock;
 use quorate_catalog::{
-    BodyError, BodyMd5, BodySource, Checksum, ChecksumHasher, OriginObject, VerifiedBody,
+    BodyError, BodyMd5, BodySource, Checksum, ChecksumHasher, ChecksumKind, OriginObject,
+    VerifiedBody,
 };
 use quorate_macros::boxed;
 use quorate_network::client::outbound::OutboundBody;
@@ -79,7 +80,7 @@ impl OriginBody {
         let mut parts =
             if object.parts.is_empty() { vec![object.size] } else { object.parts.clone() };
         parts.reverse();
-        let checksums = object.checksums.iter();
+        let checksums = object.checksums.iter().filter(|it| it.kind == ChecksumKind::FullObject);
         Self {
             body,
             clock,
@@ -216,7 +217,7 @@ mod tests {
 
     use super::*;
     use quorate_base::env::{Monotonic, UnixMillis};
-    use quorate_catalog::{Checksum, ChecksumAlgorithm, ChecksumKind};
+    use quorate_catalog::ChecksumAlgorithm;
     use quorate_network::client::outbound::{full_body, stream_body};
 
     /// A clock that shows the number of seconds that the test has stored.

@@ -51,7 +51,7 @@ pub struct CancelReport {
     pub loss: ImportLoss,
 }
 
-fn check_bucket(catalog: &Catalog, bucket: &BucketRecord) -> Result<(), ImportError> {
+pub(super) fn check_bucket(catalog: &Catalog, bucket: &BucketRecord) -> Result<(), ImportError> {
     let name = &bucket.name;
     let problem = if bucket.level != Level::Strong {
         format!("its level is not 'strong'; run 'quorate bucket set {name} --level strong'")
@@ -149,7 +149,13 @@ impl Importer {
         if let Some(status) = self.status(bucket).filter(|it| it.state == ImportPhase::Finished) {
             return Ok(status);
         }
-        running_import(bucket)?;
+        if running_import(bucket)?.target == quorate_catalog::MIGRATION_TARGET {
+            let reason = format!(
+                "the bucket '{}' belongs to a migration; run 'quorate migrate finish'",
+                bucket.name
+            );
+            return Err(ImportError::Invalid(reason));
+        }
         let generation = self.new_generation();
         let restart = |progress: &mut Progress| {
             (progress.options.manual_finish, progress.generation) = (false, generation);
@@ -240,7 +246,7 @@ impl Importer {
         Ok(())
     }
 
-    fn new_generation(&self) -> u64 {
+    pub(super) fn new_generation(&self) -> u64 {
         // The document is JSON, whose readers may not represent larger integers.
         self.catalog.coordinator().context().entropy.next_u64() >> 12
     }

@@ -24,6 +24,20 @@ pub enum ImportError {
     Conflict(String),
 }
 
+impl ImportError {
+    /// Names the version that the error concerns.
+    pub(super) fn in_version(self, id: &str) -> Self {
+        let named = |reason: String| format!("{reason} (version {id})");
+        match self {
+            _ if id == "null" => self,
+            Self::Corrupt(reason) => Self::Corrupt(named(reason)),
+            Self::Invalid(reason) => Self::Invalid(named(reason)),
+            Self::Conflict(reason) => Self::Conflict(named(reason)),
+            Self::Origin(_) | Self::Unavailable(_) => self,
+        }
+    }
+}
+
 impl From<RegistryError> for ImportError {
     fn from(error: RegistryError) -> Self {
         match error {

@@ -16,27 +16,32 @@ use tokio::sync::oneshot;
 use quorate_base::env::{Clock, is_bulk, log};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{
-    Catalog, CatalogError, Origin, OriginObject, OriginPage, OriginQuery, OriginRead, import_of,
+    Catalog, CatalogError, HistoryPage, ImportPlace, MIGRATION_TARGET, Origin, OriginObject,
+    OriginPage, OriginQuery, OriginRead, VersionId, VersionRead, WriteContext, import_of,
+    is_migrating,
 };
+use quorate_cluster::tables::ReadDetail;
 use quorate_network::client::outbound::Connector;
-use quorate_registry::settings::{Subscription, SubscriptionId};
+use quorate_registry::settings::{ChangeSource, Subscription, SubscriptionId};
 use quorate_registry::{BucketRecord, Registry, Target};
 
+use super::body::OriginBody;
 use super::error::ImportError;
 use super::metrics;
+use super::migration::SourceCache;
 use super::remote::{RemoteOrigin, importer_agent};
 use crate::target_clients::S3Clients;
 
 /// Size up to which a read waits for the object's copy, in bytes. A GET streams a larger object from
 /// the origin while it is copied in the background.
-const AWAITED_BYTES_MAX: u64 = 4 << 20;
+pub(super) const AWAITED_BYTES_MAX: u64 = 4 << 20;
 /// Size up to which an object is stored in one write, in bytes. At the lowest rate that an origin
 /// may have, that write takes 18 minutes.
 const SINGLE_WRITE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of concurrent copies on one node.
 const COPIES_MAX: usize = 128;
 /// Number of concurrent copies at which a read no longer starts a copy in the background.
-const BACKGROUND_COPIES_MAX: usize = 24;
+pub(super) const BACKGROUND_COPIES_MAX: usize = 24;
 
 /// The result of a copy that did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +62,8 @@ type SharedCopy = Shared<BoxFuture<'static, CopyResult>>;
 pub struct Importer {
     pub(super) catalog: Catalog,
     clients: S3Clients,
+    pub(super) connector: Arc<dyn Connector>,
+    pub(super) sources: SourceCache,
     pub(super) this: Weak<Self>,
     copies: Mutex<BTreeMap<CopyId, SharedCopy>>,
 }
@@ -68,8 +75,10 @@ impl Importer {
     pub fn new(catalog: Catalog, connector: Arc<dyn Connector>) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             catalog.rely_on_origin(Weak::<Self>::clone(this));
-            let clients = S3Clients::new(connector);
-            Self { catalog, clients, this: Weak::clone(this), copies: Mutex::default() }
+            let clients = S3Clients::new(Arc::clone(&connector));
+            let (this, sources, copies) =
+                (Weak::clone(this), SourceCache::default(), Mutex::default());
+            Self { catalog, clients, connector, sources, this, copies }
         })
     }
 
@@ -116,7 +125,13 @@ impl Importer {
 
     /// Returns the origin of the import that `bucket` has.
     pub(super) fn origin_of(&self, bucket: &BucketRecord) -> Result<RemoteOrigin, ImportError> {
-        self.connect_for(bucket, &running_import(bucket)?.target)
+        if !is_migrating(bucket) {
+            return self.connect_for(bucket, &running_import(bucket)?.target);
+        }
+        let origin = self.origin_of_migration(bucket)?;
+        origin.ok_or_else(|| {
+            ImportError::Invalid("the migration's source is not a server".to_owned())
+        })
     }
 
     /// Returns whether the import that `bucket` has is still running, as far as this node knows.
@@ -182,20 +197,47 @@ impl Importer {
     }
 
     async fn copy_now(&self, bucket: &BucketRecord, key: &Key) -> CopyResult {
+        if self.has_history(bucket).await? {
+            return self.copy_history(bucket, key).await;
+        }
         let (origin, clock) = (self.origin_of(bucket)?, Arc::clone(self.clock()));
-        let Some((object, mut body)) = origin.download(bucket, key, clock).await? else {
+        let Some((object, body)) = origin.download(bucket, key, clock).await? else {
             return Ok(CopyOutcome::Absent);
         };
-        let size = object.size;
-        let store = match size > SINGLE_WRITE_BYTES_MAX {
-            true => self.catalog.uploads().import_in_chunks(bucket, key, object, &mut body).boxed(),
-            false => self.catalog.store_imported(bucket, key, object, &mut body).boxed(),
-        };
-        if !store.await? {
-            return Ok(CopyOutcome::Superseded);
+        let is_stored = self.store((bucket, key), ImportPlace::Only, object, body).await?;
+        Ok(if is_stored { CopyOutcome::Copied } else { CopyOutcome::Superseded })
+    }
+
+    /// Returns the catalog for the writes of a migration, which no quota limits.
+    pub(super) fn migrator(&self) -> Catalog {
+        self.catalog
+            .with_context(WriteContext::of(ChangeSource::Import(MIGRATION_TARGET.to_owned())))
+    }
+
+    /// Stores one object. Returns `false` if the key is not vacant or the import has ended.
+    #[boxed]
+    pub(super) async fn store(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        place: ImportPlace,
+        mut object: OriginObject,
+        mut body: OriginBody,
+    ) -> Result<bool, ImportError> {
+        let (size, migrator) = (object.size, is_migrating(bucket).then(|| self.migrator()));
+        if migrator.is_some() {
+            self.provide_key(&mut object).await?;
         }
-        metrics::COPIED_BYTES.inc_by(size);
-        Ok(CopyOutcome::Copied)
+        let catalog = migrator.as_ref().unwrap_or(&self.catalog);
+        let is_stored = match size > SINGLE_WRITE_BYTES_MAX {
+            true => {
+                catalog.uploads().import_in_chunks((bucket, key), place, object, &mut body).await?
+            }
+            false => {
+                catalog.store_imported_at((bucket, key), place, Some((object, &mut body))).await?
+            }
+        };
+        metrics::COPIED_BYTES.inc_by(if is_stored { size } else { 0 });
+        Ok(is_stored)
     }
 
     async fn open_object(
@@ -242,6 +284,9 @@ impl Importer {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<Option<OriginObject>, ImportError> {
+        if self.has_history(bucket).await? {
+            return self.describe_current(bucket, key).await;
+        }
         let origin = self.origin_of(bucket)?;
         let Some(object) = origin.head(bucket, key).await? else { return Ok(None) };
         // A small object must be copied anyway, and a listing can cost the origin more than that copy.
@@ -259,6 +304,9 @@ impl Importer {
         bucket: &BucketRecord,
         query: &OriginQuery,
     ) -> Result<OriginPage, ImportError> {
+        if self.has_history(bucket).await? {
+            return self.list_current(bucket, query).await;
+        }
         let (origin, progress) =
             (self.origin_of(bucket)?, self.progress(bucket.id).unwrap_or_default());
         if !progress.is_unsorted {
@@ -303,6 +351,9 @@ impl Origin for Importer {
     }
 
     async fn copy(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
+        if !self.may_need_copy(bucket) {
+            return Ok(());
+        }
         for_client(bucket, self.copy_object(bucket, key, None).await.map(drop))
     }
 
@@ -312,5 +363,29 @@ impl Origin for Importer {
         query: &OriginQuery,
     ) -> Result<OriginPage, CatalogError> {
         for_client(bucket, self.list_page(bucket, query).await)
+    }
+
+    async fn open_version(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: Option<VersionId>,
+        want: ReadDetail,
+    ) -> Result<Option<VersionRead>, CatalogError> {
+        if !self.has_history(bucket).await? {
+            return Ok(None);
+        }
+        for_client(bucket, self.read_version((bucket, key), version, want).await.map(Some))
+    }
+
+    async fn list_histories(
+        &self,
+        bucket: &BucketRecord,
+        query: &OriginQuery,
+        marker: Option<VersionId>,
+    ) -> Result<HistoryPage, CatalogError> {
+        if !self.has_history(bucket).await? {
+            return Ok(HistoryPage { page: self.list(bucket, query).await?, ..<_>::default() });
+        }
+        for_client(bucket, self.list_all_versions(bucket, query, marker).await)
     }
 }

@@ -45,15 +45,20 @@ pub(super) fn is_in_order(page: &ObjectPage, after: &str) -> bool {
     std::iter::once(after).chain(keys).is_sorted() && page.common_prefixes.is_sorted()
 }
 
+/// Returns the common prefix to which `key` belongs, if any.
+pub(super) fn common_prefix(key: &[u8], query: &OriginQuery) -> Option<Bytes> {
+    let delimiter = query.delimiter.as_ref().filter(|it| !it.is_empty())?;
+    let index = key
+        .get(query.prefix.len()..)?
+        .windows(delimiter.len())
+        .position(|it| it == &delimiter[..])?;
+    Some(Bytes::copy_from_slice(&key[..query.prefix.len() + index + delimiter.len()]))
+}
+
 /// Replaces an entry by its common prefix, if it has one.
 fn grouped(entry: OriginEntry, query: &OriginQuery) -> OriginEntry {
-    let end = query.delimiter.as_ref().filter(|it| !it.is_empty()).and_then(|delimiter| {
-        let rest = entry.position.get(query.prefix.len()..)?;
-        let index = rest.windows(delimiter.len()).position(|it| it == &delimiter[..])?;
-        Some(query.prefix.len() + index + delimiter.len())
-    });
-    let Some(end) = end else { return entry };
-    OriginEntry { position: entry.position.slice(..end), object: None }
+    let prefix = common_prefix(&entry.position, query);
+    prefix.map_or(entry, |position| OriginEntry { position, object: None })
 }
 
 /// Returns the entries of `page` that `query` selects, in order.
@@ -82,7 +87,7 @@ fn dot_segment_end(name: &str) -> Option<usize> {
 }
 
 /// Returns `start`, or a name without dot segments that sorts just before it.
-fn acceptable_start(mut start: String) -> String {
+pub(super) fn acceptable_start(mut start: String) -> String {
     while let Some(end) = dot_segment_end(&start) {
         start = predecessor(&start[..end]);
     }

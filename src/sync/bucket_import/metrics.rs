@@ -40,3 +40,17 @@ pub(super) static STALLED: PerNode<IntGauge> = PerNode::new(|| {
          cannot be copied, or the operator must confirm the end.",
     )
 });
+
+pub(super) static REMAINING_BYTES: PerNode<IntGauge> = PerNode::new(|| {
+    metrics::gauge(
+        "quorate_import_migration_remaining_bytes",
+        "Size of the versions that the first pass of a migration has not reached, in bytes.",
+    )
+});
+
+pub(super) static REMAINING_SECONDS: PerNode<IntGauge> = PerNode::new(|| {
+    metrics::gauge(
+        "quorate_import_migration_remaining_seconds",
+        "Estimated duration of the rest of a migration's first pass, or 0 if it is unknown.",
+    )
+});

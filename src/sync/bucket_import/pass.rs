@@ -46,6 +46,9 @@ impl Importer {
         bucket: &BucketRecord,
         position: &Progress,
     ) -> Result<PassPage, ImportError> {
+        if self.has_history(bucket).await? {
+            return self.examine_histories(bucket, position).await;
+        }
         let origin = self.origin_of(bucket)?;
         let (cursor, last_key) = (&position.cursor, position.after.as_str());
         let (continuation, max_keys) = (cursor.token(), Some(PAGE_KEYS));
@@ -68,6 +71,21 @@ impl Importer {
         }
         let objects = Box::pin(self.states_of(bucket, entries)).await?;
         Ok(PassPage { objects, last_key, is_unsorted, next })
+    }
+
+    async fn examine_histories(
+        &self,
+        bucket: &BucketRecord,
+        position: &Progress,
+    ) -> Result<PassPage, ImportError> {
+        let (mut entries, token) = self.history_page(bucket, position).await?;
+        let last_key = token.clone().unwrap_or_default();
+        let next = position.cursor.follow(token)?;
+        if next.is_none() {
+            entries.extend(self.progress(bucket.id).unwrap_or_default().unlisted_entries());
+        }
+        let objects = Box::pin(self.states_of(bucket, entries)).await?;
+        Ok(PassPage { objects, last_key, is_unsorted: false, next })
     }
 
     async fn states_of(

@@ -15,6 +15,7 @@ use quorate_registry::BucketRecord;
 
 use super::error::ImportError;
 use super::importer::Importer;
+use super::migration::Verification;
 use crate::bucket_replication::ListingCursor;
 
 /// The prefix of the name of a progress document. The bucket ID follows it.
@@ -167,6 +168,8 @@ pub(super) struct Progress {
     /// The way in which the import ends, and the time. It is stored before the subscription is
     /// removed.
     pub(super) outcome: Option<(ImportPhase, UnixMillis)>,
+    /// The additional state of an import that belongs to a migration.
+    pub(super) verification: Verification,
 }
 
 impl Progress {

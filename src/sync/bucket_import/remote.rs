@@ -12,7 +12,9 @@ use http_body_util::BodyExt as _;
 
 use quorate_base::env::{Clock, UnixMillis};
 use quorate_base::types::{BucketId, Key, SortSmall};
-use quorate_catalog::{CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject};
+use quorate_catalog::{
+    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject, is_migrating,
+};
 use quorate_network::client::outbound::OutboundBody;
 use quorate_network::client::s3::{KMS_KEY_METADATA, RemoteError, RemoteHead, S3Client, S3Request};
 use quorate_registry::BucketRecord;
@@ -70,10 +72,14 @@ fn part_count(etag: &str) -> Option<usize> {
     etag.split_once('-')?.1.parse().ok().filter(|count| (2..=PARTS_MAX).contains(count))
 }
 
+fn checksum_header(algorithm: ChecksumAlgorithm) -> String {
+    format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase()
+}
+
 /// Returns the checksums in `head` that are not marked as composite.
 fn checksums_of(head: &RemoteHead) -> Vec<Checksum> {
     let checksum = |algorithm: ChecksumAlgorithm| {
-        let name = format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase();
+        let name = checksum_header(algorithm);
         // A composite checksum ends with the number of parts, which Base64 cannot contain.
         let is_whole = head.header("x-amz-checksum-type") != Some("COMPOSITE");
         let value =
@@ -88,16 +94,22 @@ fn is_checksum_ambiguous(head: &RemoteHead) -> bool {
     head.etag.contains('-') && head.header("x-amz-checksum-type").is_none()
 }
 
-/// Returns the object that `head` describes, without tags and parts.
-fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
-    let mut headers = Vec::new();
-    for name in head.headers.keys().map(http::HeaderName::as_str) {
-        if STORED_HEADERS.contains(&name) || name.starts_with("x-amz-meta-") {
-            // Stored headers have one character for each byte.
-            let text =
-                |value: &HeaderValue| value.as_bytes().iter().copied().map(char::from).collect();
-            let values: Vec<String> = head.headers.get_all(name).iter().map(text).collect();
-            headers.push((name.to_owned(), values.join(",")));
+/// Selects the headers that are stored with an object from all of its headers, by lower-case name.
+///
+/// # Errors
+/// Returns an error if they are too large.
+pub fn stored_headers<'a>(
+    all: &mut dyn Iterator<Item = (&'a str, &'a [u8])>,
+) -> Result<Vec<(String, String)>, ImportError> {
+    let mut headers: Vec<(String, String)> = Vec::new();
+    for (name, value) in
+        all.filter(|it| STORED_HEADERS.contains(&it.0) || it.0.starts_with("x-amz-meta-"))
+    {
+        // Stored headers have one character for each byte.
+        let text = value.iter().copied().map(char::from);
+        match headers.last_mut().filter(|it| it.0 == name) {
+            Some((_, values)) => values.extend(std::iter::once(',').chain(text)),
+            None => headers.push((name.to_owned(), text.collect())),
         }
     }
     // A PUT rejects any other redirect, and so does the receiver of a replica.
@@ -112,6 +124,13 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
             format!("the object has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}");
         return Err(ImportError::Invalid(reason));
     }
+    Ok(headers)
+}
+
+/// Returns the object that `head` describes, without tags and parts.
+pub(super) fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
+    let headers =
+        stored_headers(&mut head.headers.iter().map(|(name, it)| (name.as_str(), it.as_bytes())))?;
     let is_token = head.etag.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
     if head.etag.is_empty() || head.etag.len() > ETAG_BYTES_MAX || !is_token {
         return Err(malformed("the ETag is missing, too long or malformed"));
@@ -124,6 +143,23 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
         is_encrypted: head.header(ENCRYPTION_HEADER).is_some(),
         ..OriginObject::listed(head.size, head.etag.clone(), modified)
     })
+}
+
+/// Adds the attributes that only a migration keeps: the KMS key and a composite checksum.
+fn add_migrated(object: &mut OriginObject, head: &RemoteHead) {
+    let key_id = head.header("x-amz-server-side-encryption-aws-kms-key-id");
+    object.headers.extend(key_id.map(|id| (KMS_KEY_METADATA.to_owned(), id.to_owned())));
+    for algorithm in ChecksumAlgorithm::ALL {
+        let value = head
+            .header(&checksum_header(algorithm))
+            .filter(|it| it.contains('-') && it.len() <= 96);
+        let composite = |value: &str| Checksum {
+            algorithm,
+            kind: ChecksumKind::Composite,
+            value: value.to_owned(),
+        };
+        object.checksums.extend(value.map(composite));
+    }
 }
 
 /// Returns whether the ETag of `object` can be computed from its data. With SSE-S3, that holds for
@@ -233,6 +269,9 @@ impl RemoteOrigin {
         object.headers.extend(self.lock_headers(bucket, key, &head).await?);
         // Only a backup may choose among this cluster's keys.
         object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
+        if is_migrating(bucket) {
+            add_migrated(&mut object, &head);
+        }
         // Some stores never send the count, and S3 omits it if the caller may not read the tags.
         let count = head.header("x-amz-tagging-count");
         if count != Some("0") {

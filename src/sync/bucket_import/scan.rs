@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, Worker, log};
 use quorate_base::types::{BucketId, ExponentialBackoff, Key, NodeId};
-use quorate_catalog::{ImportState, OriginObject, import_of};
+use quorate_catalog::{ImportState, MIGRATION_TARGET, OriginObject, import_of, is_migrating};
 use quorate_cluster::membership::Liveness;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::SubscriptionId;
@@ -24,16 +24,17 @@ use quorate_registry::settings::SubscriptionId;
 use super::error::ImportError;
 use super::importer::{CopyOutcome, Importer};
 use super::metrics;
+use super::migration::{Migration, Stage};
 use super::progress::{DOCUMENT_PREFIX, ImportPhase, PassCounts, Progress};
 
 /// Interval at which a node checks which buckets it must scan.
 const ASSIGNMENT_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of objects that the scans of one node copy concurrently.
-const CONCURRENT_COPIES: usize = 16;
+pub(super) const CONCURRENT_COPIES: usize = 16;
 /// Number of objects, and their size in bytes, at which a batch of copies ends before its page does.
 /// The number of copied objects advances only between batches.
-const BATCH_OBJECTS: usize = 128;
-const BATCH_BYTES: u64 = 1 << 30;
+pub(super) const BATCH_OBJECTS: usize = 128;
+pub(super) const BATCH_BYTES: u64 = 1 << 30;
 /// Time at the bandwidth limit above which the listed size of an object is confirmed first.
 const UNCONFIRMED_COST_MAX: Duration = Duration::from_secs(60);
 /// Minimum interval at which a scan stores its position.
@@ -53,6 +54,8 @@ struct Scheduler {
     /// The scans by bucket, subscription and generation of the progress.
     scans: BTreeMap<(BucketId, SubscriptionId, u64), TaskHandle>,
     permits: Arc<Semaphore>,
+    /// The task that completes a migration.
+    removal: Option<TaskHandle>,
 }
 
 impl Importer {
@@ -60,14 +63,20 @@ impl Importer {
     #[must_use]
     pub fn worker(&self) -> Worker {
         let (importer, permits) = (Weak::clone(&self.this), Semaphore::new(CONCURRENT_COPIES));
-        let scheduler = Scheduler { importer, scans: BTreeMap::new(), permits: Arc::new(permits) };
+        let scheduler = Scheduler {
+            importer,
+            scans: BTreeMap::new(),
+            permits: Arc::new(permits),
+            removal: None,
+        };
         let step: Step<Scheduler> = |scheduler| scheduler.step().boxed();
         Worker::new("imports", NextStep::after(ASSIGNMENT_INTERVAL), scheduler, step)
             .counting("bytes", || metrics::COPIED_BYTES.get())
     }
 
-    /// Returns whether this node is the first live member in an order that depends on `bucket`.
-    fn is_responsible(&self, bucket: BucketId) -> bool {
+    /// Returns whether this node is the first live member in an order that depends on `bucket`. The
+    /// `preferred` nodes come before all others.
+    fn is_responsible(&self, bucket: BucketId, preferred: &[NodeId]) -> bool {
         let coordinator = self.catalog.coordinator();
         let (Ok(layout), local) = (coordinator.layout(), coordinator.context().node) else {
             return false;
@@ -75,10 +84,23 @@ impl Importer {
         let is_up =
             |node: &NodeId| *node == local || coordinator.peers().liveness(*node) == Liveness::Up;
         let distance = |node: &NodeId| {
-            u128::from_be_bytes(*node.as_bytes()) ^ u128::from_be_bytes(*bucket.as_bytes())
+            let bits =
+                u128::from_be_bytes(*node.as_bytes()) ^ u128::from_be_bytes(*bucket.as_bytes());
+            (!preferred.contains(node), bits)
         };
         layout.members().iter().map(|member| member.node).filter(is_up).min_by_key(distance)
             == Some(local)
+    }
+
+    /// Returns whether this node does the work that concerns a migration as a whole.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leads_migration(&self) -> bool {
+        let migration = self.migration().ok().flatten();
+        self.is_responsible(
+            BucketId::from_bytes([0; 16]),
+            migration.as_ref().map_or(&[], |it| &it.readers),
+        )
     }
 }
 
@@ -89,14 +111,24 @@ impl Scheduler {
         let mut buckets = registry.subscribed_buckets();
         buckets.retain(|bucket| import_of(bucket).is_some());
         let next = NextStep::after(ASSIGNMENT_INTERVAL);
-        let next = if buckets.is_empty() { next.unless_idle() } else { next };
+        let migration =
+            importer.migration().ok().flatten().filter(|it| it.stage != Stage::Finished);
+        self.follow_migration(&importer, migration.as_deref());
+        let next =
+            if buckets.is_empty() && migration.is_none() { next.unless_idle() } else { next };
         let is_stalled = |bucket: &&Arc<BucketRecord>| {
             importer.status(bucket).and_then(|it| it.obstacle()).is_some()
         };
         metrics::RUNNING.set(i64::try_from(buckets.len()).unwrap_or(i64::MAX));
         metrics::STALLED
             .set(i64::try_from(buckets.iter().filter(is_stalled).count()).unwrap_or(i64::MAX));
-        buckets.retain(|bucket| registry.unready().is_none() && importer.is_responsible(bucket.id));
+        buckets.retain(|bucket| {
+            let readers = migration
+                .as_ref()
+                .filter(|_| is_migrating(bucket))
+                .map_or(&[][..], |it| &it.readers);
+            registry.unready().is_none() && importer.is_responsible(bucket.id, readers)
+        });
         let mut previous = std::mem::take(&mut self.scans);
         for bucket in buckets {
             let Some(import) = import_of(&bucket) else { continue };
@@ -108,6 +140,24 @@ impl Scheduler {
         drop(previous);
         let removed = Box::pin(remove_obsolete_progress(&importer)).await;
         Some(next.with_error_of(&removed))
+    }
+
+    /// Publishes the progress of an unfinished migration, and completes one that the operator has finished.
+    fn follow_migration(&mut self, importer: &Arc<Importer>, migration: Option<&Migration>) {
+        let status = migration.and_then(|_| importer.migration_status().ok()?);
+        let (bytes, seconds) =
+            status.map_or((0, None), |it| (it.remaining_bytes, it.remaining_seconds));
+        metrics::REMAINING_BYTES.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+        metrics::REMAINING_SECONDS.set(i64::try_from(seconds.unwrap_or(0)).unwrap_or(i64::MAX));
+        if !(migration.is_some_and(|it| it.stage == Stage::Removing) && importer.leads_migration())
+        {
+            self.removal = None;
+        } else if self.removal.is_none() {
+            let tasks = &importer.catalog.coordinator().context().tasks;
+            self.removal = Some(
+                tasks.spawn("migration end", Arc::clone(importer).complete_migration().boxed()),
+            );
+        }
     }
 
     fn spawn(
@@ -137,7 +187,7 @@ async fn remove_obsolete_progress(importer: &Importer) -> Result<(), ImportError
     let registry = importer.registry();
     for name in registry.document_names(DOCUMENT_PREFIX) {
         let bucket = name.strip_prefix(DOCUMENT_PREFIX).and_then(|id| id.parse().ok());
-        if bucket.is_some_and(|id| registry.is_deleted(id) && importer.is_responsible(id)) {
+        if bucket.is_some_and(|id| registry.is_deleted(id) && importer.is_responsible(id, &[])) {
             registry.remove_document(&name).await?;
         }
     }
@@ -145,12 +195,12 @@ async fn remove_obsolete_progress(importer: &Importer) -> Result<(), ImportError
 }
 
 /// The scan of one import.
-struct Scan {
-    importer: Arc<Importer>,
-    permits: Arc<Semaphore>,
+pub(super) struct Scan {
+    pub(super) importer: Arc<Importer>,
+    pub(super) permits: Arc<Semaphore>,
     bucket: BucketId,
     import: SubscriptionId,
-    progress: Progress,
+    pub(super) progress: Progress,
     last_checkpoint: Monotonic,
     /// The time at which the bandwidth limit has paid for all copies that were started.
     paced_until: Mutex<Monotonic>,
@@ -188,11 +238,16 @@ impl Scan {
         if self.progress.outcome.is_some() {
             return self.end_import(bucket).await;
         }
+        let is_migrated = is_migrating(bucket);
+        if is_migrated {
+            self.count_source(bucket).await?;
+        }
         let is_first_page = self.progress.cursor.token().is_none();
         if is_first_page {
             // An older release stores a key instead of a cursor, and may have skipped earlier keys.
             self.progress.rewind();
-            if self.progress.passes > 0 && !self.progress.hides_keys {
+            let is_remote = !is_migrated || self.importer.origin_of_migration(bucket)?.is_some();
+            if self.progress.passes > 0 && !self.progress.hides_keys && is_remote {
                 self.progress.hides_keys = self.importer.origin_of(bucket)?.hides_keys().await?;
             }
         }
@@ -201,7 +256,8 @@ impl Scan {
             Err(ImportError::Origin(
                 error @ (RemoteError::Malformed(_) | RemoteError::Rejected { status: 400, .. }),
             )) if !is_first_page => {
-                let Progress { current, after, .. } = &mut self.progress;
+                let Progress { current, after, verification, .. } = &mut self.progress;
+                verification.abort_pass();
                 current.fail(after.as_bytes(), &format!("cannot list the following keys: {error}"));
                 return self.end_pass().await;
             }
@@ -213,7 +269,10 @@ impl Scan {
             self.checkpoint().await?;
         }
         self.importer.release_settled(bucket, &page).await?;
-        self.progress.current = self.settle(bucket, page.objects).await?;
+        self.progress.current = match is_migrated {
+            true => self.settle_migrated(bucket, page.objects).await?,
+            false => self.settle(bucket, page.objects).await?,
+        };
         let Some(next) = page.next else { return self.end_pass().await };
         (self.progress.cursor, self.progress.after) = (next, page.last_key);
         self.checkpoint_if_due().await
@@ -274,17 +333,21 @@ impl Scan {
     ) -> Result<CopyOutcome, ImportError> {
         let key = Key::new(key).map_err(|error| ImportError::Invalid(error.to_string()))?;
         if let Some(rate) = self.progress.options.bandwidth.filter(|rate| *rate > 0) {
-            let clock = self.importer.clock();
-            let cost = Box::pin(self.cost_of(bucket, (&key, size), rate)).await;
-            let start = {
-                let mut paced_until = self.paced_until.lock();
-                *paced_until = paced_until.max(clock.monotonic()) + cost;
-                *paced_until
-            };
-            clock.sleep_until(start).await;
+            self.pace(Box::pin(self.cost_of(bucket, (&key, size), rate)).await).await;
         }
         let _permit = self.permits.acquire().await;
         self.importer.copy_object(bucket, &key, Some(size)).await
+    }
+
+    /// Waits until the bandwidth limit has paid for a copy that takes `cost`.
+    pub(super) async fn pace(&self, cost: Duration) {
+        let clock = self.importer.clock();
+        let start = {
+            let mut paced_until = self.paced_until.lock();
+            *paced_until = paced_until.max(clock.monotonic()) + cost;
+            *paced_until
+        };
+        clock.sleep_until(start).await;
     }
 
     /// Returns the time that an object takes at `rate` bytes per second. The scan waits for that time
@@ -334,6 +397,7 @@ impl Scan {
         let pass = progress.rewind();
         let (has_copied, is_first) =
             (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
+        progress.verification.end_pass(&pass);
         (progress.passes, progress.last) = (progress.passes + 1, Some(pass));
         progress.last_used_cursor = true;
         if progress.is_clean() && !progress.options.manual_finish && !progress.needs_confirmation()
@@ -342,6 +406,12 @@ impl Scan {
             return Ok(());
         }
         self.checkpoint().await?;
+        // A migration can wait for weeks. The operator's next command replaces this scan.
+        while self.progress.target == MIGRATION_TARGET
+            && self.importer.progress(self.bucket).is_some_and(|it| it.is_clean())
+        {
+            self.importer.clock().sleep(PASS_BACKOFF.first()).await;
+        }
         if !is_first && !has_copied {
             self.importer.clock().sleep(self.pass_delay).await;
             self.pass_delay = PASS_BACKOFF.after(self.pass_delay);
@@ -358,7 +428,7 @@ impl Scan {
         }
     }
 
-    async fn checkpoint_if_due(&mut self) -> Result<(), ImportError> {
+    pub(super) async fn checkpoint_if_due(&mut self) -> Result<(), ImportError> {
         if self.importer.clock().monotonic().since(self.last_checkpoint) >= CHECKPOINT_INTERVAL {
             self.checkpoint().await?;
         }
@@ -366,7 +436,11 @@ impl Scan {
     }
 
     /// Stores the progress, unless the operator has changed the import since this scan started.
-    async fn checkpoint(&mut self) -> Result<(), ImportError> {
+    pub(super) async fn checkpoint(&mut self) -> Result<(), ImportError> {
+        let now = self.importer.clock().monotonic();
+        self.progress
+            .verification
+            .add_time(now.since(std::mem::replace(&mut self.last_checkpoint, now)));
         let own = &self.progress;
         let store = |stored: &mut Progress| {
             if stored.generation != own.generation {
@@ -383,7 +457,6 @@ impl Scan {
         };
         (self.progress.outcome, self.progress.has_served_unlisted) =
             self.importer.change_progress(self.bucket, store).await?;
-        self.last_checkpoint = self.importer.clock().monotonic();
         Ok(())
     }
 }

@@ -310,7 +310,7 @@ fn add_exact(result: &mut ReplicaComparison, exact: Comparison) {
         (exact.differing_versions, exact.pending, exact.queued);
     let convert = |difference: exact::Difference| ReplicaDifference {
         key: difference.key.as_str().to_owned(),
-        version_id: difference.version.map(|version| version.to_string()),
+        version_id: difference.version.map(|version| version.shown()),
         kind: match difference.kind {
             DifferenceKind::Missing => ReplicaMismatch::Missing,
             DifferenceKind::Extra => ReplicaMismatch::Extra,

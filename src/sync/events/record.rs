@@ -186,7 +186,7 @@ impl<'a> EventRecord<'a> {
             sequencer: format!("{:016X}", self.sequencer),
             size: has_body.then_some(self.size),
             user_metadata,
-            version_id: self.version.map(|version| version.to_string()),
+            version_id: self.version.map(VersionId::shown),
         }
     }
 }

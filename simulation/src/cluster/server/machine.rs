@@ -121,6 +121,7 @@ impl Server {
             reloader: None,
             upgrade_hold: false,
             supervision: Supervision(Some(launch.supervisor)),
+            take_over: None,
         };
         serve_opened_disk(options, opened).await
     }

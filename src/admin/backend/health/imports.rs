@@ -12,10 +12,18 @@ impl dyn LocalNode {
         let statuses = importer.map(|importer| importer.statuses()).unwrap_or_default();
         let findings = statuses.iter().filter_map(|status| {
             let (bucket, target, obstacle) = (&status.bucket, &status.target, status.obstacle()?);
-            Some(HealthCode::ImportStalled.finding(
-                format!("the import of bucket {bucket} from {target} cannot finish: {obstacle}"),
-                format!("quorate bucket import status {bucket}"),
-            ))
+            Some(match target == quorate_catalog::MIGRATION_TARGET {
+                true => HealthCode::ImportStalled.finding(
+                    format!("the migration of bucket {bucket} cannot finish: {obstacle}"),
+                    "quorate migrate status".to_owned(),
+                ),
+                false => HealthCode::ImportStalled.finding(
+                    format!(
+                        "the import of bucket {bucket} from {target} cannot finish: {obstacle}"
+                    ),
+                    format!("quorate bucket import status {bucket}"),
+                ),
+            })
         });
         findings.collect()
     }

@@ -2,6 +2,7 @@
 
 import { admin } from './api.js';
 import { drawBackup } from './backup.js';
+import { drawMigration } from './migration.js';
 import { HEALTH, countInSync, downMembers, lastStatus, onStatus } from './cluster.js';
 import { fill, h, update } from './dom.js';
 import { NONE, bytes, count, counted, percent, span } from './format.js';
@@ -101,7 +102,7 @@ function nodeTable(nodes, report, healing) {
 
 export async function show(page) {
   const [top, nodes, plots] = [h('div.stack'), h('div.stack'), trafficPlots()];
-  const [backup, upgrade] = [h('div'), h('div')];
+  const [migration, backup, upgrade] = [h('div'), h('div'), h('div')];
   let hints = null;
   let healing = new Map();
   let inSync = null;
@@ -114,7 +115,7 @@ export async function show(page) {
     update(nodes, serverCards(storage), ordinary.length > 0 && nodeTable(ordinary, hints, healing));
     page.root.classList.toggle('stale', Boolean(error));
   };
-  fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes, backup, upgrade);
+  fill(page.root, heading('Cluster'), top, migration, card('Cluster traffic', {}, plots.element), nodes, backup, upgrade);
   draw({ status: await lastStatus() });
   onStatus(page.signal, draw);
   // The status tells when the node is silent, so these need not.
@@ -122,6 +123,7 @@ export async function show(page) {
   page.every(5000, () => healingStates().then((states) => { healing = states; }));
   page.every(2000, () => admin('GET', 'storage').then((report) => { storage = report; }, () => {}));
   page.every(5000, () => drawBackup(backup));
+  page.every(5000, () => drawMigration(migration));
   page.every(5000, () => drawUpgrade(upgrade));
   page.every(2000, async () => {
     const status = await lastStatus();

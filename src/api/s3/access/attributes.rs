@@ -237,7 +237,7 @@ impl ConditionContext for ConditionKeyValues<'_> {
             ConditionKey::CopySource => known_values(copy_source.as_deref()),
             ConditionKey::Version => match self.object_view {
                 ObjectView::NoKey => None,
-                _ => Some(self.version.map(|id| id.to_string()).into_iter().collect()),
+                _ => Some(self.version.map(|id| id.shown()).into_iter().collect()),
             },
             ConditionKey::CreatesObject => {
                 known_values(creates_object(request).map(|it| if it { "true" } else { "false" }))

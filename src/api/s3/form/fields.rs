@@ -165,7 +165,13 @@ impl Form {
             tls_version: post.tls_version,
         };
         let (bucket, key) = (post.bucket.clone(), Some(key.to_owned()));
-        Ok(Request { base, bucket, key, form: Some(self.signature()) })
+        Ok(Request {
+            base,
+            bucket,
+            key,
+            form: Some(self.signature()),
+            version_syntax: <_>::default(),
+        })
     }
 
     fn signature(&self) -> FormSignature {

@@ -162,7 +162,7 @@ impl CopyObject {
             encryption::for_copy(&call, &self.key, reader.head.encryption.as_deref()).await?;
         let early_headers = encryption::headers(encryption.as_deref(), &call.request);
         let owned_call = call.clone();
-        let source = reader.head.version.map(|version| version.to_string());
+        let source = reader.head.version.map(|version| version.shown());
         let work = run_copy(call.clone(), reader.head.size, async move {
             // Decide whether the metadata can be replaced without copying the data. The new write
             // would then share the stored data (the extents) with the old write. A bucket with a

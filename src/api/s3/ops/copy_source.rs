@@ -61,7 +61,7 @@ impl CopySource {
             Some((path, version)) => (path, Some(version)),
             None => (raw, None),
         };
-        let version = version.map(version::parse).transpose()?;
+        let version = version.map(|it| version::parse(it, request.version_syntax)).transpose()?;
         // In this header, `+` is a space, as in a query.
         let path =
             percent::decode_query(path).map_err(|_| invalid("Invalid copy source encoding"))?;

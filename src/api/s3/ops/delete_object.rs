@@ -41,7 +41,7 @@ impl DeleteObject {
         call.announce_deletion(key.as_str(), version, &removal);
         let mut reply = reply::empty(StatusCode::NO_CONTENT);
         if let Some(version) = removal.version {
-            reply::set(&mut reply, VERSION_HEADER, &version.to_string());
+            reply::set(&mut reply, VERSION_HEADER, &version.shown());
         }
         if removal.is_marker {
             reply::set(&mut reply, "x-amz-delete-marker", "true");

@@ -13,7 +13,7 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::conditions::match_attributes;
-use crate::s3::request::{Request, to_key};
+use crate::s3::request::{Request, VersionSyntax, to_key};
 use crate::s3::sites::condition_needs_home;
 use crate::s3::xml::{self, Element, Schema, Xml};
 use quorate_access::audit::{self, DeletedKey, clipped};
@@ -58,12 +58,13 @@ pub(super) struct DeleteEntry {
     etag: Option<String>,
     condition: WriteCondition,
     parse_error: Option<S3Error>,
+    /// The valid version ID as the client wrote it.
+    version_id: Option<String>,
 }
 
 impl DeleteEntry {
     fn audited(&self) -> DeletedKey {
-        let version_id = self.version.map(|version| version.to_string());
-        DeletedKey { key: clipped(&self.key), version_id, error: None }
+        DeletedKey { key: clipped(&self.key), version_id: self.version_id.clone(), error: None }
     }
 }
 
@@ -84,7 +85,7 @@ impl DeleteObjects {
             return Err(S3Error::with(Code::InvalidRequest, message));
         }
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let (entries, quiet) = parse(&document)?;
+        let (entries, quiet) = parse_with(&document, call.request.version_syntax)?;
         // The keys are noted first, because a client that disconnects cancels the operation.
         audit::note(|event| event.objects = entries.iter().map(DeleteEntry::audited).collect());
         let is_authorized = |entry: &&DeleteEntry| {
@@ -128,7 +129,7 @@ fn write_deleted(xml: &mut Xml, entry: &DeleteEntry, removal: &DeletionResult) {
     xml.open("Deleted");
     write_key_and_version(xml, entry);
     if removal.is_marker {
-        let marker = removal.version.map(|version| version.to_string()).unwrap_or_default();
+        let marker = removal.version.map(|version| version.shown()).unwrap_or_default();
         xml.value("DeleteMarker", true).text("DeleteMarkerVersionId", &marker);
     }
     xml.close();
@@ -136,8 +137,8 @@ fn write_deleted(xml: &mut Xml, entry: &DeleteEntry, removal: &DeletionResult) {
 
 fn write_key_and_version(xml: &mut Xml, entry: &DeleteEntry) {
     xml.text("Key", &entry.key);
-    if let Some(version) = &entry.version {
-        xml.text("VersionId", &version.to_string());
+    if let Some(version) = &entry.version_id {
+        xml.text("VersionId", version);
     }
 }
 
@@ -200,26 +201,33 @@ async fn try_delete(call: &Call, entry: &DeleteEntry) -> Result<DeletionResult, 
     Ok(removal)
 }
 
+#[cfg(test)]
 pub(super) fn parse(document: &[u8]) -> Result<(Vec<DeleteEntry>, bool), S3Error> {
+    parse_with(document, VersionSyntax::Shown)
+}
+
+fn parse_with(document: &[u8], syntax: VersionSyntax) -> Result<(Vec<DeleteEntry>, bool), S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
     let quiet = root.child("Quiet").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-    let entries: Vec<DeleteEntry> = root.all("Object").map(entry).collect::<Result<_, _>>()?;
+    let entries: Vec<DeleteEntry> =
+        root.all("Object").map(|it| entry(it, syntax)).collect::<Result<_, _>>()?;
     if entries.is_empty() || entries.len() > KEYS_MAX {
         return Err(Code::MalformedXml.into());
     }
     Ok((entries, quiet))
 }
 
-fn entry(object: &Element) -> Result<DeleteEntry, S3Error> {
+fn entry(object: &Element, syntax: VersionSyntax) -> Result<DeleteEntry, S3Error> {
     let key = object.child("Key").ok_or(Code::MalformedXml)?.to_owned();
-    let version = object.child("VersionId").filter(|version| !version.is_empty());
+    let text = object.child("VersionId").filter(|version| !version.is_empty());
     let child = |name| object.child(name);
     let condition = match_attributes(child("ETag"), child("Size"), child("LastModifiedTime"));
-    let version = version.map(version::parse).transpose();
+    let version = text.map(|it| version::parse(it, syntax)).transpose();
     let parse_error = condition.as_ref().err().or(version.as_ref().err()).cloned();
     let (condition, version) = (condition.unwrap_or_default(), version.unwrap_or_default());
     let etag = child("ETag").map(str::to_owned);
-    Ok(DeleteEntry { key, version, etag, condition, parse_error })
+    let version_id = version.and(text).map(str::to_owned);
+    Ok(DeleteEntry { key, version, etag, condition, parse_error, version_id })
 }
 
 #[cfg(test)]

@@ -36,25 +36,29 @@ impl ListObjectVersions {
             let message = "A version-id marker cannot be specified without a key marker.";
             return Err(S3Error::argument("version-id-marker", version, message));
         }
-        let version_marker = version_marker.map(version::parse).transpose()?;
+        let version_marker =
+            version_marker.map(|it| version::parse(it, request.version_syntax)).transpose()?;
         Ok(Self { listing: Listing::parse(request, "max-keys")?, key_marker, version_marker })
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let page = self.page(&call).await?;
-        let Self { listing, key_marker, version_marker } = self;
+        let Self { listing, key_marker, .. } = self;
         let bucket = call.bucket()?;
-        let marker = |version: Option<VersionId>| version.map(|id| id.to_string());
         let mut xml = Xml::document("ListVersionsResult");
         listing.echo_parameters(&mut xml, bucket);
         xml.text("KeyMarker", &listing.encoding.encode(&key_marker));
-        xml.text("VersionIdMarker", &marker(version_marker).unwrap_or_default());
+        xml.text(
+            "VersionIdMarker",
+            call.request.query.get("version-id-marker").unwrap_or_default(),
+        );
         xml.value("MaxKeys", listing.max).value("IsTruncated", page.next.is_some());
         if let Some((key, version)) = page.next {
             let key = String::from_utf8_lossy(&key);
             xml.text("NextKeyMarker", &listing.encoding.encode(&key));
-            if let Some(version) = marker(version) {
-                xml.text("NextVersionIdMarker", &version);
+            // Unlike a foreign ID, the internal name keeps its position after the version is deleted.
+            if let Some(version) = version {
+                xml.text("NextVersionIdMarker", &version.to_string());
             }
         }
         listing.encoding.declare(&mut xml);
@@ -99,7 +103,7 @@ fn write_version(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
     let record = &version.head;
     xml.open(if version.is_marker { "DeleteMarker" } else { "Version" });
     xml.text("Key", &listing.encoding.encode(record.key.as_str()));
-    xml.text("VersionId", &version.id.to_string()).value("IsLatest", version.is_latest);
+    xml.text("VersionId", &version.id.shown()).value("IsLatest", version.is_latest);
     if version.is_marker {
         xml.text("LastModified", &dates::iso_seconds(record.modified));
     } else {

@@ -51,6 +51,7 @@ pub(crate) mod public_access_block;
 pub(crate) mod put_object;
 pub(crate) mod replicate_object;
 pub(crate) mod restore_object;
+pub(super) mod stored_configuration;
 pub(crate) mod upload_part;
 pub(crate) mod upload_part_copy;
 pub(in crate::s3) mod version;

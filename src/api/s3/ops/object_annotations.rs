@@ -49,7 +49,7 @@ impl ListObjectAnnotations {
         xml.value("MaxAnnotationResults", self.page_size).value("AnnotationCount", 0);
         let mut reply = reply::xml(xml);
         if let Some(version) = record.version {
-            reply::set(&mut reply, "x-amz-object-version-id", &version.to_string());
+            reply::set(&mut reply, "x-amz-object-version-id", &version.shown());
         }
         reply::served(&mut reply, served);
         Ok(reply)

@@ -47,7 +47,7 @@ impl UploadPartCopy {
         let reader = self.source.open(&call).await?;
         let range = self.range(reader.head.size)?;
         let clients_key = encryption::OBJECT_KEY_HEADERS.parse(&call.request)?;
-        let version = reader.head.version.map(|version| version.to_string());
+        let version = reader.head.version.map(|version| version.shown());
         let owned_call = call.clone();
         let work = run_copy(call.clone(), range.end - range.start, async move {
             let compute = upload_summary.object.begun_with().map(|(algorithm, _)| algorithm);

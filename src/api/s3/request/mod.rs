@@ -51,6 +51,18 @@ pub(crate) struct Request {
     pub(crate) key: Option<String>,
     /// The signature attributes, if the request was converted from a browser form.
     pub(crate) form: Option<FormSignature>,
+    /// The version IDs that the request may name.
+    pub(crate) version_syntax: VersionSyntax,
+}
+
+/// The texts that count as version IDs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum VersionSyntax {
+    /// The IDs that responses can show: Quorate's own, and the UUIDs of migrated versions.
+    #[default]
+    Shown,
+    /// Any text, because the cluster has migrated versions from a store whose syntax is unknown.
+    Any,
 }
 
 impl Request {
@@ -79,7 +91,13 @@ impl Request {
         };
         let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         let key = non_empty(key.to_owned());
-        Ok(Self { bucket: non_empty(bucket), key, base, form: None })
+        Ok(Self {
+            bucket: non_empty(bucket),
+            key,
+            base,
+            form: None,
+            version_syntax: VersionSyntax::Shown,
+        })
     }
 
     /// Copies the `x-amz-*` query parameters of a presigned URL into the headers. SDKs move headers

@@ -145,6 +145,31 @@ impl S3Client {
         Ok(self.list_history(prefix, after).await?.0)
     }
 
+    /// Works like [`S3Client::list_versions`] with the prefix, delimiter, start and size of `query`, and
+    /// also returns the common prefixes. The continuation is the version ID marker.
+    ///
+    /// # Errors
+    /// Returns an error if the request fails or the listing is invalid.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn list_grouped_versions(
+        &self,
+        query: ListQuery<'_>,
+    ) -> Result<(VersionPage, Vec<String>), RemoteError> {
+        let request = S3Request::bucket(Method::GET)
+            .query("versions", "")
+            .query("encoding-type", "url")
+            .query("prefix", query.prefix)
+            .optional_query("delimiter", query.delimiter)
+            .optional_query("key-marker", query.start_after)
+            .optional_query("version-id-marker", query.continuation.filter(|id| !id.is_empty()))
+            .optional_query("max-keys", query.max_keys.map(|keys| keys.to_string()).as_deref());
+        let (_, root) = self.document(request, "ListVersionsResult").await?;
+        let prefixes =
+            root.all("CommonPrefixes").map(|entry| key(&root, entry.required("Prefix")?));
+        Ok((version_page(&root)?, prefixes.collect::<Result<_, _>>()?))
+    }
+
     /// Works like [`S3Client::list_versions`], and also returns for each version the time at which it
     /// was deleted, if a Quorate backup has retained it.
     ///

@@ -187,6 +187,8 @@ pub struct S3Client {
     signers: Arc<dyn SignerSource>,
     headers: HeaderMap,
     archive: Option<Arc<ArchiveView>>,
+    /// The version that every request for an object names.
+    version: Option<String>,
 }
 
 impl S3Client {
@@ -223,6 +225,7 @@ impl S3Client {
             signers,
             headers,
             archive: None,
+            version: None,
         }
     }
 
@@ -231,6 +234,20 @@ impl S3Client {
     pub fn with_headers(mut self, headers: HeaderMap) -> Self {
         self.headers.extend(headers);
         self
+    }
+
+    /// Returns a client whose requests for objects all name this version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at_version(&self, version: &str) -> Self {
+        Self { version: Some(version.to_owned()), ..self.clone() }
+    }
+
+    /// Returns a client for another bucket at the same endpoint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_bucket(&self, bucket: &str) -> Self {
+        Self { bucket: bucket.to_owned(), ..self.clone() }
     }
 
     /// Returns the name of the remote bucket.
@@ -275,6 +292,8 @@ impl S3Client {
             Some(view) => self.locate(view, request).await?,
             None => request,
         };
+        let version = self.version.as_deref().filter(|_| !request.key.is_empty());
+        let request = request.optional_query("versionId", version);
         let signer = self.signers.signer().await?;
         let request = self.sign(&signer, request)?;
         let is_read = request.method().is_safe();

@@ -33,20 +33,24 @@ const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(8_191);
 
 /// The reason why a message cannot be encrypted or decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum EncryptionError {
+pub enum EncryptionError {
+    /// The header or the tag is incomplete.
     #[error("the message is too short to be an encrypted document")]
     Truncated,
+    /// The type byte names no [`Suite`].
     #[error("the message uses the unknown encryption type {0}")]
     UnknownSuite(u8),
+    /// A tag does not match.
     #[error("the message is corrupt or was encrypted with a different secret key")]
     NotAuthentic,
+    /// A parameter has the wrong size.
     #[error("the cryptographic library rejected its parameters")]
     Library,
 }
 
 /// A key derivation function and a cipher. The discriminant is the type byte of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Suite {
+pub enum Suite {
     /// Argon2id and AES-256-GCM. Responses use this suite, because every client can decrypt it.
     Argon2Aes = 0,
     /// Argon2id and ChaCha20-Poly1305, which clients use on CPUs without AES instructions.
@@ -62,9 +66,15 @@ pub fn encrypt_request(secret: &str, body: &[u8], entropy: &dyn Entropy) -> Opti
     header.seal(&header.derive_key(secret).ok()?, body).ok()
 }
 
+/// Decrypts a complete message, such as a document that MinIO has stored under its root credential.
+pub(crate) fn decrypt(secret: &str, message: &[u8]) -> Option<Vec<u8>> {
+    let (header, fragments) = Header::parse(message).ok()?;
+    header.open(&header.derive_key(secret).ok()?, fragments).ok()
+}
+
 /// The unencrypted start of a message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Header {
+pub struct Header {
     salt: [u8; SALT_LEN],
     suite: Suite,
     nonce_prefix: [u8; NONCE_PREFIX_LEN],
@@ -72,15 +82,20 @@ pub(super) struct Header {
 
 impl Header {
     /// Generates a header with a random salt and nonce prefix.
-    pub(super) fn generate(suite: Suite, entropy: &dyn Entropy) -> Self {
+    pub fn generate(suite: Suite, entropy: &dyn Entropy) -> Self {
         let mut salt = [0; SALT_LEN];
         salt[..16].copy_from_slice(&entropy.next_id());
         salt[16..].copy_from_slice(&entropy.next_id());
         Self { salt, suite, nonce_prefix: entropy.next_u64().to_le_bytes() }
     }
 
+    /// Returns the header for fragments whose key is not derived from a secret.
+    pub(crate) const fn without_salt(suite: Suite, nonce_prefix: [u8; NONCE_PREFIX_LEN]) -> Self {
+        Self { salt: [0; SALT_LEN], suite, nonce_prefix }
+    }
+
     /// Splits `message` into its header and its fragments.
-    pub(super) fn parse(message: &[u8]) -> Result<(Self, &[u8]), EncryptionError> {
+    pub fn parse(message: &[u8]) -> Result<(Self, &[u8]), EncryptionError> {
         let truncated = EncryptionError::Truncated;
         let (&salt, rest) = message.split_first_chunk::<SALT_LEN>().ok_or(truncated)?;
         let (&suite, rest) = rest.split_first().ok_or(truncated)?;
@@ -99,7 +114,7 @@ impl Header {
     }
 
     /// Derives the key of the message. Argon2id needs 64 MiB and blocks the thread.
-    pub(super) fn derive_key(&self, secret: &str) -> Result<[u8; KEY_LEN], EncryptionError> {
+    pub fn derive_key(&self, secret: &str) -> Result<[u8; KEY_LEN], EncryptionError> {
         let mut key = [0; KEY_LEN];
         if self.suite == Suite::Pbkdf2Aes {
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
@@ -116,11 +131,7 @@ impl Header {
     }
 
     /// Returns the complete message for `plaintext`.
-    pub(super) fn seal(
-        &self,
-        key: &[u8; KEY_LEN],
-        plaintext: &[u8],
-    ) -> Result<Vec<u8>, EncryptionError> {
+    pub fn seal(&self, key: &[u8; KEY_LEN], plaintext: &[u8]) -> Result<Vec<u8>, EncryptionError> {
         let cipher = FragmentCipher::new(self, key)?;
         let mut message = [&self.salt[..], &[self.suite as u8], &self.nonce_prefix[..]].concat();
         // An empty plaintext still has one fragment.
@@ -139,11 +150,7 @@ impl Header {
     }
 
     /// Decrypts the fragments that [`Self::parse`] returned with this header.
-    pub(super) fn open(
-        &self,
-        key: &[u8; KEY_LEN],
-        fragments: &[u8],
-    ) -> Result<Vec<u8>, EncryptionError> {
+    pub fn open(&self, key: &[u8; KEY_LEN], fragments: &[u8]) -> Result<Vec<u8>, EncryptionError> {
         let cipher = FragmentCipher::new(self, key)?;
         let count = fragments.len().div_ceil(FRAGMENT_LEN + TAG_LEN);
         let mut plaintext = Vec::with_capacity(fragments.len());

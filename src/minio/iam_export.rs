@@ -15,69 +15,100 @@ use zip::result::ZipError;
 /// The directory of the zip file that contains the JSON files.
 const DIRECTORY: &str = "iam-assets";
 /// Maximum size of one JSON file after decompression, in bytes.
-pub(super) const FILE_BYTES_MAX: u64 = 32 << 20;
+pub const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// The actions of MinIO's default policies that are also built into every account.
+pub const BUILT_IN: [(&str, &[&str]); 4] = [
+    ("consoleAdmin", &["admin:*", "kms:*", "s3:*"]),
+    ("readonly", &["s3:GetBucketLocation", "s3:GetObject"]),
+    ("readwrite", &["s3:*"]),
+    ("writeonly", &["s3:PutObject"]),
+];
 
 /// The contents of an export. The maps are keyed by name or by access key ID.
-pub(super) struct Export {
-    pub(super) policies: BTreeMap<String, Value>,
-    pub(super) users: BTreeMap<String, User>,
-    pub(super) groups: BTreeMap<String, Group>,
-    pub(super) service_accounts: BTreeMap<String, ServiceAccount>,
-    pub(super) user_policies: BTreeMap<String, Mapping>,
-    pub(super) group_policies: BTreeMap<String, Mapping>,
+pub struct Export {
+    /// The policy documents.
+    pub policies: BTreeMap<String, Value>,
+    /// The users.
+    pub users: BTreeMap<String, User>,
+    /// The groups.
+    pub groups: BTreeMap<String, Group>,
+    /// The service accounts.
+    pub service_accounts: BTreeMap<String, ServiceAccount>,
+    /// The policies of the users.
+    pub user_policies: BTreeMap<String, Mapping>,
+    /// The policies of the groups.
+    pub group_policies: BTreeMap<String, Mapping>,
     /// The policies of the users of an external identity provider.
-    pub(super) external_user_policies: BTreeMap<String, Mapping>,
+    pub external_user_policies: BTreeMap<String, Mapping>,
 }
 
 /// The status of an entity.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Status {
+pub enum Status {
+    /// The entity can be used.
     #[serde(alias = "on")]
     Enabled,
+    /// The entity cannot be used.
     #[serde(alias = "off")]
     Disabled,
 }
 
+/// A user.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct User {
-    pub(super) secret_key: String,
-    pub(super) status: Status,
+pub struct User {
+    /// The secret access key.
+    pub secret_key: String,
+    /// Whether the entity is enabled.
+    pub status: Status,
 }
 
+/// A group.
 #[derive(Deserialize)]
-pub(super) struct Group {
-    pub(super) status: Status,
-    pub(super) members: Option<Vec<String>>,
+pub struct Group {
+    /// Whether the entity is enabled.
+    pub status: Status,
+    /// The names of its users.
+    pub members: Option<Vec<String>>,
 }
 
+/// An access key that belongs to a user.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ServiceAccount {
-    pub(super) parent: String,
-    pub(super) secret_key: String,
-    pub(super) status: Status,
-    pub(super) session_policy: Option<Value>,
+pub struct ServiceAccount {
+    /// The name of its user.
+    pub parent: String,
+    /// The secret access key.
+    pub secret_key: String,
+    /// Whether the entity is enabled.
+    pub status: Status,
+    /// The policy that restricts it.
+    pub session_policy: Option<Value>,
+    /// The claims of its session token.
     #[serde(default)]
-    pub(super) claims: Value,
+    pub claims: Value,
+    /// The display name.
     #[serde(default)]
-    pub(super) name: String,
+    pub name: String,
+    /// The description.
     #[serde(default)]
-    pub(super) description: String,
-    pub(super) expiration: Option<String>,
+    pub description: String,
+    /// The time at which it expires.
+    pub expiration: Option<String>,
 }
 
 /// The policies that are attached to one user or group.
 #[derive(Deserialize)]
-pub(super) struct Mapping {
+pub struct Mapping {
     /// The policy names, separated by commas.
-    pub(super) policy: String,
+    pub policy: String,
 }
 
 impl Export {
     /// Reads a zip file, the directory into which it was unpacked, or that directory's `iam-assets`.
-    pub(super) fn read(path: &Path) -> anyhow::Result<Self> {
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
         if !path.is_dir() {
             return Self::from_zip(File::open(path)?);
         }
@@ -89,7 +120,8 @@ impl Export {
         })
     }
 
-    pub(super) fn from_zip(reader: impl Read + Seek) -> anyhow::Result<Self> {
+    /// Reads a zip file.
+    pub fn from_zip(reader: impl Read + Seek) -> anyhow::Result<Self> {
         let mut archive = ZipArchive::new(reader)?;
         Self::from_files(|name| match archive.by_name(&format!("{DIRECTORY}/{name}")) {
             Err(ZipError::FileNotFound) => Ok(None),
@@ -99,7 +131,7 @@ impl Export {
 
     /// Parses the files that `read` returns by name. Only the file about external users may be
     /// missing, because any other file may contain or attach a Deny.
-    pub(super) fn from_files(
+    pub fn from_files(
         mut read: impl FnMut(&str) -> anyhow::Result<Option<Vec<u8>>>,
     ) -> anyhow::Result<Self> {
         let external = "stsuser_mappings.json";

@@ -4,16 +4,46 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::{checksum, checksum_combine};
+use serde::{Deserialize, Serialize};
 
-use crate::model::records::PartMetadata;
-use quorate_base::codec::Md5;
-use quorate_base::codec::object_checksum::{
-    Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,
+use super::Md5;
+use super::object_checksum::{
+    Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind, split_by_compatibility,
 };
+
+/// A part of a completed multipart object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartMetadata {
+    /// The part number, from 1 to 10,000.
+    #[serde(rename = "n")]
+    pub number: u16,
+    /// The size, in bytes.
+    #[serde(rename = "s")]
+    pub size: u64,
+    #[serde(rename = "c", default, skip_serializing_if = "Vec::is_empty")]
+    checksums: Vec<Checksum>,
+    #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
+    later_checksums: Vec<Checksum>,
+}
+
+impl PartMetadata {
+    /// Creates the record of a part.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(number: u16, size: u64, checksums: Vec<Checksum>) -> Self {
+        let (checksums, later_checksums) = split_by_compatibility(checksums);
+        Self { number, size, checksums, later_checksums }
+    }
+
+    /// Returns the part's checksums. They are not stored for objects with more than 64 parts.
+    pub fn checksums(&self) -> impl Iterator<Item = &Checksum> {
+        self.checksums.iter().chain(&self.later_checksums)
+    }
+}
 
 /// An error in combining the ETags or checksums of parts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum CompositeError {
+pub enum CompositeError {
     /// A part's ETag is not a hexadecimal MD5 digest.
     #[error("part ETag '{etag}' is not a hexadecimal MD5 digest")]
     InvalidEtag {
@@ -42,7 +72,7 @@ pub(super) enum CompositeError {
 ///
 /// # Errors
 /// Returns [`CompositeError::InvalidEtag`] if an ETag is invalid.
-pub(super) fn multipart_etag<'a>(
+pub fn multipart_etag<'a>(
     etags: impl IntoIterator<Item = &'a str>,
 ) -> Result<String, CompositeError> {
     let mut md5 = Md5::default();
@@ -64,7 +94,7 @@ pub(super) fn multipart_etag<'a>(
 ///
 /// # Errors
 /// Returns [`CompositeError::NoChecksum`] or [`CompositeError::NotLinear`].
-pub(super) fn combined_checksum(
+pub fn combined_checksum(
     algorithm: ChecksumAlgorithm,
     kind: ChecksumKind,
     parts: &[PartMetadata],
@@ -92,7 +122,7 @@ pub(super) fn combined_checksum(
 
 /// Returns whether a client's expected value matches `found`. Like S3, it accepts a composite
 /// checksum with or without the `-<parts>` suffix.
-pub(crate) fn matches_expected(found: &Checksum, expected: &str) -> bool {
+pub fn matches_expected(found: &Checksum, expected: &str) -> bool {
     let short = found.value.rsplit_once('-').filter(|_| found.kind == ChecksumKind::Composite);
     found.value == expected || short.is_some_and(|(sum, _)| sum == expected)
 }

@@ -4,34 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use quorate_admin::admin_api::{
+use super::iam_import::{
     IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy, ImportedUser,
     RejectedEntity,
 };
-use quorate_admin::minio_admin::is_blank_policy;
+use crate::minio_admin::is_blank_policy;
 use quorate_base::types::{SortedMap, SortedSet};
 use quorate_network::signature::dates;
 
-use super::export::{Export, Mapping, ServiceAccount, Status};
-use super::noun;
-
-/// The actions of MinIO's default policies that are also built into every account.
-const BUILT_IN: [(&str, &[&str]); 4] = [
-    ("consoleAdmin", &["admin:*", "kms:*", "s3:*"]),
-    ("readonly", &["s3:GetBucketLocation", "s3:GetObject"]),
-    ("readwrite", &["s3:*"]),
-    ("writeonly", &["s3:PutObject"]),
-];
+use quorate_minio::iam_export::{BUILT_IN, Export, Mapping, ServiceAccount, Status};
 
 /// The entities to import, and those that cannot be imported.
-pub(super) struct Plan {
-    pub(super) request: IamImportRequest,
-    pub(super) skipped: Vec<RejectedEntity>,
+pub struct IamPlan {
+    /// The entities to import.
+    pub request: IamImportRequest,
+    /// The entities that cannot be imported.
+    pub skipped: Vec<RejectedEntity>,
 }
 
-impl Plan {
+impl IamPlan {
     /// Converts an export. The service accounts of `minio_root` become root keys.
-    pub(super) fn new(export: Export, minio_root: &str) -> Self {
+    pub fn new(export: Export, minio_root: &str) -> Self {
         let mut plan = Self { request: IamImportRequest::default(), skipped: Vec::new() };
         for (name, document) in export.policies.iter().filter(|(name, it)| !is_built_in(name, it)) {
             let policy = ImportedPolicy { name: name.clone(), document: document.to_string() };
@@ -81,7 +74,7 @@ impl Plan {
     }
 
     /// Removes the rejected entities from the request, together with all that depend on them.
-    pub(super) fn skip(&mut self, rejected: Vec<RejectedEntity>) {
+    pub fn skip(&mut self, rejected: Vec<RejectedEntity>) {
         use ImportedKind::{AccessKey, Group, Policy, User};
 
         let reasons: SortedMap<(ImportedKind, String), String> =
@@ -94,7 +87,7 @@ impl Plan {
                 .iter()
                 .flat_map(|&(kind, names)| names.iter().map(move |name| (kind, name.clone())));
             let reason = match needed.find(|dependency| removed.contains(dependency)) {
-                Some((kind, name)) => format!("it depends on the {} '{name}'", noun(kind)),
+                Some((kind, name)) => format!("it depends on the {} '{name}'", kind.noun()),
                 None => match reasons.get(&key) {
                     Some(reason) => reason.clone(),
                     None => return true,
@@ -180,4 +173,18 @@ fn convert_key(
         name: account.name.clone(),
         description: account.description.clone(),
     })
+}
+
+impl ImportedKind {
+    /// Returns MinIO's term for the kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn noun(self) -> &'static str {
+        match self {
+            Self::Policy => "policy",
+            Self::Group => "group",
+            Self::User => "user",
+            Self::AccessKey => "service account",
+        }
+    }
 }

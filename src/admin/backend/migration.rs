@@ -1,0 +1,76 @@
+//! The backend of the `quorate migrate` commands.
+
+use std::sync::Arc;
+
+use quorate_access::audit;
+use quorate_sync::bucket_import::migration::{ChangesPage, Losses, MigrationStatus};
+use quorate_sync::bucket_import::{ImportError, Importer};
+
+use super::control::AdminBackend;
+use crate::admin_api::{
+    AdminError, ApiResult, ChangesQuery, ErrorKind, HealthLevel, LatestMigration, MigrationPlan,
+    Routes, StartMigrationRequest, endpoints,
+};
+
+pub(super) fn routes(routes: Routes<AdminBackend>) -> Routes<AdminBackend> {
+    routes
+        .serve(endpoints::GET_MIGRATION, async |call| call.control.migration_status())
+        .serve(endpoints::START_MIGRATION, async |call| {
+            call.control.start_migration(call.input?).await
+        })
+        .serve(endpoints::COMPARE_MIGRATION, async |call| {
+            let losses = if call.input?.skip_failed { Losses::Accept } else { Losses::Refuse };
+            audit::parameter("losses", &format!("{losses:?}"));
+            call.control.migrator()?.compare_migration(losses).await.map_err(migration_error)
+        })
+        .serve(endpoints::FINISH_MIGRATION, async |call| {
+            let losses = if call.input?.force { Losses::Accept } else { Losses::Refuse };
+            audit::parameter("losses", &format!("{losses:?}"));
+            call.control.finish_migration(losses).await
+        })
+        .serve(endpoints::MIGRATION_CHANGES, async |call| {
+            call.control.later_changes(&call.path[0], call.input?).await
+        })
+}
+
+fn migration_error(error: ImportError) -> AdminError {
+    let next = match error {
+        ImportError::Conflict(_) => "quorate migrate status",
+        ImportError::Unavailable(_) => "quorate status",
+        _ => "",
+    };
+    AdminError::from(error).next(next)
+}
+
+impl AdminBackend {
+    fn migrator(&self) -> ApiResult<&Arc<Importer>> {
+        self.node
+            .importer()
+            .ok_or_else(|| AdminError::new(ErrorKind::NotFound, "this node cannot migrate"))
+    }
+
+    fn migration_status(&self) -> ApiResult<LatestMigration> {
+        Ok(LatestMigration {
+            migration: self.migrator()?.migration_status().map_err(migration_error)?,
+        })
+    }
+
+    async fn start_migration(&self, request: StartMigrationRequest) -> ApiResult<MigrationPlan> {
+        audit::parameter("skip_unsupported", &request.skip_unsupported.to_string());
+        self.node.start_migration(request).await.map_err(migration_error)
+    }
+
+    async fn finish_migration(&self, losses: Losses) -> ApiResult<MigrationStatus> {
+        // A copy that was read back earlier may have become unreadable since.
+        if self.node.status(self.default_level).await.health.level == HealthLevel::Critical {
+            let message = "cannot finish the migration while the cluster's health is critical";
+            return Err(AdminError::new(ErrorKind::Conflict, message).next("quorate status"));
+        }
+        self.migrator()?.finish_migration(losses).await.map_err(migration_error)
+    }
+
+    async fn later_changes(&self, name: &str, query: ChangesQuery) -> ApiResult<ChangesPage> {
+        let (bucket, cursor) = (self.bucket_record(name)?, query.cursor.unwrap_or_default());
+        self.migrator()?.later_changes(&bucket, &cursor).await.map_err(migration_error)
+    }
+}

@@ -1,0 +1,172 @@
+//! The text that the `quorate migrate` commands print.
+
+use quorate_admin::admin_api::MigrationPlan;
+use quorate_base::types::{ByteCount, counted};
+use quorate_node::migration::{CheckReport, SpaceEstimate};
+use quorate_sync::bucket_import::migration::{
+    DirectoryKind, MigratedBucket, MigrationState, MigrationStatus,
+};
+
+use crate::table::{Table, format_duration};
+use crate::terminal::escape;
+
+fn lines(lines: impl IntoIterator<Item = String>) -> String {
+    lines.into_iter().map(|line| escape(&line) + "\n").collect()
+}
+
+fn findings(plan: &MigrationPlan) -> String {
+    lines(
+        plan.not_kept
+            .iter()
+            .map(|it| format!("Cannot keep {it}"))
+            .chain(plan.notes.iter().cloned()),
+    )
+}
+
+fn contents(plan: &MigrationPlan) -> String {
+    format!(
+        "{} and {} users, groups, policies and service accounts",
+        counted(plan.buckets.len() as u64, "bucket"),
+        plan.identities
+    )
+}
+
+fn space(
+    SpaceEstimate { needed_bytes: needed, available_bytes, capacity_bytes }: SpaceEstimate,
+) -> String {
+    let verdict = match needed {
+        _ if needed <= available_bytes => "Both copies fit.",
+        _ if needed <= capacity_bytes => {
+            "It needs --free-old-files, after which you cannot return to MinIO."
+        }
+        _ => "Even --free-old-files is not enough; migrate to other disks.",
+    };
+    format!(
+        "A takeover needs about {}, and the drives can spare {}. {verdict}",
+        ByteCount(needed),
+        ByteCount(available_bytes)
+    )
+}
+
+pub(super) fn check(CheckReport { plan, buckets, space: estimate }: &CheckReport) -> String {
+    let mut table = Table::new(&["BUCKET", "KEYS", "VERSIONS", "SIZE", "UNREADABLE"]);
+    let mut details = Vec::new();
+    for it in buckets {
+        let (name, unnamed) = (&it.name, it.unreadable - it.problems.len() as u64);
+        table.row([
+            name.clone(),
+            it.keys.to_string(),
+            it.versions.to_string(),
+            ByteCount(it.bytes).to_string(),
+            it.unreadable.to_string(),
+        ]);
+        details.extend(
+            it.problems.iter().map(|it| format!("Cannot read {name}/{}: {}", it.key, it.reason)),
+        );
+        details
+            .extend((unnamed > 0).then(|| {
+                format!("Cannot read {} in {name}.", counted(unnamed, "further version"))
+            }));
+        details.extend(it.dropped.iter().map(|(kind, count)| {
+            format!("Cannot keep {kind} for {} in {name}.", counted(*count, "version"))
+        }));
+    }
+    let summary =
+        [format!("The source has {}.", contents(plan))].into_iter().chain(estimate.map(space));
+    format!("{}\n{}{}{}", table.render(), lines(details), findings(plan), lines(summary))
+}
+
+pub(super) fn start(plan: &MigrationPlan) -> String {
+    findings(plan) + &match plan.started {
+        true => format!(
+            "Added {}.\nNext: point all clients here now, and run: quorate migrate status --wait\n",
+            contents(plan)
+        ),
+        false => {
+            "Nothing was started.\nNext: correct this at the source, or add --skip-unsupported\n"
+                .to_owned()
+        }
+    }
+}
+
+pub(super) fn summary(status: &MigrationStatus) -> String {
+    let mut text = format!("The migration from {} is {}", status.source, status.state.name());
+    if status.state == MigrationState::Copying {
+        text += &format!(": {} remain", ByteCount(status.remaining_bytes));
+        text.extend(
+            status
+                .remaining_seconds
+                .map(|it| format!(", which will take about {}", format_duration(it))),
+        );
+    }
+    text + "."
+}
+
+fn row(bucket: &MigratedBucket) -> [String; 6] {
+    let counting = || "counting".to_owned();
+    [
+        bucket.name.clone(),
+        bucket.state.name(),
+        bucket.total_keys.map_or_else(counting, |total| format!("{} of {total}", bucket.done_keys)),
+        bucket.total_bytes.map_or_else(counting, |total| {
+            format!("{} of {}", ByteCount(bucket.done_bytes), ByteCount(total))
+        }),
+        bucket.verified_versions.to_string(),
+        bucket.failed_keys.to_string(),
+    ]
+}
+
+/// Returns the consequences of the migration's state, and the next step.
+fn advice(status: &MigrationStatus) -> Vec<String> {
+    let is_taken_over = status.kind.is_some_and(DirectoryKind::is_taken_over);
+    let texts: &[&str] = match (status.state, status.kind) {
+        (MigrationState::Finished, _) if !status.incomplete_buckets.is_empty() => {
+            return vec![format!(
+                "The source keeps the data of these buckets, because some of it was not copied: {}",
+                status.incomplete_buckets.join(", ")
+            )];
+        }
+        (MigrationState::Finished, _) if is_taken_over => {
+            &["MinIO's files are removed. The server no longer needs --take-over."]
+        }
+        (MigrationState::Finished, _) => &["The source is no longer needed."],
+        (MigrationState::Preparing, _) if !is_taken_over => {
+            &["Next: if no command is starting it, run: quorate migrate start"]
+        }
+        (MigrationState::Blocked, _) if status.buckets.iter().any(|it| it.failed_keys > 0) => &[
+            "Next: remove the causes, and run: quorate migrate compare",
+            "To give up these versions instead, add --skip-failed.",
+        ],
+        (MigrationState::Ready, Some(DirectoryKind::TakenOver)) => &[
+            "MinIO's files are unchanged. 'quorate migrate changes' lists what a return to MinIO would lose.",
+            "Next: to remove MinIO's files, run: quorate migrate finish",
+        ],
+        (MigrationState::Ready, _) => &["Next: quorate migrate finish"],
+        _ => &[],
+    };
+    texts.iter().map(|text| (*text).to_owned()).collect()
+}
+
+pub(super) fn status(status: &MigrationStatus) -> String {
+    let mut table =
+        Table::new(&["BUCKET", "STATE", "KEYS", "SIZE", "VERIFIED VERSIONS", "FAILED KEYS"]);
+    let mut details: Vec<String> =
+        status.not_kept.iter().map(|it| format!("Left out {it}")).collect();
+    for bucket in &status.buckets {
+        let name = &bucket.name;
+        table.row(row(bucket));
+        details.extend(bucket.error.iter().map(|error| format!("{name}: {error}")));
+        details
+            .extend(bucket.problems.iter().map(|it| format!("{name}/{}: {}", it.key, it.reason)));
+    }
+    let superseded = status.buckets.iter().map(|it| it.superseded_versions).sum::<u64>();
+    details.extend((superseded > 0).then(|| {
+        format!(
+            "Clients or lifecycle rules had already deleted or replaced {}.",
+            counted(superseded, "version")
+        )
+    }));
+    details.extend(status.error.iter().map(|error| format!("The migration cannot end: {error}")));
+    details.push(summary(status));
+    format!("{}\n{}", table.render(), lines(details.into_iter().chain(advice(status))))
+}

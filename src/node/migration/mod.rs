@@ -1,0 +1,23 @@
+//! The start of a migration, and the readers of its directories. `quorate_sync` copies the objects.
+//!
+//! # Invariants
+//! 1. Nothing is created until the operator has accepted everything that cannot be kept.
+//! 2. A bucket has all its settings before its import starts.
+//! 3. Identities are imported once, so a repeated start revives no key.
+//! 4. A server that takes drives over serves no S3 request until all imports have started.
+
+mod bucket_plan;
+mod check;
+mod drives;
+mod inventory;
+mod salvaged;
+mod server_settings;
+mod start;
+mod take_over;
+
+pub use check::{CheckReport, SpaceEstimate, check};
+pub use inventory::source_of;
+pub use salvaged::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
+pub use take_over::TakeOver;
+
+pub(crate) use inventory::OPENER;

@@ -1,0 +1,369 @@
+//! The creation of a migration's buckets and identities. Every step can be repeated after a crash.
+
+use std::sync::Arc;
+
+use quorate_admin::admin_api::{IamPlan, MigrationPlan, StartMigrationRequest};
+use quorate_admin::backend::import_identities;
+use quorate_base::env::log;
+use quorate_base::types::SortedMap;
+use quorate_catalog::{ListVersions, import_of, is_migrating, key_name_of_id};
+use quorate_cluster::membership::Feature;
+use quorate_cluster::tables::Level;
+use quorate_macros::boxed;
+use quorate_registry::settings::{
+    BucketSettings, DefaultEncryption, DefaultKey, NotificationRule, Purpose, SettingsChange,
+    SubscriptionRules,
+};
+use quorate_registry::{
+    BucketRecord, CompressionMode, CreateBucket, Credential, OwnerId, Registry, RegistryError,
+    TargetKind, Versioning, parse_target_arn,
+};
+use quorate_sync::bucket_import::migration::{Migration, SourceSpec, Stage};
+use quorate_sync::bucket_import::{ImportError, Importer};
+
+use super::bucket_plan::BucketPlan;
+use super::inventory::{Inventory, Readers, source_of};
+use crate::start::Node;
+
+/// The number of dropped settings that the record of a migration retains.
+const NOT_KEPT_MAX: usize = 200;
+
+/// The operator's choices.
+#[derive(Clone, Default)]
+pub(super) struct StartOptions {
+    pub(super) owner: Option<String>,
+    pub(super) bandwidth: Option<u64>,
+    pub(super) skips_unsupported: bool,
+    /// Whether the buckets compress their objects even if the source's stored settings do not say so.
+    pub(super) compresses: bool,
+}
+
+fn conflict<T>(reason: String) -> Result<T, ImportError> {
+    Err(ImportError::Conflict(reason))
+}
+
+/// Returns the credential whose account receives everything.
+fn owner_of(registry: &Registry, requested: Option<&str>) -> Result<Arc<Credential>, ImportError> {
+    let only = || <[_; 1]>::try_from(registry.credentials()).ok().map(|[only]| only);
+    let found = match requested {
+        Some(id) => registry.credential(id),
+        None => registry.credential_of(&Registry::root_account()).or_else(only),
+    };
+    found.ok_or_else(|| {
+        ImportError::Invalid(
+            "cannot choose the owner of the buckets; pass the ID of a credential to --owner"
+                .to_owned(),
+        )
+    })
+}
+
+/// Returns the migration that `source` continues, if any, and gives `source` its kind.
+pub(super) fn continued(
+    current: Option<&Migration>,
+    source: &mut SourceSpec,
+) -> Result<Option<Migration>, ImportError> {
+    let Some(current) = current else { return Ok(None) };
+    match (current.stage, current.source.is_same(source)) {
+        (Stage::Finished, false) => return Ok(None),
+        (_, false) => {
+            return conflict(format!("the migration from {} has not finished", current.source));
+        }
+        (Stage::Removing | Stage::Finished, true) => {
+            return conflict(format!(
+                "the migration from {source} has finished, and another one would restore deleted objects"
+            ));
+        }
+        (Stage::Preparing | Stage::Running, true) => {}
+    }
+    if let (SourceSpec::Directory(new), Some(kind)) = (source, current.source.kind()) {
+        new.kind = new.kind.max(kind);
+    }
+    Ok(Some(current.clone()))
+}
+
+impl Node {
+    pub(super) fn migrator(&self) -> Result<&Arc<Importer>, ImportError> {
+        self.importer
+            .get()
+            .ok_or_else(|| ImportError::Unavailable("this node is starting".to_owned()))
+    }
+
+    /// Serves `POST /v1/migration`.
+    #[boxed]
+    pub(crate) async fn migrate(
+        &self,
+        request: StartMigrationRequest,
+    ) -> Result<MigrationPlan, ImportError> {
+        let stored = self
+            .migrator()?
+            .migration()?
+            .filter(|it| it.stage < Stage::Removing)
+            .map(|it| it.source.clone());
+        let source = source_of(&request)?.or(stored);
+        let source = source
+            .ok_or_else(|| ImportError::Invalid("name the source of the migration".to_owned()))?;
+        let StartMigrationRequest { owner, bandwidth, skip_unsupported, .. } = request;
+        let bandwidth = bandwidth.filter(|rate| *rate > 0);
+        self.start_from(
+            source,
+            &StartOptions {
+                owner,
+                bandwidth,
+                skips_unsupported: skip_unsupported,
+                compresses: false,
+            },
+        )
+        .await
+    }
+
+    /// Starts a migration, or adds the new buckets of the current one's source.
+    #[boxed]
+    pub(super) async fn start_from(
+        &self,
+        mut source: SourceSpec,
+        options: &StartOptions,
+    ) -> Result<MigrationPlan, ImportError> {
+        let (importer, registry) = (self.migrator()?, self.registry());
+        registry.require(Feature::Migrations, "migrations")?;
+        let owner = owner_of(registry, options.owner.as_deref())?;
+        let environment = self.environment();
+        let readers = Readers {
+            connector: self.connector(),
+            clock: Arc::clone(&self.coordinator.context().clock),
+            tasks: Arc::clone(&environment.tasks),
+        };
+        let (mut inventory, _) =
+            Inventory::read(&mut source, &owner.access_key_id, &readers).await?;
+        let stored = importer.migration()?;
+        let earlier = continued(stored.as_deref(), &mut source)?;
+        if let Some(earlier) = &earlier {
+            inventory.buckets.retain(|plan| !earlier.buckets.contains(&plan.name.to_string()));
+        }
+        if earlier.as_ref().is_some_and(|it| it.stage == Stage::Running) {
+            (inventory.identities, inventory.not_kept) = (None, Vec::new());
+        }
+        self.check_identities(inventory.identities.as_mut(), &owner.owner).await?;
+        let targets = registry.targets().into_iter().filter(|it| it.kind() != TargetKind::S3);
+        let plan = inventory.plan(&targets.map(|it| it.name.clone()).collect::<Vec<_>>());
+        if !plan.not_kept.is_empty() && !options.skips_unsupported {
+            return Ok(plan);
+        }
+        for bucket in &inventory.buckets {
+            self.check_destination(bucket, earlier.as_ref(), &owner.owner).await?;
+        }
+        let record = self.record_of(source, earlier, &plan);
+        let store = |current: &mut Option<Migration>| match current.as_ref() == stored.as_deref() {
+            true => {
+                *current = Some(record.clone());
+                Ok(())
+            }
+            false => conflict("the migration has changed; repeat the command".to_owned()),
+        };
+        importer.change_migration(&store).await?;
+        self.set_bandwidth(&record, options.bandwidth).await?;
+        self.create_all(inventory, &owner.owner, options).await?;
+        log::info!(source = %record.source, buckets = plan.buckets.len(), "migration started");
+        Ok(MigrationPlan { started: true, ..plan })
+    }
+
+    fn record_of(
+        &self,
+        source: SourceSpec,
+        earlier: Option<Migration>,
+        plan: &MigrationPlan,
+    ) -> Migration {
+        let context = self.coordinator.context();
+        let mut record =
+            earlier.unwrap_or_else(|| Migration::new(source.clone(), context.clock.wall()));
+        let members = self
+            .coordinator
+            .layout()
+            .ok()
+            .filter(|_| source.kind().is_some_and(|it| it.is_taken_over()));
+        let members = members.iter().flat_map(|it| it.members()).map(|member| member.node);
+        if record.readers.is_empty() && source.kind().is_some() {
+            record.readers = members.chain([context.node]).collect();
+        }
+        let new: Vec<String> =
+            plan.not_kept.iter().filter(|it| !record.not_kept.contains(it)).cloned().collect();
+        record.not_kept.extend(new);
+        record.not_kept.truncate(NOT_KEPT_MAX);
+        Migration { source, ..record }
+    }
+
+    /// Applies the bandwidth, and the kind of the source, to the imports that are running.
+    pub(super) async fn set_bandwidth(
+        &self,
+        migration: &Migration,
+        bandwidth: Option<u64>,
+    ) -> Result<(), ImportError> {
+        for bucket in migration.buckets.iter().filter_map(|name| self.registry().bucket(name)) {
+            if is_migrating(&bucket) {
+                self.migrator()?.migrate_bucket(&bucket, bucket.versioning, bandwidth).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Skips the identities that conflict with those of the cluster.
+    async fn check_identities(
+        &self,
+        plan: Option<&mut IamPlan>,
+        owner: &OwnerId,
+    ) -> Result<(), ImportError> {
+        let Some(plan) = plan else { return Ok(()) };
+        plan.request.dry_run = true;
+        loop {
+            let known = plan.skipped.len();
+            plan.skip(
+                import_identities(self.registry(), owner, &plan.request)
+                    .await
+                    .map_err(identity_error)?,
+            );
+            if plan.skipped.len() == known {
+                plan.request.dry_run = false;
+                return Ok(());
+            }
+        }
+    }
+
+    /// Fails if a bucket of this name has objects, because they would hide those of the source.
+    async fn check_destination(
+        &self,
+        plan: &BucketPlan,
+        earlier: Option<&Migration>,
+        owner: &OwnerId,
+    ) -> Result<(), ImportError> {
+        let Some(bucket) = self.registry().bucket(plan.name.as_str()) else { return Ok(()) };
+        if earlier.is_some() && is_migrating(&bucket) {
+            return Ok(());
+        }
+        let first = ListVersions { max: 1, ..ListVersions::default() };
+        let problem = if bucket.level != Level::Strong {
+            "its level is not 'strong'"
+        } else if bucket.owner != *owner && self.registry().credential_of(&bucket.owner).is_none() {
+            "it has no owner"
+        } else if import_of(&bucket).is_some()
+            || !self.catalog.list_versions(&bucket, &first).await?.entries.is_empty()
+        {
+            "it is not empty"
+        } else {
+            return Ok(());
+        };
+        conflict(format!(
+            "cannot migrate into the existing bucket '{}', because {problem}; delete it first",
+            plan.name
+        ))
+    }
+
+    async fn create_all(
+        &self,
+        inventory: Inventory,
+        owner: &OwnerId,
+        options: &StartOptions,
+    ) -> Result<(), ImportError> {
+        let (importer, registry) = (self.migrator()?, self.registry());
+        for plan in &inventory.buckets {
+            let bucket = self.create_migrated(plan, owner).await?;
+            if inventory.compresses || options.compresses {
+                registry.set_compression(&plan.name, CompressionMode::On).await?;
+            }
+            importer.migrate_bucket(&bucket, plan.versioning, options.bandwidth).await?;
+        }
+        if let Some(IamPlan { request, .. }) = &inventory.identities {
+            let rejected =
+                import_identities(registry, owner, request).await.map_err(identity_error)?;
+            if let Some(entity) = rejected.first() {
+                return conflict(format!(
+                    "cannot import '{}': {}; repeat the command",
+                    entity.name, entity.reason
+                ));
+            }
+        }
+        let run = |stored: &mut Option<Migration>| {
+            if let Some(migration) = stored.as_mut().filter(|it| it.stage < Stage::Removing) {
+                let names = inventory.buckets.iter().map(|plan| plan.name.to_string());
+                let added: Vec<String> =
+                    names.filter(|it| !migration.buckets.contains(it)).collect();
+                migration.buckets.extend(added);
+                migration.stage = Stage::Running;
+                migration.omitted_buckets.clone_from(&inventory.omitted);
+            }
+            Ok(())
+        };
+        importer.change_migration(&run).await
+    }
+
+    #[boxed]
+    async fn create_migrated(
+        &self,
+        plan: &BucketPlan,
+        owner: &OwnerId,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let registry = self.registry();
+        let mut bucket = match registry.bucket(plan.name.as_str()) {
+            Some(bucket) if is_migrating(&bucket) => return Ok(bucket),
+            Some(bucket) => bucket,
+            None => {
+                let placement = self
+                    .placements
+                    .get()
+                    .and_then(|it| it.initial_placement(self.sites().local().as_deref()));
+                let settings =
+                    Arc::new(BucketSettings { kv: plan.kv, placement, ..<_>::default() });
+                let creation = CreateBucket::new(plan.name.clone(), owner.clone(), Level::Strong);
+                registry.create_bucket(CreateBucket { settings, ..creation }).await?
+            }
+        };
+        if plan.versioning != Versioning::Never && bucket.versioning != plan.versioning {
+            bucket = registry.set_versioning(&bucket, plan.versioning).await?;
+        }
+        if let Some(rule) = plan.lock {
+            bucket = registry.set_lock(&bucket, rule).await?;
+        }
+        for change in &plan.changes {
+            if let SettingsChange::Encryption(Some(DefaultEncryption {
+                under: DefaultKey::Named(Some(id)),
+                ..
+            })) = change
+                && let Some(name) =
+                    key_name_of_id(id).filter(|it| registry.newest_key(it).is_none())
+            {
+                registry.create_key(&name).await?;
+            }
+            bucket = registry.change_settings(&bucket, change.clone()).await?;
+        }
+        self.subscribe_migrated(bucket, &plan.notifications).await
+    }
+
+    async fn subscribe_migrated(
+        &self,
+        bucket: Arc<BucketRecord>,
+        rules: &[NotificationRule],
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let mut groups: SortedMap<String, Vec<NotificationRule>> = SortedMap::new();
+        for (rule, (target, _)) in
+            rules.iter().filter_map(|it| Some((it, parse_target_arn(&it.arn)?)))
+        {
+            groups.entry(target.to_owned()).or_default().push(rule.clone());
+        }
+        let subscribe = |settings: &mut BucketSettings| {
+            let wanted = groups
+                .iter()
+                .map(|(name, it)| (name.clone(), SubscriptionRules::Notification(it.clone())));
+            settings.subscriptions.replace(Purpose::Notification, wanted.collect());
+            Ok(())
+        };
+        match rules.is_empty() {
+            true => Ok(bucket),
+            false => self.registry().change_settings_fenced(&bucket, subscribe).await,
+        }
+    }
+}
+
+fn identity_error(error: quorate_registry::identities::IamError) -> ImportError {
+    match error {
+        quorate_registry::identities::IamError::Registry(error) => error.into(),
+        other => ImportError::Invalid(format!("cannot import the identities: {other}")),
+    }
+}

@@ -1,0 +1,195 @@
+//! The migration that a server starts by itself, from the drives of MinIO on which it runs.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+
+use quorate_base::env::{Clock as _, OsClock, blocking, log};
+use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_macros::boxed;
+use quorate_registry::identities::Secret;
+use quorate_sync::bucket_import::ImportError;
+use quorate_sync::bucket_import::migration::{
+    DirectoryKind, DirectorySpec, Migration, SourceSpec, Stage,
+};
+
+use super::inventory::{Inventory, OpenDirectory};
+use super::start::{StartOptions, continued};
+use crate::config::{MIGRATION_GUIDE, MinioVariables, RootCredential};
+use crate::start::Node;
+use crate::startup::minio_volume::OWN_DIRECTORY;
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// The operator's request to take MinIO's drives over.
+#[derive(Clone)]
+pub struct TakeOver {
+    spec: DirectorySpec,
+    options: StartOptions,
+    /// The names of the event targets that MinIO's variables define.
+    targets: Vec<String>,
+}
+
+fn refusal(not_kept: &[String]) -> String {
+    format!(
+        "cannot take over MinIO's drives without losing:\n- {}\nNothing of MinIO was changed. Correct \
+         this, or accept it with --skip-unsupported (QUORATE_SKIP_UNSUPPORTED=true); see {MIGRATION_GUIDE}",
+        not_kept.join("\n- ")
+    )
+}
+
+impl TakeOver {
+    /// Describes the takeover of `drives`, on which MinIO ran with `variables`.
+    ///
+    /// # Errors
+    /// Returns an error if a variable is invalid.
+    pub fn new(
+        drives: Vec<PathBuf>,
+        kind: DirectoryKind,
+        variables: &MinioVariables,
+    ) -> anyhow::Result<Self> {
+        let kms_key = variables.kms_key()?.map(Secret);
+        Ok(Self {
+            spec: DirectorySpec { kind, paths: drives, kms_key, ..DirectorySpec::default() },
+            options: StartOptions { compresses: variables.compresses(), ..StartOptions::default() },
+            targets: variables.webhooks()?.into_iter().map(|target| target.name).collect(),
+        })
+    }
+
+    /// Limits each bucket's background copy to this many bytes per second.
+    pub fn limit(&mut self, bandwidth: Option<u64>) {
+        self.options.bandwidth = bandwidth.filter(|rate| *rate > 0);
+    }
+
+    /// Accepts the loss of the settings and identities that cannot be kept.
+    pub const fn skip_unsupported(&mut self) {
+        self.options.skips_unsupported = true;
+    }
+
+    /// Adds the root credential, with which old releases of MinIO encrypted their identities.
+    pub(crate) fn with_root(mut self, root: Option<&RootCredential>) -> Self {
+        let given = root.filter(|root| root.is_given);
+        self.spec.root = given
+            .map(|it| Secret(format!("{}:{}", it.access_key_id, it.secret_access_key.reveal())));
+        self
+    }
+
+    /// Checks, before the first start writes anything, that the takeover can keep everything.
+    /// `generated` has the settings that the server would store on the drives. It blocks.
+    ///
+    /// # Errors
+    /// Returns an error that lists what would be lost.
+    pub fn check(
+        &self,
+        root: Option<&RootCredential>,
+        generated: Option<&crate::config::GeneratedSettings>,
+    ) -> anyhow::Result<()> {
+        let has_node = |directory: PathBuf| directory.join(IDENTITY_FILE).exists();
+        if self.spec.paths.iter().any(|drive| has_node(drive.join(OWN_DIRECTORY))) {
+            return Ok(());
+        }
+        if let Some(used) = self.spec.paths.iter().find(|drive| has_node((*drive).clone())) {
+            bail!(
+                "cannot take over '{}', because it already holds Quorate's data; remove --take-over",
+                used.display()
+            );
+        }
+        let mut spec = self.clone().with_root(root).spec;
+        let read = Inventory::of_directory(&mut spec, "minioadmin", OsClock::new().wall());
+        let mut plan = read
+            .map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?
+            .0
+            .plan(&self.targets);
+        if spec.kms_key.is_some()
+            && generated.is_some_and(crate::config::GeneratedSettings::has_secret)
+        {
+            let reason = "the protection of encrypted objects: set QUORATE_CLUSTER__SECRET to a long \
+                          random text, or a generated secret on the drives will open their keys";
+            plan.not_kept.push(reason.to_owned());
+        }
+        ensure!(
+            plan.not_kept.is_empty() || self.options.skips_unsupported,
+            refusal(&plan.not_kept)
+        );
+        plan.not_kept.iter().for_each(|it| log::warn!("the takeover leaves out {it}"));
+        plan.notes.iter().for_each(|it| log::info!("{it}"));
+        Ok(())
+    }
+}
+
+impl Node {
+    /// Opens the S3 port if every bucket of the takeover exists, and returns whether it is open.
+    pub(crate) fn open_after_take_over(&self) -> bool {
+        let migration = self.migrator().and_then(|it| it.migration()).ok().flatten();
+        let is_started = migration.is_some_and(|it| it.stage != Stage::Preparing);
+        !self.awaits_take_over.fetch_and(!is_started, Ordering::Relaxed) || is_started
+    }
+
+    /// Starts the migration of a takeover, or waits until another node of the server has done so.
+    #[boxed]
+    pub(crate) async fn take_over(&self, request: &TakeOver) {
+        let mut reported = None;
+        while !self.open_after_take_over() {
+            let is_leader = self.migrator().is_ok_and(|it| it.leads_migration());
+            let source = SourceSpec::Directory(request.spec.clone());
+            let problem = match is_leader {
+                true => match self.start_from(source, &request.options).await {
+                    Ok(plan) if plan.started => continue,
+                    Ok(plan) => Some(refusal(&plan.not_kept)),
+                    Err(error) => Some(format!("cannot take over MinIO's drives yet: {error}")),
+                },
+                false => None,
+            };
+            if let Some(text) = problem.as_ref().filter(|_| problem != reported) {
+                log::warn!("{text}");
+            }
+            let delay = if problem.is_some() { RETRY_DELAY * 10 } else { RETRY_DELAY };
+            reported = problem;
+            self.environment().clock.sleep(delay).await;
+        }
+    }
+
+    /// Gives a running takeover the drives, the key and the mode of this start.
+    #[boxed]
+    pub(crate) async fn update_take_over(&self, request: &TakeOver) {
+        let mut is_reported = false;
+        while let Err(error) = self.try_to_update(request).await {
+            if !std::mem::replace(&mut is_reported, true) {
+                log::warn!(%error, "failed to apply the options of the takeover; retrying");
+            }
+            self.environment().clock.sleep(RETRY_DELAY * 25).await;
+        }
+    }
+
+    async fn try_to_update(&self, request: &TakeOver) -> Result<(), ImportError> {
+        let importer = self.migrator()?;
+        let Some(current) = importer.migration()?.filter(|it| it.stage == Stage::Running) else {
+            return Ok(());
+        };
+        let mut spec = request.spec.clone();
+        let identify = move || {
+            OpenDirectory::of(&spec)?.id().map(|id| {
+                spec.id = id;
+                SourceSpec::Directory(spec)
+            })
+        };
+        let Some(mut source) = blocking(&self.environment().tasks, identify).await.transpose()?
+        else {
+            return Ok(());
+        };
+        continued(Some(&current), &mut source)?;
+        if source != current.source {
+            let update = |stored: &mut Option<Migration>| {
+                stored
+                    .iter_mut()
+                    .filter(|it| it.stage == Stage::Running)
+                    .for_each(|it| it.source = source.clone());
+                Ok(())
+            };
+            importer.change_migration(&update).await?;
+        }
+        self.set_bandwidth(&current, request.options.bandwidth).await
+    }
+}

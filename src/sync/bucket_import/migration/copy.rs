@@ -1,0 +1,348 @@
+//! The answers to clients about keys that are still in the source, and the copy of a key's versions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_catalog::{
+    HistoryPage, ImportPlace, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginReader,
+    OriginVersion, VersionId, VersionRead, import_of, is_migrating, key_name_of_id,
+};
+use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
+use quorate_network::client::s3::KMS_KEY_METADATA;
+use quorate_registry::{BucketRecord, RegistryError};
+
+use super::directory::{Caller, DirectoryOpener};
+use super::record::SourceSpec;
+use super::source::{Access, History, Scope, Source, SourceBucket, SourceVersion};
+use crate::bucket_import::importer::{AWAITED_BYTES_MAX, BACKGROUND_COPIES_MAX, CopyOutcome};
+use crate::bucket_import::listing::common_prefix;
+use crate::bucket_import::remote::{RemoteOrigin, malformed};
+use crate::bucket_import::{ImportError, Importer};
+
+/// The number of versions up to which a read waits for the copy of its key.
+const AWAITED_VERSIONS_MAX: usize = 8;
+
+/// The opened source of this node.
+#[derive(Default)]
+pub(in crate::bucket_import) struct SourceCache {
+    opener: Mutex<Option<(DirectoryOpener, Caller)>>,
+    opened: Mutex<Option<(SourceSpec, Source)>>,
+}
+
+/// Returns the start of the bucket's import.
+pub(super) fn started(bucket: &BucketRecord) -> UnixMillis {
+    import_of(bucket).map_or(UnixMillis(0), |import| import.created)
+}
+
+impl Importer {
+    /// Lets this node migrate from directories.
+    #[doc(hidden)]
+    pub fn open_directories_with(&self, opener: DirectoryOpener) {
+        let tasks = Arc::clone(&self.catalog.coordinator().context().tasks);
+        *self.sources.opener.lock() = Some((opener, Caller::new(tasks)));
+    }
+
+    pub(super) fn opener(&self) -> Result<(DirectoryOpener, Caller), ImportError> {
+        let opener = self.sources.opener.lock().clone();
+        opener.ok_or_else(|| ImportError::Invalid("this node cannot read directories".to_owned()))
+    }
+
+    fn cached_source(&self, spec: &SourceSpec) -> Option<Source> {
+        self.sources.opened.lock().as_ref().filter(|it| it.0 == *spec).map(|it| it.1.clone())
+    }
+
+    #[boxed]
+    pub(super) async fn source(&self) -> Result<Source, ImportError> {
+        let spec = &self.existing_migration()?.source;
+        let source = match (self.cached_source(spec), spec.clone()) {
+            (Some(source), _) => return Ok(source),
+            (None, SourceSpec::Server(target)) => {
+                Source::server(&target, &self.connector, self.clock())?
+            }
+            (None, SourceSpec::Directory(directory)) => {
+                let (DirectoryOpener { open, .. }, caller) = self.opener()?;
+                Source(Access::Directory(caller.call(move || open(&directory)).await?, caller))
+            }
+        };
+        *self.sources.opened.lock() = Some((spec.clone(), source.clone()));
+        Ok(source)
+    }
+
+    pub(super) fn close_source(&self) {
+        *self.sources.opened.lock() = None;
+    }
+
+    /// Returns the client of a bucket on the migration's server, or `None` for a directory.
+    pub(in crate::bucket_import) fn origin_of_migration(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<Option<RemoteOrigin>, ImportError> {
+        let spec = &self.existing_migration()?.source;
+        let SourceSpec::Server(target) = spec else { return Ok(None) };
+        let source = self
+            .cached_source(spec)
+            .map_or_else(|| Source::server(target, &self.connector, self.clock()), Ok)?;
+        Ok(source.client(bucket.name.as_str()).map(RemoteOrigin))
+    }
+
+    pub(super) async fn source_bucket(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<SourceBucket, ImportError> {
+        let is_versioned =
+            self.progress(bucket.id).ok_or_else(unknown_progress)?.verification.is_versioned;
+        let scope = if is_versioned { Scope::Versions } else { Scope::Objects };
+        Ok(self.source().await?.bucket(bucket.name.as_str(), scope))
+    }
+
+    /// Returns whether the bucket's source is a directory or has versions. A plain import can read
+    /// any other source.
+    pub(in crate::bucket_import) async fn has_history(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<bool, ImportError> {
+        Ok(is_migrating(bucket)
+            && (self.is_exhausted(bucket)
+                || !matches!(self.source_bucket(bucket).await?, SourceBucket::Unversioned(_))))
+    }
+
+    /// Returns whether clients need not consult a directory, because all its keys are copied.
+    fn is_exhausted(&self, bucket: &BucketRecord) -> bool {
+        self.progress(bucket.id).is_some_and(|it| it.verification.has_copied_all)
+            && self.existing_migration().is_ok_and(|it| it.source.kind().is_some())
+    }
+
+    async fn history_for_client(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<History, ImportError> {
+        match self.is_exhausted(bucket) {
+            true => Ok(History::default()),
+            false => self.source_bucket(bucket).await?.history(bucket, key).await,
+        }
+    }
+
+    /// Returns whether a client's request for a vacant key must copy anything.
+    pub(in crate::bucket_import) fn may_need_copy(&self, bucket: &BucketRecord) -> bool {
+        !(is_migrating(bucket) && self.is_exhausted(bucket))
+    }
+
+    /// Looks up a version for a client, and starts the copy of its key.
+    #[boxed]
+    pub(in crate::bucket_import) async fn read_version(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        requested: Option<VersionId>,
+        want: ReadDetail,
+    ) -> Result<VersionRead, ImportError> {
+        let history = self.history_for_client(bucket, key).await?;
+        let mut versions = history.versions.iter().zip(history.names(started(bucket)));
+        let Some((version, name)) = versions.find(|it| requested.is_none_or(|id| it.1.has_id(id)))
+        else {
+            return Ok(VersionRead::Absent);
+        };
+        let Some((_, data)) = &version.object else { return Ok(VersionRead::Marker(name)) };
+        let size = history.size();
+        if history.is_hidden {
+            self.keep_served(bucket, key, size).await?;
+        }
+        if size > AWAITED_BYTES_MAX || history.versions.len() > AWAITED_VERSIONS_MAX {
+            // The scan copies the key if this node is too busy now.
+            let is_read =
+                want == ReadDetail::RecordAndBytes && self.check_space(size).await.is_ok();
+            drop(
+                is_read.then(|| self.start_copy(bucket, (key, Some(size)), BACKGROUND_COPIES_MAX)),
+            );
+        } else if self.copy_object(bucket, key, Some(size)).await.is_ok() {
+            return Ok(VersionRead::Copied);
+        }
+        // The version stays readable although a full disk or another version prevents the copy.
+        let Some(object) = data.describe(bucket, key).await? else {
+            return Ok(VersionRead::Absent);
+        };
+        let (data, key, described) = (data.clone(), key.clone(), object.clone());
+        let reader: OriginReader = Arc::new(move |range| data.read(&key, &described, range));
+        Ok(VersionRead::Object(name, Box::new(object), Some(reader)))
+    }
+
+    /// Returns the current object with the attributes of a listing, which decide whether it exists.
+    pub(in crate::bucket_import) async fn describe_current(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<OriginObject>, ImportError> {
+        Ok(self
+            .history_for_client(bucket, key)
+            .await?
+            .versions
+            .first()
+            .and_then(SourceVersion::listed))
+    }
+
+    /// Lists the current objects of a bucket that has a history.
+    #[boxed]
+    pub(in crate::bucket_import) async fn list_current(
+        &self,
+        bucket: &BucketRecord,
+        query: &OriginQuery,
+    ) -> Result<OriginPage, ImportError> {
+        if self.is_exhausted(bucket) {
+            return Ok(OriginPage::default());
+        }
+        let page = match self.source_bucket(bucket).await? {
+            SourceBucket::Versioned(origin) => return origin.list(query).await,
+            source => source.list(query, Scope::Objects).await?,
+        };
+        let entry = |(position, history): (Bytes, Option<History>)| OriginEntry {
+            position,
+            object: history.and_then(|it| it.versions.first()?.listed()),
+        };
+        Ok(OriginPage { entries: page.entries.into_iter().map(entry).collect(), end: page.end })
+    }
+
+    /// Works like [`quorate_catalog::Origin::list_histories`] for a bucket that has a history.
+    #[boxed]
+    pub(in crate::bucket_import) async fn list_all_versions(
+        &self,
+        bucket: &BucketRecord,
+        query: &OriginQuery,
+        marker: Option<VersionId>,
+    ) -> Result<HistoryPage, ImportError> {
+        let mut listed = HistoryPage::default();
+        if self.is_exhausted(bucket) {
+            return Ok(listed);
+        }
+        let source = self.source_bucket(bucket).await?;
+        let mut page = source.list(query, Scope::Versions).await?;
+        let is_selected =
+            query.after.starts_with(&query.prefix) && common_prefix(&query.after, query).is_none();
+        if let Some(key) =
+            Key::new(query.after.clone()).ok().filter(|_| marker.is_some() && is_selected)
+        {
+            page.entries
+                .insert(0, (query.after.clone(), Some(source.history(bucket, &key).await?)));
+        }
+        for (position, history) in page.entries {
+            let object =
+                history.as_ref().map(|_| OriginObject::listed(0, String::new(), UnixMillis(0)));
+            listed.page.entries.push(OriginEntry { position: position.clone(), object });
+            let Some(history) = history else { continue };
+            let names = history.names(started(bucket));
+            let start = marker.filter(|_| position == query.after).map(|id| {
+                let named =
+                    names.iter().find(|it| it.has_id(id)).map(|it| VersionId::Named(it.name));
+                named.unwrap_or(id)
+            });
+            let follows = |it: &OriginVersion| !matches!(start, Some(VersionId::Named(name)) if it.name >= name);
+            let versions =
+                names.into_iter().zip(history.versions.iter().map(SourceVersion::listed));
+            listed.histories.insert(position, versions.filter(|it| follows(&it.0)).collect());
+        }
+        listed.page.end = page.end;
+        Ok(listed)
+    }
+
+    /// Copies all versions of a key, oldest first.
+    #[boxed]
+    pub(in crate::bucket_import) async fn copy_history(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<CopyOutcome, ImportError> {
+        let history = self.source_bucket(bucket).await?.history(bucket, key).await?;
+        let names = history.names(started(bucket));
+        let is_abandoned =
+            self.progress(bucket.id).is_some_and(|it| it.verification.is_abandoned(key.as_bytes()));
+        let mut outcome = CopyOutcome::Absent;
+        for (index, (version, name)) in history.versions.iter().zip(&names).enumerate().rev() {
+            let noncurrent_null =
+                names.iter().skip(1).find(|it| index == 0 && it.is_null).map(|it| it.name);
+            let own_place = match index {
+                0 => ImportPlace::Current { version: *name, noncurrent_null },
+                _ if self.catalog.has_imported((bucket, key), *name).await? => continue,
+                _ => ImportPlace::Noncurrent(*name),
+            };
+            let is_only = names.len() == 1 && name.is_null && version.object.is_some();
+            if !is_only && !bucket.is_versioned() {
+                return Err(ImportError::Invalid(
+                    "the key has versions, but the bucket is not versioned".to_owned(),
+                ));
+            }
+            let place = if is_only { ImportPlace::Only } else { own_place };
+            let is_stored = match self.copy_version((bucket, key), version, place).await {
+                Err(error)
+                    if !is_abandoned || is_only || matches!(error, ImportError::Unavailable(_)) =>
+                {
+                    return Err(error.in_version(&version.id));
+                }
+                Err(_) if index > 0 => continue,
+                // A delete marker keeps an older version from passing for the lost one.
+                Err(_) => self.migrator().store_imported_at((bucket, key), place, None).await?,
+                Ok(is_stored) => is_stored,
+            };
+            if !is_stored {
+                return Ok(CopyOutcome::Superseded);
+            }
+            outcome = CopyOutcome::Copied;
+        }
+        Ok(outcome)
+    }
+
+    #[boxed]
+    async fn copy_version(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: &SourceVersion,
+        place: ImportPlace,
+    ) -> Result<bool, ImportError> {
+        let Some((_, data)) = &version.object else {
+            return Ok(self.migrator().store_imported_at((bucket, key), place, None).await?);
+        };
+        let downloaded = data.download((bucket, key), Arc::clone(self.clock())).await?;
+        let (object, body) =
+            downloaded.ok_or_else(|| malformed("a listed version does not exist"))?;
+        let object = OriginObject { modified: version.modified, ..object };
+        self.store((bucket, key), place, object, body).await
+    }
+
+    /// Creates the key that an object's encryption names. An object whose key cannot have that name
+    /// gets the cluster's key instead.
+    #[boxed]
+    pub(in crate::bucket_import) async fn provide_key(
+        &self,
+        object: &mut OriginObject,
+    ) -> Result<(), ImportError> {
+        let Some(index) = object.headers.iter().position(|it| it.0 == KMS_KEY_METADATA) else {
+            return Ok(());
+        };
+        let Some(name) = key_name_of_id(&object.headers[index].1) else {
+            object.headers.remove(index);
+            return Ok(());
+        };
+        match self.registry().create_key(&name).await {
+            Ok(_) | Err(RegistryError::CredentialExists) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Fails if a copy of `bytes` would fill drives that were taken over.
+    #[boxed]
+    pub(super) async fn check_space(&self, bytes: u64) -> Result<(), ImportError> {
+        match self.source().await?.0 {
+            Access::Directory(directory, caller) => {
+                caller.call(move || directory.check_space(bytes)).await
+            }
+            Access::Server(_) => Ok(()),
+        }
+    }
+}
+
+fn unknown_progress() -> ImportError {
+    ImportError::Unavailable("this node has not received the state of the migration yet".to_owned())
+}

@@ -1,0 +1,166 @@
+//! The interface to a source that consists of files, and its use from async code.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
+use tokio::sync::Semaphore;
+
+use quorate_base::env::{Tasks, UnixMillis, blocking};
+use quorate_catalog::OriginObject;
+
+use super::record::DirectorySpec;
+use crate::bucket_import::ImportError;
+
+/// The number of calls that one node makes at once. A hung drive holds no more threads than that.
+const CONCURRENT_CALLS: usize = 16;
+
+/// The bytes of an object, in pieces of bounded size.
+pub type Pieces = Box<dyn Iterator<Item = Result<Vec<u8>, ImportError>> + Send>;
+
+/// The functions through which a node reaches directories. They may block.
+#[derive(Clone, Copy)]
+pub struct DirectoryOpener {
+    /// Opens the directories of a source.
+    pub open: fn(&DirectorySpec) -> Result<Arc<dyn Directory>, ImportError>,
+    /// Removes the first list of buckets from drives that were taken over. The source's own metadata
+    /// stays unless the second list, of the buckets that remain, is empty. The call can be repeated.
+    pub remove: Removal,
+}
+
+type Removal = fn(&DirectorySpec, &[String], &[String]) -> Result<(), ImportError>;
+
+/// The attributes of an object that a listing shows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listed {
+    /// The size, in bytes.
+    pub size: u64,
+    /// The ETag without quotes. It is empty if damage hides it.
+    pub etag: String,
+}
+
+/// An object in a directory. Both methods may block, and fail if the object cannot be read.
+pub trait StoredObject: Send + Sync {
+    /// Returns all attributes.
+    fn describe(&self) -> Result<OriginObject, ImportError>;
+
+    /// Returns the bytes in a range.
+    fn read(&self, range: Range<u64>) -> Result<Pieces, ImportError>;
+
+    /// Returns whether the ETag must equal the digest of the data.
+    fn has_digest(&self) -> bool;
+
+    /// Returns the kinds of attributes that the copy will lack.
+    fn dropped_attributes(&self) -> Vec<&'static str>;
+}
+
+/// An object that cannot be read, for this reason.
+impl StoredObject for ImportError {
+    fn describe(&self) -> Result<OriginObject, ImportError> {
+        Err(self.clone())
+    }
+
+    fn read(&self, _range: Range<u64>) -> Result<Pieces, ImportError> {
+        Err(self.clone())
+    }
+
+    fn has_digest(&self) -> bool {
+        false
+    }
+
+    fn dropped_attributes(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+}
+
+/// A version in a directory.
+pub struct StoredVersion {
+    /// The version ID at the source.
+    pub id: String,
+    /// The modification time.
+    pub modified: UnixMillis,
+    /// The object, or `None` for a delete marker.
+    pub object: Option<(Listed, Arc<dyn StoredObject>)>,
+}
+
+/// The continuation of a listing.
+pub enum Visit {
+    /// The next key follows.
+    Next,
+    /// The first key without this prefix follows.
+    Skip(Bytes),
+    /// The listing ends.
+    Stop,
+}
+
+/// The objects of a source that consists of files. Every method may block.
+pub trait Directory: Send + Sync {
+    /// Returns the names of the buckets.
+    fn bucket_names(&self) -> Result<Vec<String>, ImportError>;
+
+    /// Returns the versions of a key, newest first. A key whose versions are unknown has one object
+    /// that cannot be read.
+    fn versions(&self, bucket: &str, key: &str) -> Result<Vec<StoredVersion>, ImportError>;
+
+    /// Passes the keys that start with `prefix` and are not less than `from` to `visit`, in byte order.
+    fn list(
+        &self,
+        bucket: &str,
+        prefix_and_from: (&str, &[u8]),
+        visit: &mut dyn FnMut(String, Vec<StoredVersion>) -> Visit,
+    ) -> Result<(), ImportError>;
+
+    /// Fails if a copy of `bytes` would leave too little space on drives that the cluster shares.
+    fn check_space(&self, _bytes: u64) -> Result<(), ImportError> {
+        Ok(())
+    }
+
+    /// Removes the files of a key from drives that were taken over.
+    fn free(&self, _bucket: &str, _key: &str) -> Result<(), ImportError> {
+        Ok(())
+    }
+}
+
+/// The threads on which a node calls a [`Directory`].
+#[derive(Clone)]
+pub(super) struct Caller {
+    tasks: Arc<dyn Tasks>,
+    permits: Arc<Semaphore>,
+}
+
+impl Caller {
+    pub(super) fn new(tasks: Arc<dyn Tasks>) -> Self {
+        Self { tasks, permits: Arc::new(Semaphore::new(CONCURRENT_CALLS)) }
+    }
+
+    pub(super) async fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, ImportError> + Send + 'static,
+    ) -> Result<T, ImportError> {
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        let result = blocking(&self.tasks, move || (work(), permit).0).await;
+        result.unwrap_or_else(|| {
+            Err(ImportError::Unavailable("this node is shutting down".to_owned()))
+        })
+    }
+
+    /// Streams a range of an object.
+    pub(super) fn read(
+        &self,
+        object: Arc<dyn StoredObject>,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes, ImportError>> {
+        let caller = self.clone();
+        let step = move |open: Option<Pieces>| {
+            let (caller, object, range) = (caller.clone(), Arc::clone(&object), range.clone());
+            let next = move || {
+                let mut pieces = open.map_or_else(|| object.read(range), Ok)?;
+                Ok(pieces.next().transpose()?.map(|piece| (piece.into(), Some(pieces))))
+            };
+            async move { caller.call(next).await }
+        };
+        stream::try_unfold(None, step).boxed()
+    }
+}

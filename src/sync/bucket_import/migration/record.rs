@@ -1,0 +1,247 @@
+//! The stored description of the cluster's latest migration.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use quorate_base::env::UnixMillis;
+use quorate_base::types::NodeId;
+use quorate_catalog::MIGRATION_TARGET;
+use quorate_macros::boxed;
+use quorate_registry::identities::Secret;
+use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules};
+use quorate_registry::{BucketRecord, Registry, Target, Versioning};
+
+use crate::bucket_import::progress::Progress;
+use crate::bucket_import::{ImportError, ImportOptions, Importer};
+
+/// The format of a source's directories. The kind of a migration can only increase.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DirectoryKind {
+    /// The drives of a stopped MinIO server, which are only read.
+    #[default]
+    Drives,
+    /// Drives on which this server runs. MinIO's files are removed at the end.
+    TakenOver,
+    /// Drives on which this server runs. Each key's files are removed once it is copied.
+    Freed,
+    /// The result of `quorate salvage export`.
+    Salvaged,
+}
+
+impl DirectoryKind {
+    /// Returns whether this server runs on the source's drives.
+    #[must_use]
+    pub const fn is_taken_over(self) -> bool {
+        matches!(self, Self::TakenOver | Self::Freed)
+    }
+}
+
+/// The directories of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectorySpec {
+    /// The format.
+    pub kind: DirectoryKind,
+    /// The absolute paths.
+    pub paths: Vec<PathBuf>,
+    /// The identity of the installation, or nothing before it was first opened.
+    pub id: String,
+    /// The value of `MINIO_KMS_SECRET_KEY`.
+    pub kms_key: Option<Secret>,
+    /// MinIO's root user and its password, separated by a colon.
+    pub root: Option<Secret>,
+}
+
+/// The source of a migration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceSpec {
+    /// A running S3 server. The bucket of the target has no meaning.
+    Server(Box<Target>),
+    /// Directories on one of the cluster's machines.
+    Directory(DirectorySpec),
+}
+
+impl SourceSpec {
+    /// Returns whether both describe one installation, even if its secrets or paths have changed.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Directory(one), Self::Directory(other)) => one.id == other.id,
+            _ => self.to_string() == other.to_string(),
+        }
+    }
+
+    /// Returns the format of the directories, or `None` for a server.
+    #[must_use]
+    pub const fn kind(&self) -> Option<DirectoryKind> {
+        if let Self::Directory(spec) = self { Some(spec.kind) } else { None }
+    }
+
+    pub(super) fn forget_secrets(&mut self) {
+        match self {
+            Self::Server(target) => target.s3 = None,
+            Self::Directory(spec) => (spec.kms_key, spec.root) = (None, None),
+        }
+    }
+}
+
+impl fmt::Display for SourceSpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Server(target) => f.write_str(target.url.to_string().trim_end_matches('/')),
+            Self::Directory(spec) => {
+                let paths: Vec<_> = spec.paths.iter().map(|it| it.to_string_lossy()).collect();
+                f.write_str(&paths.join(" "))
+            }
+        }
+    }
+}
+
+/// The step that a migration has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// The buckets and identities are being created.
+    Preparing,
+    /// The imports are running.
+    Running,
+    /// The operator has finished the migration, and the imports and old files are being removed.
+    Removing,
+    /// Nothing depends on the source.
+    Finished,
+}
+
+/// A migration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Migration {
+    /// The source.
+    pub source: SourceSpec,
+    /// The stage.
+    pub stage: Stage,
+    /// The start, in milliseconds since the Unix epoch.
+    pub started_unix_ms: u64,
+    /// The buckets whose imports have started.
+    pub buckets: Vec<String>,
+    /// The buckets whose names the cluster cannot use.
+    pub omitted_buckets: Vec<String>,
+    /// The settings and identities that the operator has agreed to lose.
+    pub not_kept: Vec<String>,
+    /// The nodes that are known to reach the source's directories.
+    pub readers: Vec<NodeId>,
+    /// The buckets of the source that may have data which the cluster lacks.
+    pub incomplete_buckets: Vec<String>,
+    /// The reason why the old files cannot be removed.
+    pub error: Option<String>,
+}
+
+impl Migration {
+    /// Returns a migration that has no buckets yet.
+    #[must_use]
+    pub fn new(source: SourceSpec, started: UnixMillis) -> Self {
+        let (buckets, omitted_buckets, not_kept, readers, incomplete_buckets, error) =
+            <_>::default();
+        let (stage, started_unix_ms) = (Stage::Preparing, started.0);
+        Self {
+            source,
+            stage,
+            started_unix_ms,
+            buckets,
+            omitted_buckets,
+            not_kept,
+            readers,
+            incomplete_buckets,
+            error,
+        }
+    }
+}
+
+impl Importer {
+    /// Returns the cluster's latest migration.
+    ///
+    /// # Errors
+    /// Returns an error if this node cannot decrypt its record.
+    #[doc(hidden)]
+    pub fn migration(&self) -> Result<Option<Arc<Migration>>, ImportError> {
+        Ok(self.registry().document(Registry::MIGRATION_DOCUMENT)?)
+    }
+
+    pub(super) fn existing_migration(&self) -> Result<Arc<Migration>, ImportError> {
+        self.migration()?
+            .ok_or_else(|| ImportError::Conflict("no migration has been started".to_owned()))
+    }
+
+    /// Changes the record of the migration atomically.
+    ///
+    /// # Errors
+    /// Returns the error of `edit`, or an error if the registry is unavailable.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn change_migration(
+        &self,
+        edit: &(dyn Fn(&mut Option<Migration>) -> Result<(), ImportError> + Sync),
+    ) -> Result<(), ImportError> {
+        self.registry().change_document(Registry::MIGRATION_DOCUMENT, edit).await
+    }
+
+    /// Starts the import of a bucket from the migration's source, or changes its bandwidth.
+    /// `versioning` is the bucket's state at the source.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket has another import, or if too many members are down.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn migrate_bucket(
+        &self,
+        bucket: &BucketRecord,
+        versioning: Versioning,
+        bandwidth: Option<u64>,
+    ) -> Result<(), ImportError> {
+        crate::bucket_import::control::check_bucket(&self.catalog, bucket)?;
+        let is_running = quorate_catalog::is_migrating(bucket);
+        let is_unsorted = match self.origin_of_migration(bucket)? {
+            Some(origin) if !is_running && versioning == Versioning::Never => {
+                origin.is_product(&["SeaweedFS"]).await
+            }
+            _ => false,
+        };
+        let frees = self.existing_migration()?.source.kind() == Some(DirectoryKind::Freed);
+        let options = ImportOptions { bandwidth, manual_finish: true };
+        let is_current =
+            |it: Arc<Progress>| it.options == options && it.verification.frees == frees;
+        if is_running && self.progress(bucket.id).is_some_and(is_current) {
+            return Ok(());
+        }
+        let (generation, started_unix_ms) = (self.new_generation(), self.clock().wall().0);
+        let reset = |progress: &mut Progress| {
+            if !is_running {
+                let target = MIGRATION_TARGET.to_owned();
+                *progress =
+                    Progress { target, started_unix_ms, is_unsorted, ..Progress::default() };
+                progress.verification.is_versioned = versioning != Versioning::Never;
+            }
+            // The keys that are already copied give back their space first.
+            if frees && !std::mem::replace(&mut progress.verification.frees, true) {
+                progress.rewind();
+                progress.verification.restart();
+                (progress.last, progress.error) = (None, None);
+            }
+            (progress.options, progress.generation, progress.is_confirmed) =
+                (options, generation, false);
+            Ok(())
+        };
+        self.change_progress(bucket.id, reset).await?;
+        if !is_running {
+            let subscribe = |settings: &mut BucketSettings| {
+                let import = (MIGRATION_TARGET.into(), SubscriptionRules::Import);
+                settings.subscriptions.replace(Purpose::Import, vec![import]);
+                Ok(())
+            };
+            self.registry().change_settings_fenced(bucket, subscribe).await?;
+        }
+        Ok(())
+    }
+}

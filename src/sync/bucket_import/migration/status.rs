@@ -1,0 +1,202 @@
+//! The state of a migration, which is derived from the progress of its imports.
+
+use serde::{Deserialize, Serialize};
+
+use quorate_catalog::is_migrating;
+
+use super::record::{DirectoryKind, Migration, Stage};
+use super::scan::Amount;
+use crate::bucket_import::{ImportError, ImportPhase, ImportProblem, Importer};
+
+/// The number of bytes whose copy takes about as long as the fixed work for one key.
+const KEY_COST_BYTES: u64 = 256 << 10;
+
+/// The state of a migration or of one of its buckets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MigrationState {
+    /// The buckets and identities are being created.
+    Preparing,
+    /// The objects are being counted, copied and read back.
+    Copying,
+    /// A later pass is comparing both sides.
+    Comparing,
+    /// The source cannot be read, the drives are too full, or some keys differ.
+    Blocked,
+    /// Both sides are equal, and the migration waits for the operator.
+    Ready,
+    /// The imports are ending, and the old files of a takeover are being removed.
+    Finishing,
+    /// Nothing depends on the source.
+    Finished,
+    /// The operator has cancelled the bucket's import.
+    Cancelled,
+}
+
+impl MigrationState {
+    /// Returns the name used in reports.
+    #[must_use]
+    pub fn name(self) -> String {
+        format!("{self:?}").to_ascii_lowercase()
+    }
+}
+
+/// The progress of one bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MigratedBucket {
+    /// The bucket name.
+    pub name: String,
+    /// The state.
+    pub state: MigrationState,
+    /// The number of keys in the source; `null` while they are being counted.
+    pub total_keys: Option<u64>,
+    /// The size of all their versions, in bytes; `null` while they are being counted.
+    pub total_bytes: Option<u64>,
+    /// The number of keys that the first pass has handled.
+    pub done_keys: u64,
+    /// The size of all their versions, in bytes.
+    pub done_bytes: u64,
+    /// The number of versions that were read back and equal those of the source.
+    pub verified_versions: u64,
+    /// The number of versions that were deleted or replaced here before they could be read back.
+    pub superseded_versions: u64,
+    /// The number of keys that cannot be copied or differ.
+    pub failed_keys: u64,
+    /// The first 20 of those keys.
+    pub problems: Vec<ImportProblem>,
+    /// Whether the operator has given up unreadable versions.
+    pub has_skipped: bool,
+    /// The reason why the copy cannot continue; `null` if it can.
+    pub error: Option<String>,
+}
+
+/// The state of the cluster's latest migration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MigrationStatus {
+    /// The address or the directories of the source.
+    pub source: String,
+    /// The format of the directories; `null` for a server.
+    pub kind: Option<DirectoryKind>,
+    /// The state.
+    pub state: MigrationState,
+    /// The start, in milliseconds since the Unix epoch.
+    pub started_unix_ms: u64,
+    /// The size of the versions that the first pass has not reached, in bytes.
+    pub remaining_bytes: u64,
+    /// The estimated duration of the rest of the first pass, in seconds; `null` if it is unknown.
+    pub remaining_seconds: Option<u64>,
+    /// The progress of each bucket.
+    pub buckets: Vec<MigratedBucket>,
+    /// The settings and identities that were left out.
+    pub not_kept: Vec<String>,
+    /// The buckets whose data must stay at the source, because the cluster may lack some of it.
+    pub incomplete_buckets: Vec<String>,
+    /// The reason why the old files cannot be removed; `null` if there is none.
+    pub error: Option<String>,
+}
+
+impl Importer {
+    /// Returns the progress of a bucket, and the duration of its first pass in milliseconds.
+    fn migrated_bucket(&self, name: &str) -> (MigratedBucket, u64) {
+        let bucket = self.registry().bucket(name);
+        let progress = bucket.as_ref().and_then(|it| self.progress(it.id)).unwrap_or_default();
+        let status = bucket
+            .as_ref()
+            .and_then(|it| self.status(it))
+            .filter(|it| it.target == quorate_catalog::MIGRATION_TARGET);
+        let state = match &status {
+            Some(status) if status.state == ImportPhase::Finished => MigrationState::Finished,
+            _ if !bucket.as_deref().is_some_and(is_migrating) => MigrationState::Cancelled,
+            _ if progress.error.is_some() => MigrationState::Blocked,
+            _ if progress.verification.unverified.is_none() => MigrationState::Copying,
+            _ if progress.is_clean() => MigrationState::Ready,
+            // The first pass may meet transient failures, which the next pass retries at once.
+            _ if progress.passes >= 2
+                && progress.last.as_ref().is_some_and(|it| it.unresolved() > 0) =>
+            {
+                MigrationState::Blocked
+            }
+            _ => MigrationState::Comparing,
+        };
+        let (verification, pass) =
+            (&progress.verification, progress.last.as_ref().unwrap_or(&progress.current));
+        let total = verification.total.unwrap_or_default();
+        let done = match verification.unverified {
+            Some(_) => total,
+            None => Amount {
+                keys: progress.current.objects.max(progress.copied_objects).min(total.keys),
+                bytes: progress.current.bytes.max(progress.copied_bytes).min(total.bytes),
+            },
+        };
+        let migrated = MigratedBucket {
+            name: name.to_owned(),
+            state,
+            total_keys: verification.total.map(|it| it.keys),
+            total_bytes: verification.total.map(|it| it.bytes),
+            done_keys: done.keys,
+            done_bytes: done.bytes,
+            verified_versions: verification.tally.verified,
+            superseded_versions: verification.tally.superseded,
+            failed_keys: pass.unresolved(),
+            problems: pass.problems.clone(),
+            has_skipped: verification.abandoned.is_some(),
+            error: progress.error.clone(),
+        };
+        (migrated, verification.active_ms)
+    }
+
+    pub(super) fn describe_migration(&self, migration: &Migration) -> MigrationStatus {
+        let (buckets, times): (Vec<_>, Vec<_>) =
+            migration.buckets.iter().map(|it| self.migrated_bucket(it)).unzip();
+        let is_blocked = buckets.iter().any(|it| it.state == MigrationState::Blocked);
+        let state = match (migration.stage, buckets.iter().map(|it| it.state).min()) {
+            (Stage::Preparing, _) => MigrationState::Preparing,
+            (Stage::Removing, _) => MigrationState::Finishing,
+            (Stage::Finished, _) => MigrationState::Finished,
+            _ if is_blocked && buckets.iter().any(|it| it.error.is_some()) => {
+                MigrationState::Blocked
+            }
+            (Stage::Running, least) => {
+                least.map_or(MigrationState::Ready, |it| it.min(MigrationState::Ready))
+            }
+        };
+        let (mut done, mut left, mut remaining_bytes, mut is_counted) =
+            (0_u128, 0_u128, 0_u64, true);
+        let work = |keys: u64, bytes: u64| {
+            u128::from(keys) * u128::from(KEY_COST_BYTES) + u128::from(bytes)
+        };
+        for bucket in buckets.iter().filter(|it| it.state != MigrationState::Cancelled) {
+            let (keys, bytes) = (bucket.total_keys.unwrap_or(0), bucket.total_bytes.unwrap_or(0));
+            is_counted &= bucket.total_keys.is_some();
+            remaining_bytes = remaining_bytes.saturating_add(bytes - bucket.done_bytes);
+            done += work(bucket.done_keys, bucket.done_bytes);
+            left += work(keys - bucket.done_keys, bytes - bucket.done_bytes);
+        }
+        let elapsed = u128::from(times.into_iter().max().unwrap_or(0));
+        let estimate =
+            left.saturating_mul(elapsed).checked_div(done).filter(|_| is_counted && elapsed > 0);
+        MigrationStatus {
+            source: migration.source.to_string(),
+            kind: migration.source.kind(),
+            state,
+            started_unix_ms: migration.started_unix_ms,
+            remaining_bytes,
+            remaining_seconds: estimate
+                .filter(|_| state == MigrationState::Copying)
+                .and_then(|it| u64::try_from(it.div_ceil(1_000)).ok()),
+            buckets,
+            not_kept: migration.not_kept.clone(),
+            incomplete_buckets: migration.incomplete_buckets.clone(),
+            error: migration.error.clone(),
+        }
+    }
+
+    /// Returns the state of the latest migration, if there has been one.
+    ///
+    /// # Errors
+    /// Returns an error if this node cannot decrypt its record.
+    #[doc(hidden)]
+    pub fn migration_status(&self) -> Result<Option<MigrationStatus>, ImportError> {
+        Ok(self.migration()?.map(|migration| self.describe_migration(&migration)))
+    }
+}

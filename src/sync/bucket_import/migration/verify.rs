@@ -1,0 +1,195 @@
+//! The comparison of a key's copy with the source. It reads the copy's bytes from the cluster.
+
+use futures_util::TryStreamExt as _;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::codec::Md5;
+use quorate_base::types::Key;
+use quorate_catalog::{
+    ByteStream, CatalogError, ChecksumAlgorithm, ChecksumHasher, ObjectReader, OriginObject,
+    OriginVersion, VersionId,
+};
+use quorate_macros::boxed;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, ReplicationRule, Tags};
+
+use super::copy::started;
+use super::source::{Data, History, SourceVersion};
+use crate::bucket_import::{ImportError, Importer};
+
+/// The findings of comparisons.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tally {
+    /// The number of versions that equal those of the source.
+    pub(super) verified: u64,
+    /// The number of versions that a client or a lifecycle rule has deleted or replaced.
+    pub(super) superseded: u64,
+}
+
+/// What the bucket has under the ID of a source's version.
+pub(super) enum Counterpart {
+    Absent,
+    Marker(VersionId, quorate_base::env::UnixMillis),
+    Object(Box<ObjectReader>),
+}
+
+/// The digests of an object's data.
+struct Digests {
+    etag: String,
+    whole: Vec<u8>,
+}
+
+/// Reads a stream that consists of parts with these sizes.
+async fn digests(mut data: ByteStream, parts: &[u64]) -> Result<Digests, CatalogError> {
+    let mut whole = ChecksumHasher::new(ChecksumAlgorithm::XxHash128);
+    let (mut md5, mut of_parts, mut sizes) =
+        (Md5::default(), Md5::default(), parts.iter().copied());
+    let mut left = sizes.next().unwrap_or(u64::MAX);
+    while let Some(mut piece) = data.try_next().await? {
+        whole.update(&piece);
+        while !piece.is_empty() {
+            if left == 0 {
+                of_parts.update(&std::mem::take(&mut md5).finish());
+                left = sizes.next().unwrap_or(u64::MAX);
+            }
+            let length = left.min(piece.len() as u64);
+            md5.update(&piece.split_to(length as usize));
+            left -= length;
+        }
+    }
+    let last = md5.finish();
+    of_parts.update(&last);
+    let etag = match parts.len() {
+        0 => hex::encode(last),
+        count => format!("{}-{count}", hex::encode(of_parts.finish())),
+    };
+    Ok(Digests { etag, whole: whole.finish() })
+}
+
+impl Importer {
+    #[boxed]
+    pub(super) async fn counterpart(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: &SourceVersion,
+        name: OriginVersion,
+    ) -> Result<Counterpart, ImportError> {
+        // The name is another one if the source has lost an older version since the copy.
+        let foreign = VersionId::foreign(&version.id).filter(|_| !name.is_null);
+        for id in std::iter::once(name.id()).chain(foreign) {
+            match self.catalog.get_object(bucket, key, Some(id)).await {
+                Ok(reader) => return Ok(Counterpart::Object(Box::new(reader))),
+                Err(CatalogError::DeleteMarker { version, modified, .. }) => {
+                    return Ok(Counterpart::Marker(version, modified));
+                }
+                Err(CatalogError::NoSuchKey | CatalogError::NoSuchVersion) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Counterpart::Absent)
+    }
+
+    /// Compares all versions of a key that is not vacant. Tags and locks are exempt, because clients
+    /// may have changed them.
+    ///
+    /// # Errors
+    /// Returns [`ImportError::Conflict`] if the source has a write that the bucket lacks.
+    #[boxed]
+    pub(super) async fn verify(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        history: &History,
+    ) -> Result<Tally, ImportError> {
+        let (start, mut tally, mut copies) = (started(bucket), Tally::default(), Vec::new());
+        for (version, name) in history.versions.iter().zip(history.names(start)).rev() {
+            let counterpart = self.counterpart((bucket, key), version, name).await?;
+            let written = match &counterpart {
+                Counterpart::Absent => None,
+                Counterpart::Marker(_, modified) => Some(*modified),
+                Counterpart::Object(reader) => Some(reader.head.modified),
+            };
+            let is_same_time = written.is_some_and(|it| it.0 / 1_000 == version.modified.0 / 1_000);
+            match (counterpart, &version.object) {
+                (Counterpart::Marker(id, _), None) if is_same_time => copies.push((id, None)),
+                (Counterpart::Object(reader), Some((listed, data)))
+                    if is_same_time
+                        && (reader.head.size, &reader.head.etag) == (listed.size, &listed.etag) =>
+                {
+                    copies.push((
+                        reader.head.version.unwrap_or(VersionId::Null),
+                        Some(reader.head.settings.tags.clone()),
+                    ));
+                    let compared = self.compare_data((bucket, key), *reader, data).await;
+                    compared.map_err(|error| error.in_version(&version.id))?;
+                }
+                // Only a `null` version can be replaced, and only it can be deleted without a copy.
+                _ if written.map_or(name.is_null || version.modified < start, |it| {
+                    name.is_null && it >= start.max(version.modified)
+                }) =>
+                {
+                    tally.superseded += 1
+                }
+                _ => {
+                    let reason = "the source was written after the key had been copied".to_owned();
+                    return Err(ImportError::Conflict(reason).in_version(&version.id));
+                }
+            }
+        }
+        tally.verified = copies.len() as u64;
+        if history.versions.len() > 1 {
+            self.replicate_history((bucket, key), &copies).await?;
+        }
+        Ok(tally)
+    }
+
+    async fn compare_data(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        mut reader: ObjectReader,
+        source: &Data,
+    ) -> Result<(), ImportError> {
+        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
+        let (head, all) = (&reader.head, 0..reader.head.size);
+        let parts: Vec<u64> = head.parts.iter().map(|part| part.size).collect();
+        let own = digests(reader.read(all.clone()), &parts).await?;
+        if own.etag == head.etag || all.is_empty() {
+            return Ok(());
+        }
+        let listed = OriginObject::listed(head.size, head.etag.clone(), head.modified);
+        let object = OriginObject { headers: head.headers.clone(), ..listed };
+        match digests(source.read(key, &object, all), &[]).await?.whole == own.whole {
+            true => Ok(()),
+            false => {
+                Err(ImportError::Corrupt("the copy has other bytes than the source".to_owned()))
+            }
+        }
+    }
+
+    /// Queues the versions for backups and replicas, which learn only of the newest one from its write.
+    /// A delete marker has no tags.
+    async fn replicate_history(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        versions: &[(VersionId, Option<Tags>)],
+    ) -> Result<(), ImportError> {
+        let Some(current) = self.registry().bucket_by_id(bucket.id) else { return Ok(()) };
+        for subscription in current.settings.subscriptions.iter() {
+            let is_selected = |tags: &Option<Tags>| match subscription.purpose() {
+                Purpose::Replication => {
+                    let (rules, none) = (subscription.replication_rules(), Tags::default());
+                    let rule = ReplicationRule::applicable(
+                        rules,
+                        key.as_str(),
+                        tags.as_ref().unwrap_or(&none),
+                    );
+                    rule.is_some_and(|rule| tags.is_some() || rule.delete_markers)
+                }
+                other => other == Purpose::Site,
+            };
+            let ids: Vec<_> =
+                versions.iter().filter(|it| is_selected(&it.1)).map(|it| Some(it.0)).collect();
+            Box::pin(self.catalog.queue_existing(&current, key, subscription.id, &ids)).await?;
+        }
+        Ok(())
+    }
+}
