@@ -88,7 +88,10 @@ impl RunningNode {
         }
         let node = start_node(&config, &supervision, &secrets, stored_state, &links).await?;
         let release = supervision.0.is_some().then(|| ReleaseOnDrop(Arc::clone(&node)));
-        node.awaits_take_over.store(take_over.is_some(), std::sync::atomic::Ordering::Relaxed);
+        let is_on_minio_drive =
+            crate::startup::minio_volume::is_beside_minio(&config.node.data_dir);
+        node.awaits_take_over
+            .store(take_over.is_some() || is_on_minio_drive, std::sync::atomic::Ordering::Relaxed);
         start_workers(&config, &node)?;
         if has_real_disk {
             node.workers.start([super::metadata_backups::worker(&node, &config)]);

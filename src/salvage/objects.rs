@@ -84,6 +84,7 @@ fn describe(head: &ObjectRecord) -> Value {
         "storage_class": head.class.name(),
         "retention": retention,
         "legal_hold": head.lock.hold == Some(LegalHold::On),
+        "has_legal_hold_status": head.lock.hold.is_some(),
         "owner": head.settings.owner,
         "grants": grants,
         "encryption": head.encryption.as_ref().map(|it| it.kept_by.to_string()),

@@ -296,7 +296,10 @@ impl ConfigSource {
     }
 
     fn read_for_start(&self) -> anyhow::Result<Config> {
-        self.minio_variables()?.check()?;
+        if let Err(error) = self.minio_variables()?.check() {
+            ensure!(self.minio_variables()?.after_take_over().check().is_ok(), error);
+            bail!("{error}. To start on MinIO's drives, keep the setting and add --take-over");
+        }
         let config = self.read(std::env::vars_os())?;
         match &config.node.volumes[..] {
             _ if self.disk.is_some() => {}

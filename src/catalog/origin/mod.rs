@@ -246,6 +246,18 @@ impl Catalog {
         }
     }
 
+    /// Returns the time of the latest write or deletion that the record of `key` has seen.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn last_change(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<UnixMillis>, CatalogError> {
+        let row = self.read_object_row(bucket, key).await?.row;
+        Ok(row.map(|row| UnixMillis(row.written().millis())))
+    }
+
     /// Copies `key` from the origin if the bucket is being imported and the key is vacant.
     ///
     /// # Errors

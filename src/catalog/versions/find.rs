@@ -180,15 +180,23 @@ impl Catalog {
             VersionRead::Marker(it) => {
                 Err(CatalogError::DeleteMarker { version: it.id(), modified: it.modified, asked })
             }
-            VersionRead::Object(version, object, origin) => Ok(Some(FoundVersion {
-                written: version.written(),
-                object: object.into_stored(bucket.settings.class),
-                inline: Bytes::new(),
-                served,
-                delivery: DeliveryState::default(),
-                origin,
-                id: bucket.is_versioned().then_some(version.id()),
-            })),
+            VersionRead::Object(version, object, origin) => {
+                // Responses name the encryption that the copy will have. This key encrypts nothing.
+                let encryption = match object.is_encrypted {
+                    true => Box::pin(self.import_encryption(bucket, key, &object)).await.ok(),
+                    false => None,
+                };
+                let object = object.into_stored(bucket.settings.class);
+                Ok(Some(FoundVersion {
+                    written: version.written(),
+                    object: StoredObject { encryption: encryption.flatten(), ..object },
+                    inline: Bytes::new(),
+                    served,
+                    delivery: DeliveryState::default(),
+                    origin,
+                    id: bucket.is_versioned().then_some(version.id()),
+                }))
+            }
         }
     }
 

@@ -126,9 +126,9 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
                 status.incomplete_buckets.join(", ")
             )];
         }
-        (MigrationState::Finished, _) if is_taken_over => {
-            &["MinIO's files are removed. The server no longer needs --take-over."]
-        }
+        (MigrationState::Finished, _) if is_taken_over => &[
+            "MinIO's files are removed. The server no longer needs --take-over, if you also remove MinIO's variables for its KMS key and compression.",
+        ],
         (MigrationState::Finished, _) => &["The source is no longer needed."],
         (MigrationState::Preparing, _) if !is_taken_over => {
             &["Next: if no command is starting it, run: quorate migrate start"]

@@ -146,14 +146,19 @@ impl Directory for DriveDirectory {
         self.drives.check_mounted().map_err(import_error)
     }
 
-    fn check_space(&self, bytes: u64) -> Result<(), ImportError> {
-        let paths = self.drives.paths().filter(|_| self.kind == DirectoryKind::TakenOver);
-        // Each drive gets at most one whole replica.
-        let is_full = |path: &&std::path::Path| {
-            space_of(path)
-                .is_ok_and(|it| it.total > 0 && it.free < reserve(it.total).saturating_add(bytes))
+    fn check_space(&self, bytes: u64) -> Result<u64, ImportError> {
+        let spare_of = |path| {
+            let space =
+                space_of(path).ok().filter(|it| it.total > 0 && self.kind.is_taken_over())?;
+            Some((space.free.saturating_sub(reserve(space.total)), path))
         };
-        let Some(path) = paths.into_iter().find(is_full) else { return Ok(()) };
+        let Some((spare, path)) = self.drives.paths().filter_map(spare_of).min() else {
+            return Ok(u64::MAX);
+        };
+        // Each drive gets at most one whole replica.
+        if spare > bytes || self.kind == DirectoryKind::Freed {
+            return Ok(spare);
+        }
         Err(ImportError::Unavailable(format!(
             "'{}' is too full for a second copy; add space, or restart the server with \
              --free-old-files, after which you cannot return to MinIO",

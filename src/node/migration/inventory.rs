@@ -8,11 +8,11 @@ use serde_json::Value;
 use quorate_admin::admin_api::{IamPlan, MigrationPlan, RejectedEntity, StartMigrationRequest};
 use quorate_admin::backend::rejected_identities;
 use quorate_base::codec::murmur128;
-use quorate_base::env::{Clock, OsEntropy, Tasks, UnixMillis, blocking};
+use quorate_base::env::{Clock, OsEntropy, Tasks, UnixMillis, blocking, log};
 use quorate_base::types::counted;
 use quorate_macros::boxed;
 use quorate_minio::iam_export::Export;
-use quorate_minio::remove_installation;
+use quorate_minio::{METADATA_DIRECTORY, remove_installation};
 use quorate_network::client::outbound::Connector;
 use quorate_registry::identities::Secret;
 use quorate_registry::{RemoteBucket, Target};
@@ -24,6 +24,7 @@ use quorate_sync::bucket_import::migration::{
 use super::bucket_plan::{BucketPlan, Dialect};
 use super::drives::{DriveDirectory, import_error};
 use super::salvaged::{SUMMARY_FILE, SalvagedDirectory, read_file};
+use crate::startup::minio_volume::OWN_DIRECTORY;
 
 /// The functions through which the importer reaches directories.
 pub(crate) const OPENER: DirectoryOpener = DirectoryOpener {
@@ -36,10 +37,24 @@ pub(crate) const OPENER: DirectoryOpener = DirectoryOpener {
             )),
         }
     },
-    remove: |spec, buckets, kept| {
-        remove_installation(&spec.paths, &spec.id, buckets, kept).map_err(import_error)
-    },
+    remove,
 };
+
+/// Removes MinIO's files from the drives on which this server runs.
+fn remove(spec: &DirectorySpec, buckets: &[String], kept: &[String]) -> Result<(), ImportError> {
+    let is_own = |drive: &PathBuf| drive.join(OWN_DIRECTORY).is_dir();
+    let (own, others): (Vec<PathBuf>, Vec<PathBuf>) = spec.paths.iter().cloned().partition(is_own);
+    if own.is_empty() {
+        let reason = "cannot reach the drives that were taken over; start their server";
+        return Err(ImportError::Unavailable(reason.to_owned()));
+    }
+    remove_installation(&own, &spec.id, buckets, kept).map_err(import_error)?;
+    let remains = |drive: &&PathBuf| kept.is_empty() && drive.join(METADATA_DIRECTORY).exists();
+    for drive in others.iter().chain(own.iter().filter(remains)) {
+        log::warn!("MinIO's files may remain on '{}'; remove them by hand", drive.display());
+    }
+    Ok(())
+}
 
 pub(super) enum OpenDirectory {
     Drives(DriveDirectory),
@@ -245,6 +260,8 @@ impl Inventory {
         self.notes.extend(uncertain.map(|it| {
             format!("The export has {} that may be outdated or deleted.", counted(it, "item"))
         }));
+        self.notes
+            .push("An object that had a client's key (SSE-C) gets SSE-S3 instead.".to_owned());
         self.notes.push("Identities need 'quorate cluster import', and key-value entries need 'quorate kv import'.".to_owned());
         Ok(())
     }
@@ -281,7 +298,7 @@ impl Inventory {
         let count = |IamPlan { request: it, .. }: &IamPlan| {
             it.users.len() + it.groups.len() + it.policies.len() + it.access_keys.len()
         };
-        let always = "Unfinished multipart uploads, temporary credentials and the creation dates of buckets stay behind.";
+        let always = "Unfinished multipart uploads, temporary credentials, the creation dates of buckets, and the storage classes and ACLs of objects stay behind.";
         MigrationPlan {
             started: false,
             buckets: self.buckets.iter().map(|it| it.name.to_string()).collect(),

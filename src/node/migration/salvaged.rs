@@ -64,6 +64,7 @@ struct Metadata {
     storage_class: String,
     retention: Option<Retention>,
     legal_hold: bool,
+    has_legal_hold_status: bool,
     owner: Option<String>,
     grants: Vec<serde_json::Value>,
     encryption: Option<String>,
@@ -252,7 +253,10 @@ impl StoredObject for SalvagedObject {
                 lock("retain-until-date", dates::iso(UnixMillis(it.until))),
             ]
         }));
-        headers.extend(self.metadata.legal_hold.then(|| lock("legal-hold", "ON".to_owned())));
+        let hold = if self.metadata.legal_hold { "ON" } else { "OFF" };
+        headers.extend(
+            self.metadata.has_legal_hold_status.then(|| lock("legal-hold", hold.to_owned())),
+        );
         headers.extend(kms_key_id.clone().map(|id| (KMS_KEY_METADATA.to_owned(), id)));
         let parts = self.metadata.part_sizes.clone();
         if !parts.is_empty()

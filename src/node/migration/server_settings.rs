@@ -14,11 +14,12 @@ use quorate_sync::bucket_import::migration::Source;
 use super::bucket_plan::Dialect;
 use super::inventory::Inventory;
 
-/// The resources of a bucket that are read.
-const RESOURCES: [&str; 12] = [
+/// The resources of a bucket that are read. The block follows the policy, which would lift it.
+const RESOURCES: [&str; 13] = [
     "versioning",
     "object-lock",
     "policy",
+    "publicAccessBlock",
     "lifecycle",
     "encryption",
     "tagging",
@@ -78,7 +79,9 @@ impl Inventory {
                             "the access key may not read it",
                         );
                     }
-                    Err(error) if error.status() == Some(400) && resource != "versioning" => {}
+                    Err(error) if error.status() == Some(400) && resource != "versioning" => {
+                        plan.drop_setting(&format!("{resource} configuration"), &error.to_string());
+                    }
                     Err(error) => {
                         return Err(ImportError::Invalid(format!(
                             "cannot read the {resource} configuration of the bucket '{name}': {error}"

@@ -75,8 +75,17 @@ pub(super) fn continued(
         }
         (Stage::Preparing | Stage::Running, true) => {}
     }
-    if let (SourceSpec::Directory(new), Some(kind)) = (source, current.source.kind()) {
-        new.kind = new.kind.max(kind);
+    if let (SourceSpec::Directory(new), SourceSpec::Directory(old)) = (source, &current.source) {
+        // A backup of the drives has their identity, but its files must never be removed.
+        if old.kind.is_taken_over() && !new.kind.is_taken_over() && new.paths != old.paths {
+            return conflict(format!(
+                "the server has taken over {}; only a restart can change those drives",
+                current.source
+            ));
+        }
+        new.kind = new.kind.max(old.kind);
+        new.kms_key = new.kms_key.take().or_else(|| old.kms_key.clone());
+        new.root = new.root.take().or_else(|| old.root.clone());
     }
     Ok(Some(current.clone()))
 }
@@ -241,8 +250,8 @@ impl Node {
         let first = ListVersions { max: 1, ..ListVersions::default() };
         let problem = if bucket.level != Level::Strong {
             "its level is not 'strong'"
-        } else if bucket.owner != *owner && self.registry().credential_of(&bucket.owner).is_none() {
-            "it has no owner"
+        } else if bucket.owner != *owner {
+            "another account owns it"
         } else if import_of(&bucket).is_some()
             || !self.catalog.list_versions(&bucket, &first).await?.entries.is_empty()
         {

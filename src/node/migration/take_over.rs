@@ -22,6 +22,8 @@ use crate::start::Node;
 use crate::startup::minio_volume::OWN_DIRECTORY;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+const INTERRUPTED: &str = "the takeover of MinIO's drives was interrupted before it created all \
+                           buckets; restart the server with --take-over";
 
 /// The operator's request to take MinIO's drives over.
 #[derive(Clone)]
@@ -129,18 +131,19 @@ impl Node {
 
     /// Starts the migration of a takeover, or waits until another node of the server has done so.
     #[boxed]
-    pub(crate) async fn take_over(&self, request: &TakeOver) {
+    pub(crate) async fn take_over(&self, request: Option<&TakeOver>) {
         let mut reported = None;
         while !self.open_after_take_over() {
             let is_leader = self.migrator().is_ok_and(|it| it.leads_migration());
-            let source = SourceSpec::Directory(request.spec.clone());
-            let problem = match is_leader {
-                true => match self.start_from(source, &request.options).await {
+            let source = |request: &TakeOver| SourceSpec::Directory(request.spec.clone());
+            let problem = match request.filter(|_| is_leader) {
+                None if is_leader => Some(INTERRUPTED.to_owned()),
+                Some(it) => match self.start_from(source(it), &it.options).await {
                     Ok(plan) if plan.started => continue,
                     Ok(plan) => Some(refusal(&plan.not_kept)),
                     Err(error) => Some(format!("cannot take over MinIO's drives yet: {error}")),
                 },
-                false => None,
+                None => None,
             };
             if let Some(text) = problem.as_ref().filter(|_| problem != reported) {
                 log::warn!("{text}");

@@ -33,6 +33,11 @@ pub fn drive_of(directory: &Path) -> &Path {
     directory.parent().filter(|_| directory.ends_with(OWN_DIRECTORY)).unwrap_or(directory)
 }
 
+/// Returns whether `directory` is on a drive that was taken over and still has MinIO's metadata.
+pub(crate) fn is_beside_minio(directory: &Path) -> bool {
+    directory.ends_with(OWN_DIRECTORY) && drive_of(directory).join(MINIO_METADATA).is_dir()
+}
+
 /// Returns the reason why `directory` cannot be used, if it overlaps a MinIO drive.
 #[must_use]
 pub fn minio_drive_fault(directory: &Path) -> Option<String> {

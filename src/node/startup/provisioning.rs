@@ -110,9 +110,7 @@ impl NodeProcess {
             }
             clock.sleep(RETRY_DELAY).await;
         }
-        if let Some(request) = &take_over {
-            self.node.take_over(request).await;
-        }
+        self.node.take_over(take_over.as_ref()).await;
         self.is_provisioned.store(true, Ordering::Relaxed);
         let _receiver_may_be_gone = ready.send(());
         if let Some(request) = &take_over {

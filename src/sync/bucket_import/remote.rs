@@ -38,6 +38,8 @@ const STORED_HEADERS: [&str; 7] = [
 const HEADER_BYTES_MAX: usize = 16 << 10;
 /// Maximum length of an ETag, in bytes.
 const ETAG_BYTES_MAX: usize = 128;
+/// Length of an ETag that MinIO has encrypted, in bytes.
+const SEALED_ETAG_BYTES: usize = 96;
 /// Maximum number of parts of an object.
 const PARTS_MAX: usize = 10_000;
 /// Number of part sizes that are requested concurrently.
@@ -136,12 +138,17 @@ pub(super) fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> 
         return Err(malformed("the ETag is missing, too long or malformed"));
     }
     let modified = head.last_modified.ok_or_else(|| malformed("Last-Modified is missing"))?;
+    // MinIO fails to decrypt the ETag of an encrypted folder object, except in listings.
+    let etag = match (head.size, head.etag.len()) {
+        (0, SEALED_ETAG_BYTES) => hex::encode(quorate_base::codec::Md5::default().finish()),
+        _ => head.etag.clone(),
+    };
 
     Ok(OriginObject {
         headers,
         checksums: if is_checksum_ambiguous(head) { Vec::new() } else { checksums_of(head) },
         is_encrypted: head.header(ENCRYPTION_HEADER).is_some(),
-        ..OriginObject::listed(head.size, head.etag.clone(), modified)
+        ..OriginObject::listed(head.size, etag, modified)
     })
 }
 
@@ -211,7 +218,9 @@ impl RemoteOrigin {
     /// `secret` for `/secret`. A client would otherwise escape a policy that names the other key.
     async fn is_alias(&self, key: &Key) -> Result<bool, ImportError> {
         // SeaweedFS stores no such key, although its listings can repeat the requested prefix.
+        // A version comes from a listing of its exact key, which a delete marker may hide here.
         Ok(is_irregular_key(key.as_str())
+            && !self.0.names_version()
             && (!Box::pin(self.lists_exactly(key.as_str())).await?
                 || Box::pin(self.is_product(&["SeaweedFS"])).await))
     }

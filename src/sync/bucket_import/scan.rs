@@ -273,7 +273,14 @@ impl Scan {
             true => self.settle_migrated(bucket, page.objects).await?,
             false => self.settle(bucket, page.objects).await?,
         };
-        let Some(next) = page.next else { return self.end_pass().await };
+        let Some(next) = page.next else {
+            if is_migrated {
+                // The keys of this page are counted, so a failure must repeat the whole pass.
+                let found = self.find_leftovers(bucket).await;
+                found.inspect_err(|_| drop(self.progress.rewind()))?;
+            }
+            return self.end_pass().await;
+        };
         (self.progress.cursor, self.progress.after) = (next, page.last_key);
         self.checkpoint_if_due().await
     }

@@ -6,7 +6,7 @@ use quorate_registry::{LockRule, Versioning};
 
 use super::{
     bucket_cors, bucket_encryption, bucket_notification, bucket_website, lock_configuration,
-    versioning,
+    public_access_block, versioning,
 };
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::event_filters::to_stored;
@@ -56,6 +56,9 @@ fn parse(bucket: &str, resource: &str, document: &[u8]) -> Result<BucketConfigur
         "encryption" => SettingsChange::Encryption(Some(bucket_encryption::parse(document)?)),
         "tagging" => {
             SettingsChange::Tags(tagging::from_document(document, tagging::BUCKET_TAGS_MAX)?)
+        }
+        "publicAccessBlock" => {
+            SettingsChange::PublicAccess(Some(public_access_block::parse(document)?))
         }
         "cors" => SettingsChange::Cors(bucket_cors::parse(document)?),
         "website" => SettingsChange::Website(Some(bucket_website::parse(document)?)),

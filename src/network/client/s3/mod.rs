@@ -243,6 +243,13 @@ impl S3Client {
         Self { version: Some(version.to_owned()), ..self.clone() }
     }
 
+    /// Returns whether this client comes from [`S3Client::at_version`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn names_version(&self) -> bool {
+        self.version.is_some()
+    }
+
     /// Returns a client for another bucket at the same endpoint.
     #[doc(hidden)]
     #[must_use]

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    HistoryPage, ImportPlace, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginReader,
-    OriginVersion, VersionId, VersionRead, import_of, is_migrating, key_name_of_id,
+    HistoryPage, ImportPlace, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginVersion,
+    VersionId, VersionRead, import_of, is_migrating, key_name_of_id,
 };
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
@@ -18,6 +18,7 @@ use quorate_registry::{BucketRecord, RegistryError};
 
 use super::directory::{Caller, DirectoryOpener};
 use super::record::SourceSpec;
+use super::resume::Download;
 use super::source::{Access, History, Scope, Source, SourceBucket, SourceVersion};
 use crate::bucket_import::importer::{AWAITED_BYTES_MAX, BACKGROUND_COPIES_MAX, CopyOutcome};
 use crate::bucket_import::listing::common_prefix;
@@ -26,6 +27,9 @@ use crate::bucket_import::{ImportError, Importer};
 
 /// The number of versions up to which a read waits for the copy of its key.
 const AWAITED_VERSIONS_MAX: usize = 8;
+
+/// A read starts a copy only if the spare space holds this many of them.
+const READ_SHARES: u64 = BACKGROUND_COPIES_MAX as u64;
 
 /// The opened source of this node.
 #[derive(Default)]
@@ -152,22 +156,29 @@ impl Importer {
         if history.is_hidden {
             self.keep_served(bucket, key, size).await?;
         }
+        // A read must not use the space that the scan leaves for writes.
+        let has_room = self.check_space(size).await.is_ok_and(|spare| spare / READ_SHARES > size);
         if size > AWAITED_BYTES_MAX || history.versions.len() > AWAITED_VERSIONS_MAX {
             // The scan copies the key if this node is too busy now.
-            let is_read =
-                want == ReadDetail::RecordAndBytes && self.check_space(size).await.is_ok();
-            drop(
-                is_read.then(|| self.start_copy(bucket, (key, Some(size)), BACKGROUND_COPIES_MAX)),
-            );
-        } else if self.copy_object(bucket, key, Some(size)).await.is_ok() {
+            let start = || self.start_copy(bucket, (key, Some(size)), BACKGROUND_COPIES_MAX);
+            drop((has_room && want == ReadDetail::RecordAndBytes).then(start));
+        } else if has_room && self.copy_object(bucket, key, Some(size)).await.is_ok() {
             return Ok(VersionRead::Copied);
         }
         // The version stays readable although a full disk or another version prevents the copy.
         let Some(object) = data.describe(bucket, key).await? else {
             return Ok(VersionRead::Absent);
         };
-        let (data, key, described) = (data.clone(), key.clone(), object.clone());
-        let reader: OriginReader = Arc::new(move |range| data.read(&key, &described, range));
+        let (catalog, bucket, key) = (self.catalog.clone(), bucket.clone(), key.clone());
+        let download = Download {
+            catalog,
+            bucket,
+            key,
+            id: name.id(),
+            object: object.clone(),
+            data: data.clone(),
+        };
+        let reader = download.into_reader();
         Ok(VersionRead::Object(name, Box::new(object), Some(reader)))
     }
 
@@ -331,14 +342,14 @@ impl Importer {
         }
     }
 
-    /// Fails if a copy of `bytes` would fill drives that were taken over.
+    /// Works like [`super::Directory::check_space`] for any source.
     #[boxed]
-    pub(super) async fn check_space(&self, bytes: u64) -> Result<(), ImportError> {
+    pub(super) async fn check_space(&self, bytes: u64) -> Result<u64, ImportError> {
         match self.source().await?.0 {
             Access::Directory(directory, caller) => {
                 caller.call(move || directory.check_space(bytes)).await
             }
-            Access::Server(_) => Ok(()),
+            Access::Server(_) => Ok(u64::MAX),
         }
     }
 }

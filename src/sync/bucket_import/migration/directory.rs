@@ -113,8 +113,9 @@ pub trait Directory: Send + Sync {
     ) -> Result<(), ImportError>;
 
     /// Fails if a copy of `bytes` would leave too little space on drives that the cluster shares.
-    fn check_space(&self, _bytes: u64) -> Result<(), ImportError> {
-        Ok(())
+    /// Returns the space that the fullest of them can spare, in bytes.
+    fn check_space(&self, _bytes: u64) -> Result<u64, ImportError> {
+        Ok(u64::MAX)
     }
 
     /// Removes the files of a key from drives that were taken over.

@@ -83,7 +83,9 @@ impl Importer {
             return Err(ImportError::Conflict(reason.to_owned()));
         }
         let state_of = |name: &String| status.buckets.iter().find(|it| it.name == *name);
-        let mut incomplete = self.source().await?.bucket_names().await?;
+        let names = async { self.source().await?.bucket_names().await }.await;
+        let is_unreachable = names.is_err() && losses == Losses::Accept;
+        let mut incomplete = if is_unreachable { migration.buckets.clone() } else { names? };
         let is_missing = |name: &&String| {
             state_of(name).map_or(!migration.omitted_buckets.contains(*name), |it| {
                 it.state != MigrationState::Ready
@@ -99,7 +101,9 @@ impl Importer {
             )));
         }
         incomplete.retain(|name| {
-            state_of(name).is_none_or(|it| it.state != MigrationState::Ready || it.has_skipped)
+            is_unreachable
+                || state_of(name)
+                    .is_none_or(|it| it.state != MigrationState::Ready || it.has_skipped)
         });
         let decide = |stored: &mut Option<Migration>| {
             let stored = stored.as_mut().filter(|it| **it == *migration);

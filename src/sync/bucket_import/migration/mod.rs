@@ -11,15 +11,17 @@
 //! # Failure cases
 //! - *A copy is interrupted.* The next one skips the versions that are stored.
 //! - *A node cannot open the source's directory.* It answers 503 until everything is copied.
-//! - *The source is written after a key was copied.* The comparison reports the key.
+//! - *The source changes a key after it was copied.* The comparison reports the key.
 //! - *The removal is interrupted.* The stage is stored first, so a worker repeats it.
 
 mod changes;
 mod copy;
 mod directory;
 mod finish;
+mod leftovers;
 mod record;
 mod remote_versions;
+mod resume;
 mod scan;
 mod source;
 mod status;

@@ -17,6 +17,7 @@ use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::copy::started;
+use super::record::Stage;
 use super::source::{History, SourceBucket};
 use super::verify::Tally;
 use crate::bucket_import::importer::CopyOutcome;
@@ -26,9 +27,12 @@ use crate::bucket_import::{ImportError, Importer, PassCounts};
 
 /// The maximum number of failed keys that are remembered.
 const FAILED_KEYS_MAX: usize = 5_000;
-/// The size that one of the concurrent copies stands for. It bounds the space that copies need before
+/// The largest size that one of the concurrent copies stands for. It bounds the space that copies need before
 /// any old files are removed.
 const PERMIT_BYTES: u64 = 64 << 20;
+/// The concurrent copies of one node may take the inverse of this share of the spare space.
+const SPARE_SHARES: u64 = 4;
+const PREPARATION_POLL: Duration = Duration::from_millis(200);
 /// The size from which each copy checks the free space.
 const SPACE_CHECK_BYTES: u64 = 1 << 20;
 
@@ -74,6 +78,8 @@ pub(in crate::bucket_import) struct Verification {
     pub(super) tally: Tally,
     /// Whether a pass has found no key that it could not copy.
     pub(super) has_copied_all: bool,
+    /// Whether a pass has found other keys in the source than were counted.
+    has_source_changed: bool,
     /// The keys that the latest complete pass could not verify, or `None` before the first one.
     pub(super) unverified: Option<KeySet>,
     /// The keys that the current pass could not verify.
@@ -91,12 +97,28 @@ impl Verification {
         self.unverified.as_ref().is_none_or(|keys| keys.contains(key))
     }
 
-    /// Adds the keys that have failed to those that are abandoned.
+    /// Notes that a key has failed. Returns `false` if that is known, or if the operator has accepted it.
+    pub(super) fn note_failure(&mut self, key: &[u8]) -> bool {
+        let is_new = !self.is_abandoned(key) && !self.failed.hashes.contains(&Crc32c::of(key).0);
+        if is_new {
+            self.failed.insert(key);
+        }
+        is_new
+    }
+
+    /// Returns whether others have changed the source, given the counts of a pass that has seen every key.
+    pub(super) fn note_changes(&mut self, pass: &PassCounts) -> bool {
+        let has_new_keys = self.unverified.is_some() && pass.copied > 0;
+        self.has_source_changed |=
+            has_new_keys || self.total != Some(Amount { keys: pass.objects, bytes: pass.bytes });
+        self.has_source_changed && !self.frees
+    }
+
+    /// Abandons the keys that are known to have failed. An overflow never extends that to other keys.
     pub(super) fn abandon_failed(&mut self) {
         let (failed, keys) =
             (self.unverified.clone().unwrap_or_default(), self.abandoned.get_or_insert_default());
         keys.hashes.extend(failed.hashes);
-        keys.has_overflowed |= failed.has_overflowed;
     }
 
     /// Prepares a pass that verifies every key.
@@ -182,6 +204,12 @@ impl Scan {
         &mut self,
         bucket: &BucketRecord,
     ) -> Result<(), ImportError> {
+        // MinIO must keep its files until this server can serve clients.
+        while self.progress.verification.frees
+            && self.importer.existing_migration()?.stage == Stage::Preparing
+        {
+            self.importer.clock().sleep(PREPARATION_POLL).await;
+        }
         if self.progress.verification.total.is_some() {
             return Ok(());
         }
@@ -229,11 +257,13 @@ impl Scan {
             let length = due.iter().enumerate().take_while(is_open).count();
             let batch: Vec<Examined> = due.drain(..length).collect();
             self.checkpoint_if_due().await?;
-            if batch.iter().any(|it| it.2 == ImportState::Missing) {
-                self.importer.check_space(0).await?;
-            }
+            let spare = match batch.iter().any(|it| it.2 == ImportState::Missing) {
+                true => self.importer.check_space(0).await?,
+                false => u64::MAX,
+            };
+            let unit = (spare / SPARE_SHARES / CONCURRENT_COPIES as u64).clamp(1, PERMIT_BYTES);
             let work: Vec<_> =
-                batch.iter().map(|key| self.migrate_key(bucket, key).boxed()).collect();
+                batch.iter().map(|key| self.migrate_key(bucket, key, unit).boxed()).collect();
             let results: Vec<_> = stream::iter(work).buffered(BATCH_OBJECTS).collect().await;
             for (key, result) in batch.iter().zip(results) {
                 self.count_migrated((&mut pass, &mut tally), key, result);
@@ -247,12 +277,13 @@ impl Scan {
         &self,
         bucket: &BucketRecord,
         (key, OriginObject { size, .. }, state): &Examined,
+        permit_bytes: u64,
     ) -> Result<(CopyOutcome, Tally), ImportError> {
         let key = Key::new(key.clone()).map_err(|error| ImportError::Invalid(error.to_string()))?;
         if let Some(rate) = self.progress.options.bandwidth.filter(|rate| *rate > 0) {
             self.pace(Duration::from_micros(size.saturating_mul(1_000_000) / rate)).await;
         }
-        let weight = (size / PERMIT_BYTES + 1).min(CONCURRENT_COPIES as u64);
+        let weight = (size / permit_bytes + 1).min(CONCURRENT_COPIES as u64);
         let _permits = self.permits.acquire_many(weight as u32).await;
         let mut outcome = CopyOutcome::Superseded;
         if *state == ImportState::Missing {

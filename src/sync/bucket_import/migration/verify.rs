@@ -4,6 +4,7 @@ use futures_util::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::Md5;
+use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{
     ByteStream, CatalogError, ChecksumAlgorithm, ChecksumHasher, ObjectReader, OriginObject,
@@ -29,7 +30,7 @@ pub(super) struct Tally {
 /// What the bucket has under the ID of a source's version.
 pub(super) enum Counterpart {
     Absent,
-    Marker(VersionId, quorate_base::env::UnixMillis),
+    Marker(VersionId, UnixMillis),
     Object(Box<ObjectReader>),
 }
 
@@ -102,6 +103,10 @@ impl Importer {
     ) -> Result<Tally, ImportError> {
         let (start, mut tally, mut copies) = (started(bucket), Tally::default(), Vec::new());
         for (version, name) in history.versions.iter().zip(history.names(start)).rev() {
+            // Metadata that cannot be read has no date, and must not pass for a deleted version.
+            if let (0, Some((_, data))) = (version.modified.0, &version.object) {
+                data.describe(bucket, key).await?;
+            }
             let counterpart = self.counterpart((bucket, key), version, name).await?;
             let written = match &counterpart {
                 Counterpart::Absent => None,
@@ -122,11 +127,7 @@ impl Importer {
                     let compared = self.compare_data((bucket, key), *reader, data).await;
                     compared.map_err(|error| error.in_version(&version.id))?;
                 }
-                // Only a `null` version can be replaced, and only it can be deleted without a copy.
-                _ if written.map_or(name.is_null || version.modified < start, |it| {
-                    name.is_null && it >= start.max(version.modified)
-                }) =>
-                {
+                _ if self.is_superseded((bucket, key), name, written).await? => {
                     tally.superseded += 1
                 }
                 _ => {
@@ -140,6 +141,25 @@ impl Importer {
             self.replicate_history((bucket, key), &copies).await?;
         }
         Ok(tally)
+    }
+
+    /// Returns whether a write in this cluster explains why a version differs from its counterpart,
+    /// which has the date `written` if it exists.
+    async fn is_superseded(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: OriginVersion,
+        written: Option<UnixMillis>,
+    ) -> Result<bool, ImportError> {
+        let start = started(bucket);
+        let changed = match written {
+            // The version existed when the key was copied or first written here.
+            None if version.modified < start => return Ok(true),
+            None => self.catalog.last_change(bucket, key).await?,
+            Some(written) => Some(written),
+        };
+        // Only a `null` version can be replaced, and only it can be deleted without a copy.
+        Ok(version.is_null && changed.is_some_and(|it| it >= start.max(version.modified)))
     }
 
     async fn compare_data(

@@ -1,0 +1,74 @@
+//! The other direction of a comparison: the copies whose originals the source has deleted since.
+
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+
+use quorate_base::types::Key;
+use quorate_catalog::{ListVersions, ListedVersion, VersionEntry};
+use quorate_macros::boxed;
+use quorate_registry::BucketRecord;
+
+use super::copy::started;
+use super::source::{SourceBucket, SourceVersion};
+use crate::bucket_import::ImportError;
+use crate::bucket_import::scan::{CONCURRENT_COPIES, Scan};
+
+const PAGE_VERSIONS: usize = 1000;
+const REASON: &str = "the source has deleted a version since it was copied; delete it here too";
+
+/// Returns the key of `copies` if the source lacks one of them.
+async fn key_if_deleted(
+    (source, bucket): (&SourceBucket, &BucketRecord),
+    copies: &[Box<ListedVersion>],
+) -> Result<Option<Key>, ImportError> {
+    let Some(key) = copies.first().map(|it| &it.head.key) else { return Ok(None) };
+    let history = source.history(bucket, key).await?;
+    let identity = |it: &SourceVersion| (it.modified.0 / 1_000, it.listed().map(|it| it.etag));
+    let mut originals: Vec<_> = history.versions.iter().map(identity).collect();
+    let is_deleted = copies.iter().any(|copy| {
+        let etag = (!copy.is_marker).then(|| copy.head.etag.clone());
+        let own = (copy.head.modified.0 / 1_000, etag);
+        originals.iter().position(|it| *it == own).map(|it| originals.remove(it)).is_none()
+    });
+    Ok(is_deleted.then(|| key.clone()))
+}
+
+impl Scan {
+    /// Adds the keys whose copies the source lacks to the findings of a requested comparison. Each key
+    /// costs a lookup, so this runs only if a pass has seen the source change.
+    #[boxed]
+    pub(in crate::bucket_import) async fn find_leftovers(
+        &mut self,
+        bucket: &BucketRecord,
+    ) -> Result<(), ImportError> {
+        let progress = &mut self.progress;
+        let has_changed = progress.verification.note_changes(&progress.current);
+        if !has_changed || !progress.is_confirmed {
+            return Ok(());
+        }
+        let (source, mut keys) = (self.importer.source_bucket(bucket).await?, Vec::new());
+        let mut next = Some(<_>::default());
+        while let Some((after_key, after_version)) = next {
+            let request =
+                ListVersions { after_key, after_version, max: PAGE_VERSIONS, ..<_>::default() };
+            let page = self.importer.catalog.list_own_versions(bucket, &request).await?;
+            let copy = |entry| match entry {
+                VersionEntry::Version(it) if it.head.modified < started(bucket) => Some(it),
+                _ => None,
+            };
+            let copies: Vec<_> = page.entries.into_iter().filter_map(copy).collect();
+            let groups = copies.chunk_by(|one, other| one.head.key == other.head.key);
+            let lookups: Vec<_> =
+                groups.map(|it| key_if_deleted((&source, bucket), it).boxed()).collect();
+            let found: Vec<_> =
+                stream::iter(lookups).buffered(CONCURRENT_COPIES).try_collect().await?;
+            keys.extend(found.into_iter().flatten());
+            next = page.next.filter(|_| keys.len() < PAGE_VERSIONS);
+        }
+        let progress = &mut self.progress;
+        for key in keys.iter().filter(|key| progress.verification.note_failure(key.as_bytes())) {
+            progress.current.newer_in_origin += 1;
+            progress.current.describe(key.as_bytes(), REASON);
+        }
+        Ok(())
+    }
+}
