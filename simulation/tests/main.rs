@@ -22,6 +22,7 @@ mod invariants;
 mod lifecycle;
 mod long_rows;
 mod members;
+mod migration;
 #[cfg(feature = "mutations")]
 mod mutations;
 mod network;

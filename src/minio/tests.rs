@@ -1,5 +1,4 @@
 //! Tests on drives that real releases of MinIO wrote. `tests/e2e/make_minio_fixtures.py` creates them.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::io::Cursor;

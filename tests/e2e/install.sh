@@ -112,6 +112,8 @@ install_jq() { from_debian jq; }
 install_kubernetes() { from_conda kubernetes bin/kube-apiserver kubernetes-server=1.34 etcd; }
 install_mc() { from_conda minio-client bin/mc minio-client=2025; }
 install_minio() { from_conda minio-server bin/minio minio-server=2025; }
+install_minio_2023() { from_conda minio-2023 bin/minio minio-server=2023; }
+install_minio_2024() { from_conda minio-2024 bin/minio minio-server=2024.02; }
 install_nats() { unpack_debian nats nats-server; }
 install_openldap() { unpack_debian openldap slapd; }
 install_opentofu() { from_conda opentofu bin/tofu opentofu=1 terraform-provider-aws=6; }

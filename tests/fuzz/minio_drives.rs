@@ -1,5 +1,4 @@
 //! Fuzz targets for the files on MinIO's drives. The corpus comes from real releases.
-#![expect(clippy::unwrap_used, reason = "a fuzz target fails by panicking")]
 
 use std::fs;
 use std::io::Cursor;

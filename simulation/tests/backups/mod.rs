@@ -2,7 +2,7 @@
 //! time with the commands that ship. `BACKUP_SEEDS=FIRST..END` selects other seeds.
 
 mod attacker;
-mod workload;
+pub(crate) mod workload;
 
 use std::path::Path;
 use std::sync::Arc;

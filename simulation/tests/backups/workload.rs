@@ -11,43 +11,43 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{Client, Site};
 
 #[derive(Clone, Copy)]
-pub(super) struct Bucket {
-    pub(super) name: &'static str,
-    pub(super) is_versioned: bool,
+pub(crate) struct Bucket {
+    pub(crate) name: &'static str,
+    pub(crate) is_versioned: bool,
     has_lock: bool,
     kv: &'static str,
 }
 
-pub(super) const BUCKETS: [Bucket; 3] = [
+pub(crate) const BUCKETS: [Bucket; 3] = [
     Bucket { name: "present", is_versioned: true, has_lock: false, kv: "siblings" },
     Bucket { name: "locked", is_versioned: true, has_lock: true, kv: "strong" },
     Bucket { name: "unversioned", is_versioned: false, has_lock: false, kv: "siblings" },
 ];
 /// The keys. The first one is written only once, so it becomes older than the retention.
-pub(super) const KEYS: [&str; 7] = ["ancient", "a", "a/b", "a/", "c d!", "/../e", "é"];
-pub(super) const VERSIONED: &str =
+pub(crate) const KEYS: [&str; 7] = ["ancient", "a", "a/b", "a/", "c d!", "/../e", "é"];
+pub(crate) const VERSIONED: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 /// A version or an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Item {
-    pub(super) is_current: bool,
+pub(crate) struct Item {
+    pub(crate) is_current: bool,
     contents: String,
 }
 
 impl Item {
-    pub(super) fn is_marker(&self) -> bool {
+    pub(crate) fn is_marker(&self) -> bool {
         self.contents.starts_with("405")
     }
 }
 
-pub(super) type State = BTreeMap<String, Item>;
+pub(crate) type State = BTreeMap<String, Item>;
 
-pub(super) fn setting(resource: &str, document: impl Into<String>) -> S3Request {
+pub(crate) fn setting(resource: &str, document: impl Into<String>) -> S3Request {
     S3Request::bucket(Method::PUT).query(resource, "").bytes(document.into())
 }
 
-pub(super) async fn create_bucket(site: &Site, bucket: Bucket) {
+pub(crate) async fn create_bucket(site: &Site, bucket: Bucket) {
     let request = S3Request::bucket(Method::PUT)
         .header("x-amz-bucket-object-lock-enabled", bucket.has_lock.to_string())
         .header("x-quorate-kv", bucket.kv);
@@ -60,14 +60,14 @@ pub(super) async fn create_bucket(site: &Site, bucket: Bucket) {
 }
 
 /// A listed version or delete marker.
-pub(super) struct Listed {
-    pub(super) key: String,
-    pub(super) id: String,
+pub(crate) struct Listed {
+    pub(crate) key: String,
+    pub(crate) id: String,
     is_latest: bool,
 }
 
 /// Returns the versions of a bucket, or none if the listing fails.
-pub(super) async fn versions(client: &Client, bucket: &str) -> Vec<Listed> {
+pub(crate) async fn versions(client: &Client, bucket: &str) -> Vec<Listed> {
     let listing =
         client.s3(bucket, S3Request::bucket(Method::GET).query("versions", "")).await.unwrap();
     let root = XmlElement::parse(&listing.body).unwrap();
@@ -79,7 +79,7 @@ pub(super) async fn versions(client: &Client, bucket: &str) -> Vec<Listed> {
 }
 
 /// Sends one random write, which may fail, for one of `keys`.
-pub(super) async fn write(client: &Client, bucket: &str, keys: &[&str], seed: Seed) {
+pub(crate) async fn write(client: &Client, bucket: &str, keys: &[&str], seed: Seed) {
     let pick =
         |label, count: usize| usize::try_from(seed.of(label).between(0, 999)).unwrap() % count;
     let (key, text) = (keys[pick("key", keys.len())], format!("{:x}", seed.0));
@@ -117,14 +117,14 @@ pub(super) async fn write(client: &Client, bucket: &str, keys: &[&str], seed: Se
     drop(client.s3(bucket, request).await);
 }
 
-pub(super) async fn work(site: &Site, bucket: Bucket, seed: Seed, count: u64) {
+pub(crate) async fn work(site: &Site, bucket: Bucket, seed: Seed, count: u64) {
     for index in 0..count {
         write(&site.client(index), bucket.name, &KEYS[1..], seed.of(bucket.name).with(index)).await;
     }
 }
 
 /// Reads everything in the bucket `name`, which is `bucket` or its restored form.
-pub(super) async fn observe(site: &Site, name: &str, bucket: Bucket) -> State {
+pub(crate) async fn observe(site: &Site, name: &str, bucket: Bucket) -> State {
     let (client, mut state) = (site.client(0), State::new());
     for Listed { key, id, is_latest } in versions(&client, name).await {
         let read = || {

@@ -9,7 +9,8 @@ use futures_util::future::join;
 
 use quorate_base::env::{Clock, UnixMillis};
 use quorate_catalog::{
-    BodyError, BodySource, DeletionRequest, ImportPlace, ListUploads, OriginObject, VerifiedBody, WriteCondition,
+    BodyError, BodySource, DeletionRequest, ImportPlace, ListUploads, OriginObject, VerifiedBody,
+    WriteCondition,
 };
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;

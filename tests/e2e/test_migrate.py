@@ -1,0 +1,136 @@
+"""`quorate migrate` with a running S3 server, stored drives and salvaged data as the source."""
+
+import json
+import pathlib
+import zipfile
+from typing import Any
+
+import pytest
+
+from answers import assert_same, attempt, contents, permissions
+from cluster import Node
+from content import MIB, data
+from make_minio_fixtures import FIXTURES, SIZES, pattern
+from minio_server import BUCKETS, ROOT, Minio, Workload, s3_client
+from replicas import end_second
+from test_salvage import UNSAFE_KEYS, salvage
+from test_takeover import EVERY_RELEASE, Takeover
+
+
+def migrate(node: Node, *arguments: object, code: int = 0) -> Any:
+    done = node.cli("migrate", *map(str, arguments), "-o", "json", check=False)
+    assert done.returncode == code, done.stdout + done.stderr
+    return json.loads(done.stdout)
+
+
+def credentials(key: tuple[str, str]) -> list[str]:
+    return ["--access-key-id", key[0], "--secret-access-key", key[1]]
+
+
+def client(node: Node) -> Any:
+    return s3_client(node.endpoint, node.cluster.key)
+
+
+def filled(node: Node) -> Any:
+    """Fills a node through random operations and with odd keys, and returns a client."""
+    workload = Workload(client(node), seed=7)
+    workload.create_buckets()
+    workload.run(60)
+    for key in UNSAFE_KEYS:
+        workload.put("versioned", key)
+    return workload.s3
+
+
+@pytest.mark.lengthy
+@pytest.mark.needs("minio", "mc")
+@pytest.mark.parametrize("release", EVERY_RELEASE)
+def test_a_running_minio_arrives_with_its_identities(new_cluster: Any, tmp_path: pathlib.Path, release: str) -> None:
+    first, second, third = new_cluster(3).nodes
+    with Minio(release, [str(tmp_path / "drive")], tmp_path / "minio") as source:
+        source.fill(seed=int(release))
+        expected = {**contents(source.s3), **permissions(source.endpoint)}
+        checked = migrate(first, "check", source.endpoint, *credentials(ROOT))
+        assert [it["name"] for it in checked["buckets"]] == list(BUCKETS)
+
+        migrate(first, "start", source.endpoint, *credentials(ROOT), "--bandwidth", 1)
+        assert_same({**contents(client(second), page_size=3), **permissions(second.endpoint)}, expected)
+        third.kill()
+        migrate(second, "start")
+        third.start()
+        assert migrate(second, "finish")["state"] == "finished"
+        assert_same({**contents(source.s3), **permissions(source.endpoint)}, expected)
+
+    assert_same({**contents(client(third)), **permissions(third.endpoint)}, expected)
+
+
+def test_stored_drives_are_taken_over_without_minio(tmp_path: pathlib.Path) -> None:
+    it = Takeover(tmp_path, "2025", 4)
+    with zipfile.ZipFile(FIXTURES / "minio-2023.zip") as archive:
+        archive.extractall(it.server.directory)
+    try:
+        it.server.start("--take-over")
+        it.finish()
+
+        assert it.keys("photos") == list(SIZES)
+        for key, size in SIZES.items():
+            assert it.s3.get_object(Bucket="photos", Key=key)["Body"].read() == pattern(size)
+    finally:
+        it.server.kill()
+
+
+def test_another_cluster_arrives_with_its_version_ids(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    expected = contents(filled(old))
+
+    migrate(new, "start", old.endpoint, *credentials(old.cluster.key))
+    assert migrate(new, "finish")["state"] == "finished"
+    old.kill()
+
+    assert_same(contents(client(new)), expected)
+
+
+def test_late_changes_at_the_source_block_the_finish(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    client(old).create_bucket(Bucket="photos")
+    for key in ("deleted", "kept", "replaced", "revived"):
+        client(old).put_object(Bucket="photos", Key=key, Body=data(1, MIB))
+    migrate(new, "start", old.endpoint, *credentials(old.cluster.key))
+    assert migrate(new, "status", "--wait")["state"] == "ready"
+    client(new).delete_object(Bucket="photos", Key="revived")
+    end_second()
+
+    client(old).delete_object(Bucket="photos", Key="deleted")
+    for key in ("replaced", "revived"):
+        client(old).put_object(Bucket="photos", Key=key, Body=b"late")
+
+    blocked = migrate(new, "finish", code=3)
+    assert sorted(it["key"] for it in blocked["buckets"][0]["problems"]) == ["deleted", "replaced", "revived"]
+    assert old.cluster.key[1] not in json.dumps(blocked)
+    old.kill()
+    new.cli("bucket", "import", "cancel", "photos", "--force")
+    assert migrate(new, "finish", "--force")["incomplete_buckets"] == ["photos"]
+
+
+def test_a_public_access_block_arrives_with_its_policy(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    Workload(client(old), seed=1).create_buckets()
+    client(old).put_object(Bucket="plain", Key="open")
+    client(old).put_public_access_block(Bucket="plain", PublicAccessBlockConfiguration={"RestrictPublicBuckets": True})
+
+    migrate(new, "start", old.endpoint, *credentials(old.cluster.key))
+
+    assert attempt(s3_client(new.endpoint, None).get_object, Bucket="plain", Key="open") == {"Error": 403}
+
+
+def test_salvaged_data_arrives_with_its_history(new_cluster: Any, tmp_path: pathlib.Path) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    expected = contents(filled(old))
+    old.stop()
+    assert salvage("export", old.data_dir, "--config", old.config, "--to", tmp_path / "export").returncode == 0
+
+    migrate(new, "check", tmp_path / "export")
+    migrate(new, "start", tmp_path / "export")
+    assert migrate(new, "finish")["state"] == "finished"
+    (tmp_path / "export").rename(tmp_path / "kept")
+
+    assert_same(contents(client(new)), expected)

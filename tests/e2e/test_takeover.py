@@ -1,0 +1,287 @@
+"""Takeovers of drives that a real MinIO wrote. Quorate must give the answers that MinIO gave."""
+
+import contextlib
+import json
+import pathlib
+import random
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from answers import Answers, assert_same, attempt, contents, listing, permissions
+from cluster import PATIENCE_SECONDS, until
+from content import MIB, data, digest
+from minio_server import BUCKETS, ROOT, VARIABLES, Minio, s3_client
+from replicas import put_parts
+from servers import Server
+from test_console import chromium, new_tab  # noqa: F401 (fixtures)
+
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("minio", "mc")]
+EVERY_RELEASE = [pytest.param(it, marks=pytest.mark.needs(f"minio_{it}")) for it in ("2023", "2024")] + ["2025"]
+# With this limit, only the reads of clients copy keys.
+HELD_BACK = ("--take-over", "--take-over-bandwidth", "1")
+
+
+class Takeover:
+    """MinIO and Quorate on the same drives."""
+
+    def __init__(self, directory: pathlib.Path, release: str, drives: int) -> None:
+        self.server = Server(directory, disks=drives, env={**VARIABLES, "QUORATE_CLUSTER__SECRET": "s" * 40})
+        self.drives = self.server.disks
+        if drives == 1:
+            self.server.arguments = [str(self.drives[0])]
+        self.minio = Minio(release, self.server.arguments, directory / "minio")
+        self.s3 = s3_client(self.server.s3_url, ROOT)
+        self.expected: Answers = {}
+
+    def record(self) -> None:
+        self.expected = {**contents(self.minio.s3), **permissions(self.minio.endpoint)}
+
+    def compare(self) -> None:
+        assert_same({**contents(self.s3, page_size=3), **permissions(self.server.s3_url)}, self.expected)
+
+    def compare_listings(self) -> None:
+        """Compares the answers that do not make the import copy a key."""
+        for bucket in BUCKETS:
+            for operation in ("list_objects_v2", "list_object_versions"):
+                assert_same(listing(self.s3, operation, 2, Bucket=bucket), self.expected[f"{bucket} {operation} {{}}"])
+
+    def keys(self, bucket: str) -> list[str]:
+        return [it["Key"] for it in self.s3.list_objects_v2(Bucket=bucket)["Contents"]]
+
+    def migrate(self, *arguments: str, code: int = 0) -> Any:
+        done = self.server.cli("migrate", *arguments, "-o", "json", check=False)
+        assert done.returncode == code, done.stdout + done.stderr + self.server.tail()
+        return json.loads(done.stdout)
+
+    def check(self) -> subprocess.CompletedProcess[str]:
+        return self.server.local_cli("migrate", "check", *self.server.arguments)
+
+    def files(self) -> dict[pathlib.Path, str]:
+        """Returns the digests of all files that are not Quorate's."""
+        paths = (it for drive in self.drives for it in drive.rglob("*") if ".quorate" not in it.parts)
+        return {it: digest(it.read_bytes()) for it in paths if it.is_file()}
+
+    def kill_repeatedly(self, seed: int, *flags: str) -> None:
+        for delay in random.Random(seed).choices([0.0, 0.1, 0.2, 0.4], k=3):
+            self.server.start(*flags)
+            time.sleep(delay)
+            self.server.kill()
+
+    def finish(self) -> None:
+        assert self.migrate("finish")["state"] == "finished"
+        assert self.files() == {}
+
+
+@pytest.fixture
+def new_takeover(tmp_path: pathlib.Path) -> Iterator[Any]:
+    with contextlib.ExitStack() as stack:
+
+        def create(release: str, drives: int, mebibytes: int = 0) -> Takeover:
+            made = Takeover(tmp_path, release, drives)
+            for drive in made.drives if mebibytes else []:
+                mount = ["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "quorate-e2e", str(drive)]
+                if subprocess.run(mount, capture_output=True, check=False).returncode:
+                    pytest.skip("mounting a file system needs root")
+                stack.callback(subprocess.run, ["umount", "-l", str(drive)], check=False)
+            stack.callback(made.server.kill)
+            return made
+
+        yield create
+
+
+@pytest.mark.parametrize("drives", [1, 4])
+@pytest.mark.parametrize("release", EVERY_RELEASE)
+def test_quorate_gives_the_answers_of_minio(new_takeover: Any, release: str, drives: int) -> None:
+    it = new_takeover(release, drives)
+    with it.minio:
+        it.minio.fill(seed=int(release) + drives)
+        it.record()
+    untouched = it.files()
+    checked = it.check()
+    assert checked.returncode == 0 and "Both copies fit" in checked.stdout, checked.stdout + checked.stderr
+
+    it.server.start(*HELD_BACK)
+    it.compare_listings()
+    it.compare()
+    assert "5 GiB" in it.server.cli("bucket", "info", "plain").stdout
+    it.server.kill()
+    it.kill_repeatedly(drives, "--take-over")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    it.compare()
+    assert it.server.stop() == 0 and it.files() == untouched
+
+    with it.minio:
+        assert_same({**contents(it.minio.s3), **permissions(it.minio.endpoint)}, it.expected)
+
+    it.server.start("--take-over")
+    it.finish()
+    it.server.kill()
+    del it.server.env["MINIO_KMS_SECRET_KEY"], it.server.env["MINIO_COMPRESSION_ENABLE"]
+    it.server.start()
+    it.compare()
+
+
+@pytest.mark.parametrize("release", EVERY_RELEASE)
+def test_a_missing_drive_and_kills_during_the_copy(new_takeover: Any, release: str) -> None:
+    it = new_takeover(release, 4)
+    with it.minio:
+        it.minio.fill(seed=int(release))
+        it.record()
+    it.server.erase(it.drives[int(release) % 4])
+
+    it.server.launch("--take-over")
+    until(lambda: it.server.responds("/metrics"), PATIENCE_SECONDS, it.server.tail)
+    it.server.kill()
+    it.kill_repeatedly(int(release), "--take-over")
+    it.server.start("--take-over")
+
+    it.compare()
+    it.finish()
+    it.compare()
+
+
+@pytest.mark.parametrize("drives", [1, 4])
+@pytest.mark.parametrize("release", EVERY_RELEASE)
+def test_drives_that_are_too_full_for_two_copies(new_takeover: Any, release: str, drives: int) -> None:
+    it = new_takeover(release, drives, mebibytes=1024)
+    with it.minio:
+        it.minio.fill(seed=drives, operations=40)
+        while (usage := shutil.disk_usage(it.drives[0])).used < 0.8 * usage.total:
+            it.minio.s3.put_object(Bucket="plain", Key=f"large/{usage.used}", Body=data(usage.used, 16 * MIB))
+        it.record()
+    checked = it.check()
+    assert checked.returncode == 3 and "It needs --free-old-files" in checked.stdout, checked.stdout + checked.stderr
+
+    it.kill_repeatedly(drives, "--take-over", "--free-old-files")
+    it.server.start("--take-over", "--free-old-files")
+
+    it.compare()
+    it.finish()
+    it.compare()
+
+
+def flip(path: pathlib.Path, position: int) -> None:
+    stored = bytearray(path.read_bytes())
+    stored[position] ^= 1
+    path.write_bytes(stored)
+
+
+def test_pools_a_stale_drive_bit_rot_and_hidden_keys(new_takeover: Any, tmp_path: pathlib.Path) -> None:
+    it = new_takeover("2025", 8)
+    pools = [f"{it.server.directory}/d{{{numbers}}}" for numbers in ("1...4", "5...8")]
+    it.minio.arguments = it.server.arguments = pools
+    with it.minio:
+        it.minio.fill(seed=1)
+        it.minio.s3.put_object(Bucket="plain", Key="deleted", Body=b"old")
+        it.minio.s3.put_object(Bucket="plain", Key="replaced", Body=b"old")
+    stale = [shutil.copytree(it.drives[number], tmp_path / f"stale-{number}") for number in (0, 4)]
+    with it.minio:
+        it.minio.s3.delete_object(Bucket="plain", Key="deleted")
+        it.minio.s3.put_object(Bucket="plain", Key="replaced", Body=b"new")
+        it.record()
+        it.minio.s3.put_object(Bucket="plain", Key="open/hidden", Body=b"hidden")
+    for copy, drive in zip(stale, it.drives[::4], strict=True):
+        shutil.rmtree(drive)
+        copy.rename(drive)
+    for part in (found for drive in it.drives[1::4] for found in drive.glob("[a-z]*/**/part.*")):
+        flip(part, -1)
+
+    it.server.start("--take-over")
+    it.finish()
+
+    assert it.s3.get_object(Bucket="plain", Key="open/hidden")["Body"].read() == b"hidden"
+    it.s3.delete_object(Bucket="plain", Key="open/hidden")
+    it.compare()
+
+
+def test_later_writes_win_and_are_listed_for_a_return(new_takeover: Any, new_tab: Any) -> None:  # noqa: F811
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/plain; mc mb --with-lock store/locked")
+        it.minio.s3.put_object(Bucket="locked", Key="0", Body=data(0, MIB))
+        it.minio.s3.put_object(Bucket="plain", Key="0", Body=data(0, MIB))
+        for key in ("deleted", "replaced", "tagged"):
+            it.minio.s3.put_object(Bucket="plain", Key=key, Body=b"old")
+        old = [it.minio.s3.put_object(Bucket="locked", Key="k", Body=b"%d" % n)["VersionId"] for n in range(3)]
+        it.minio.s3.put_object_legal_hold(Bucket="locked", Key="k", VersionId=old[0], LegalHold={"Status": "ON"})
+    refused = it.server.local_cli("server", *it.server.arguments)
+    assert refused.returncode != 0 and "--take-over" in refused.stderr
+
+    it.server.start(*HELD_BACK)
+    assert attempt(it.s3.delete_object, Bucket="locked", Key="k", VersionId=old[0]) == {"Error": 403}
+    it.s3.delete_object(Bucket="locked", Key="k", VersionId=old[1])
+    new = it.s3.put_object(Bucket="locked", Key="k", Body=b"new")["VersionId"]
+    it.s3.delete_object(Bucket="plain", Key="deleted")
+    it.s3.put_object(Bucket="plain", Key="replaced", Body=b"new")
+    it.s3.put_object_tagging(Bucket="plain", Key="tagged", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    assert it.migrate("status")["state"] == "copying"
+    remaining = f"quorate_import_migration_remaining_bytes {2 * MIB + 12}"
+    until(lambda: remaining in it.server.admin("/metrics"), PATIENCE_SECONDS, lambda: str(it.migrate("status")))
+    page = new_tab(it.server.admin_url).as_operator(it.server.token).page
+    page.get_by_role("table", name="Migrated buckets").get_by_text("locked").wait_for()
+    it.migrate("start")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+
+    changes = [json.loads(line) for line in it.server.cli("migrate", "changes", "-o", "json").stdout.splitlines()]
+    keys = [("k", new), ("k", old[1]), ("deleted", "null"), ("replaced", "null"), ("tagged", "null")]
+    assert sorted((change["key"], change["version_id"]) for change in changes) == sorted(keys)
+    it.finish()
+    versions = it.s3.list_object_versions(Bucket="locked", Prefix="k")["Versions"]
+    assert [version["VersionId"] for version in versions] == [new, old[2], old[0]]
+    assert it.keys("plain") == ["0", "replaced", "tagged"]
+    assert it.s3.get_object(Bucket="plain", Key="replaced")["Body"].read() == b"new"
+    assert it.s3.get_object_tagging(Bucket="plain", Key="tagged")["TagSet"] == [{"Key": "a", "Value": "b"}]
+
+
+def test_freeing_spares_downloads_and_backups_of_the_drives(new_takeover: Any, tmp_path: pathlib.Path) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.s3.create_bucket(Bucket="videos")
+        put_parts(it.minio.s3, "videos", "film", [16 * MIB] * 4)
+        it.minio.s3.put_object(Bucket="videos", Key="secret", Body=b"secret", ServerSideEncryption="AES256")
+        expected = it.minio.s3.get_object(Bucket="videos", Key="film")["Body"].read()
+    backup = shutil.copytree(it.drives[0], tmp_path / "backup")
+    it.server.start(*HELD_BACK, "--free-old-files").kill()
+    del it.server.env["MINIO_KMS_SECRET_KEY"]
+    it.server.start(*HELD_BACK, "--free-old-files")
+    download = it.s3.get_object(Bucket="videos", Key="film")["Body"]
+    first = download.read(MIB)
+
+    refused = it.server.local_cli("migrate", "start", str(backup), **it.server.exports, **VARIABLES)
+    assert refused.returncode == 1 and "only a restart can change those drives" in refused.stderr, refused.stderr
+    it.server.cli("migrate", "start")
+    it.finish()
+
+    assert first + download.read() == expected
+    assert it.s3.get_object(Bucket="videos", Key="secret")["Body"].read() == b"secret"
+    assert (backup / "videos/film/xl.meta").exists()
+
+
+def test_nothing_is_dropped_silently(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc version enable store/photos --excluded-prefixes tmp/")
+        for key in ("intact", "rotten"):
+            it.minio.s3.put_object(Bucket="photos", Key=key, Body=data(1, 2 * MIB))
+    flip(next(it.drives[0].glob("photos/rotten/*/part.1")), -1)
+    untouched = it.files()
+
+    checked = it.check()
+    refused = it.server.local_cli("server", "--take-over", *it.server.arguments)
+
+    assert checked.returncode == 3 and "Cannot read photos/rotten" in checked.stdout
+    assert "exclusions from versioning" in checked.stdout and "exclusions from versioning" in refused.stderr
+    assert refused.returncode != 0 and not (it.drives[0] / ".quorate").exists()
+    it.server.start("--take-over", "--skip-unsupported")
+    blocked = it.migrate("finish", code=3)
+    assert blocked["state"] == "blocked" and [p["key"] for p in blocked["buckets"][0]["problems"]] == ["rotten"]
+    assert it.files() == untouched
+    it.migrate("compare", "--skip-failed")
+    assert it.migrate("finish")["state"] == "finished"
+    assert it.keys("photos") == ["intact"]
