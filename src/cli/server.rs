@@ -14,7 +14,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use quorate_base::env::{
-    BLOCKING_THREADS_MAX, BulkThreads, THREAD_KEEP_ALIVE, Tasks, blocking, log, mark_async_thread,
+    BLOCKING_THREADS_MAX, BulkThreads, Clock as _, OsClock, THREAD_KEEP_ALIVE, Tasks, blocking,
+    log, mark_async_thread,
 };
 use quorate_base::types::with_causes;
 use quorate_node::config::{
@@ -87,7 +88,8 @@ impl ServerArgs {
     ) -> anyhow::Result<StartupMessage> {
         let ResolvedConfig { config, generated, initial_resources, fileless, .. } = resolved;
         if let Some(take_over) = &options.take_over {
-            take_over.check(initial_resources.root.as_ref(), generated.as_ref())?;
+            let now = OsClock::new().wall();
+            take_over.check(initial_resources.root.as_ref(), generated.as_ref(), now)?;
         }
         for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(

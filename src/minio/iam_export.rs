@@ -165,3 +165,13 @@ fn parse<T: DeserializeOwned>((name, bytes): (&str, Vec<u8>)) -> anyhow::Result<
         anyhow::anyhow!("{name} is invalid at line {}, column {}", error.line(), error.column())
     })
 }
+
+/// Returns whether a document is MinIO's way to say that a key has no policy of its own: it has
+/// neither a version nor statements.
+#[must_use]
+pub fn is_blank_policy(policy: &Value) -> bool {
+    let is_empty = |value: &Value| {
+        value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty)
+    };
+    policy.as_object().is_some_and(|fields| fields.values().all(is_empty))
+}

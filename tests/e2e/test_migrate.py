@@ -8,11 +8,15 @@ from typing import Any
 import pytest
 
 from answers import assert_same, attempt, contents, permissions
-from cluster import Node
+from cluster import Node, until
 from content import MIB, data
 from make_minio_fixtures import FIXTURES, SIZES, pattern
 from minio_server import BUCKETS, ROOT, Minio, Workload, s3_client
-from replicas import end_second
+from replicas import PATIENCE_SECONDS, end_second
+from test_backup_commands import Clusters
+from test_backup_manual import write_profile
+from test_backup_stores import await_complete
+from test_backup_stores import status as backup_status
 from test_salvage import UNSAFE_KEYS, salvage
 from test_takeover import EVERY_RELEASE, Takeover
 
@@ -109,6 +113,48 @@ def test_late_changes_at_the_source_block_the_finish(new_cluster: Any) -> None:
     old.kill()
     new.cli("bucket", "import", "cancel", "photos", "--force")
     assert migrate(new, "finish", "--force")["incomplete_buckets"] == ["photos"]
+
+
+@pytest.mark.lengthy
+@pytest.mark.parametrize("bandwidth", [1, 10 * MIB])
+def test_an_outage_is_reported_while_the_scan_waits(new_cluster: Any, bandwidth: int) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    client(old).create_bucket(Bucket="photos")
+    client(old).put_object(Bucket="photos", Key="a", Body=data(1, MIB))
+    migrate(new, "start", old.endpoint, *credentials(old.cluster.key), "--bandwidth", bandwidth)
+    waiting = ("copying" if bandwidth == 1 else "ready", 1)
+
+    def status() -> Any:
+        return json.loads(new.cli("migrate", "status", "-o", "json", check=False).stdout)["buckets"][0]
+
+    until(lambda: (status()["state"], status()["total_keys"]) == waiting, PATIENCE_SECONDS, lambda: str(status()))
+    old.kill()
+
+    until(lambda: status()["state"] == "blocked", PATIENCE_SECONDS, lambda: str(status()))
+    assert status()["error"] and status()["failed_keys"] == 0
+    assert "IMPORT_STALLED" in new.cli("status", check=False).stdout
+    old.start()
+    migrate(new, "start")
+    until(lambda: status()["state"] == "ready", PATIENCE_SECONDS, lambda: str(status()))
+
+
+def test_a_backup_becomes_complete_after_the_finish(new_cluster: Any, tmp_path: pathlib.Path) -> None:
+    old, new, backup = (new_cluster(1).nodes[0] for _ in range(3))
+    client(old).create_bucket(Bucket="photos", ObjectLockEnabledForBucket=True)
+    ids = [client(old).put_object(Bucket="photos", Key="a", Body=data(it, 10))["VersionId"] for it in range(3)]
+    write_profile(tmp_path / "backup.env", backup, backup.cluster.key)
+    (tmp_path / "passphrase").write_text("correct horse battery")
+    clusters = Clusters(new, backup, tmp_path)
+    clusters.run(new, "setup")
+
+    migrate(new, "start", old.endpoint, *credentials(old.cluster.key))
+    until(lambda: "being imported" in str(backup_status(new)), PATIENCE_SECONDS, lambda: str(backup_status(new)))
+    migrate(new, "finish")
+
+    await_complete(new, 1)
+    clusters.run(new, "restore", "photos", "--as", "restored")
+    for seed, version in enumerate(ids):
+        assert client(new).get_object(Bucket="restored", Key="a", VersionId=version)["Body"].read() == data(seed, 10)
 
 
 def test_a_public_access_block_arrives_with_its_policy(new_cluster: Any) -> None:

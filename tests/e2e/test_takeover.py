@@ -263,6 +263,21 @@ def test_freeing_spares_downloads_and_backups_of_the_drives(new_takeover: Any, t
     assert (backup / "videos/film/xl.meta").exists()
 
 
+def test_writes_after_a_return_to_minio_block_the_takeover(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.s3.create_bucket(Bucket="photos")
+        it.minio.s3.put_object(Bucket="photos", Key="deleted", Body=b"old")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    with it.minio:
+        it.minio.s3.delete_object(Bucket="photos", Key="deleted")
+
+    it.server.start("--take-over")
+
+    until(lambda: it.server.cli("migrate", "status").returncode == 3, PATIENCE_SECONDS, it.server.tail)
+
+
 def test_nothing_is_dropped_silently(new_takeover: Any) -> None:
     it = new_takeover("2025", 1)
     with it.minio:

@@ -8,11 +8,12 @@ use super::iam_import::{
     IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy, ImportedUser,
     RejectedEntity,
 };
-use crate::minio_admin::is_blank_policy;
 use quorate_base::types::{SortedMap, SortedSet};
 use quorate_network::signature::dates;
 
-use quorate_minio::iam_export::{BUILT_IN, Export, Mapping, ServiceAccount, Status};
+use quorate_minio::iam_export::{
+    BUILT_IN, Export, Mapping, ServiceAccount, Status, is_blank_policy,
+};
 
 /// The entities to import, and those that cannot be imported.
 pub struct IamPlan {

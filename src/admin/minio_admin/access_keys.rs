@@ -20,7 +20,8 @@ use super::call::Call;
 use super::changes::{self, Status, find};
 use super::error::{ApiError, Code};
 use super::policies::to_json;
-use super::policy_documents::{is_blank_policy, parse_policy};
+use super::policy_documents::parse_policy;
+use quorate_minio::iam_export::is_blank_policy;
 
 /// The expiry that MinIO clients display as "never".
 const NEVER: UnixMillis = UnixMillis(0);

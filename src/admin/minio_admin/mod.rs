@@ -38,7 +38,7 @@ mod users;
 pub use error::ApiError;
 pub use frontend::{MinioAdminConfig, MinioAdminFrontend};
 pub use info::{ClusterSummary, ClusterView, NodeSummary};
-pub use policy_documents::{is_blank_policy, parse_policy};
+pub use policy_documents::parse_policy;
 
 #[cfg(test)]
 #[path = "../../../tests/fuzz/minio_admin.rs"]

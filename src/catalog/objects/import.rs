@@ -13,8 +13,6 @@ use bytes::Bytes;
 
 use crate::body::BodySource;
 use crate::changes::write_context::WriteContext;
-use crate::encryption::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
-use crate::encryption::{Encryption, NewEncryption};
 use crate::error::CatalogError;
 use crate::model::condition::WriteCondition;
 use crate::object_record::RecordUpdate;
@@ -30,9 +28,8 @@ use quorate_base::compression::Compression;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{Key, SortSmall};
 use quorate_macros::boxed;
-use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount};
+use quorate_registry::settings::{ChangeSource, StorageAmount};
 
 use super::bodies::SmallBodies;
 use super::list::{ListEntry, ListObjects, ListPage};
@@ -231,36 +228,6 @@ impl Catalog {
     ) -> Result<bool, CatalogError> {
         let stored = self.read_version_row(bucket, &version_row(bucket, key, version.name)).await?;
         Ok(stored.is_some_and(|it| it.written == version.written()))
-    }
-
-    /// Creates the encryption that the bucket's default requires. Like any other copy of an
-    /// encrypted object, the copy of an object that the origin encrypts is encrypted.
-    pub(crate) async fn import_encryption(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        object: &OriginObject,
-    ) -> Result<Option<Box<Encryption>>, CatalogError> {
-        let rule = bucket.settings.encryption.as_ref();
-        let archived = object.headers.iter().find(|it| it.0 == KMS_KEY_METADATA);
-        let archived = archived.map(|it| DefaultKey::Named(Some(it.1.clone())));
-        let key_id = match archived.as_ref().or(rule.map(|rule| &rule.under)) {
-            Some(DefaultKey::Named(key_id)) => key_id,
-            None if !object.is_encrypted && !self.registry.encrypts_all() => return Ok(None),
-            None | Some(DefaultKey::Cluster) => {
-                let encryption = self.new_encryption(bucket, key, &NewEncryption::Cluster).await?;
-                return Ok(Some(Box::new(encryption)));
-            }
-        };
-        let invalid = || CatalogError::Refused {
-            reason: "the KMS key ID of the bucket's default encryption is invalid".to_owned(),
-        };
-        let named = key_id.as_deref().filter(|id| !is_managed_key_id(id));
-        let name = named.map(|id| key_name_of_id(id).ok_or_else(invalid)).transpose()?;
-        let encryption = self.new_encryption(bucket, key, &NewEncryption::Named(name)).await?;
-        let bucket_key = rule.is_some_and(|rule| rule.bucket_key).then_some(true);
-        let attributes = KmsAttributes { key_id: key_id.clone(), bucket_key, context: None };
-        Ok(Some(Box::new(encryption.with_kms_attributes(attributes)?)))
     }
 
     /// Prepares a conditional write of a key that the import has not copied yet.

@@ -9,6 +9,7 @@
 //! 2. An operation that depends on a key's current object first copies that object, if the key is
 //!    vacant. Its Paxos round therefore needs no knowledge of the origin.
 
+mod encryption;
 pub(crate) mod history;
 pub(crate) mod listing;
 

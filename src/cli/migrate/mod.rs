@@ -164,7 +164,13 @@ async fn run_check(
             ByteCount(it.bytes)
         ));
     };
-    let report = check(spec, (&targets, depth), Arc::new(TokioTasks::current()), &show).await?;
+    let report = check(
+        spec,
+        (&targets, depth),
+        (Arc::new(OsClock::new()), Arc::new(TokioTasks::current())),
+        &show,
+    )
+    .await?;
     let is_clean = report.plan.not_kept.is_empty()
         && report.buckets.iter().all(|it| it.unreadable == 0 && it.dropped.is_empty())
         && report.space.is_none_or(|it| it.needed_bytes <= it.available_bytes);

@@ -91,7 +91,8 @@ pub(super) fn start(plan: &MigrationPlan) -> String {
 
 pub(super) fn summary(status: &MigrationStatus) -> String {
     let mut text = format!("The migration from {} is {}", status.source, status.state.name());
-    if status.state == MigrationState::Copying {
+    let is_counted = status.buckets.iter().all(|it| it.total_keys.is_some());
+    if status.state == MigrationState::Copying && is_counted {
         text += &format!(": {} remain", ByteCount(status.remaining_bytes));
         text.extend(
             status
@@ -122,20 +123,26 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
     let texts: &[&str] = match (status.state, status.kind) {
         (MigrationState::Finished, _) if !status.incomplete_buckets.is_empty() => {
             return vec![format!(
-                "The source keeps the data of these buckets, because some of it was not copied: {}",
+                "The source keeps the data of these buckets, because some of it was given up: {}",
                 status.incomplete_buckets.join(", ")
             )];
         }
         (MigrationState::Finished, _) if is_taken_over => &[
             "MinIO's files are removed. The server no longer needs --take-over, if you also remove MinIO's variables for its KMS key and compression.",
         ],
+        (MigrationState::Finished, None) => &[
+            "Every key that the source lists is here. Keep the source if it may hide keys, as MinIO hides 'report/page' beside 'report'.",
+        ],
         (MigrationState::Finished, _) => &["The source is no longer needed."],
         (MigrationState::Preparing, _) if !is_taken_over => {
             &["Next: if no command is starting it, run: quorate migrate start"]
         }
+        (MigrationState::Blocked, _) if status.buckets.iter().any(|it| it.error.is_some()) => {
+            &["The migration continues by itself once the cause is removed."]
+        }
         (MigrationState::Blocked, _) if status.buckets.iter().any(|it| it.failed_keys > 0) => &[
             "Next: remove the causes, and run: quorate migrate compare",
-            "To give up these versions instead, add --skip-failed.",
+            "To give up these versions instead, run: quorate migrate compare --skip-failed",
         ],
         (MigrationState::Ready, Some(DirectoryKind::TakenOver)) => &[
             "MinIO's files are unchanged. 'quorate migrate changes' lists what a return to MinIO would lose.",

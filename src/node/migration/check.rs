@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use quorate_admin::admin_api::MigrationPlan;
-use quorate_base::env::{Clock, OsClock, Tasks};
+use quorate_base::env::{Clock, Tasks};
 use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_network::client::outbound::HyperConnector;
@@ -81,10 +81,9 @@ fn estimate(paths: &[PathBuf], buckets: &[BucketSurvey]) -> SpaceEstimate {
 pub async fn check(
     mut spec: SourceSpec,
     (targets, depth): (&[String], SurveyDepth),
-    tasks: Arc<dyn Tasks>,
+    (clock, tasks): (Arc<dyn Clock>, Arc<dyn Tasks>),
     report: &(dyn Fn(&BucketSurvey) + Sync),
 ) -> Result<CheckReport, ImportError> {
-    let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
     let readers =
         Readers { connector: Arc::new(HyperConnector::new(Arc::clone(&clock))), clock, tasks };
     let (mut inventory, source) = Inventory::read(&mut spec, "minioadmin", &readers).await?;

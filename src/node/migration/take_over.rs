@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 
-use quorate_base::env::{Clock as _, OsClock, blocking, log};
+use quorate_base::env::{UnixMillis, blocking, log};
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_macros::boxed;
 use quorate_registry::identities::Secret;
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    DirectoryKind, DirectorySpec, Migration, SourceSpec, Stage,
+    DirectoryKind, DirectorySpec, Losses, Migration, SourceSpec, Stage,
 };
 
 use super::inventory::{Inventory, OpenDirectory};
@@ -87,6 +87,7 @@ impl TakeOver {
         &self,
         root: Option<&RootCredential>,
         generated: Option<&crate::config::GeneratedSettings>,
+        now: UnixMillis,
     ) -> anyhow::Result<()> {
         let has_node = |directory: PathBuf| directory.join(IDENTITY_FILE).exists();
         if self.spec.paths.iter().any(|drive| has_node(drive.join(OWN_DIRECTORY))) {
@@ -99,7 +100,7 @@ impl TakeOver {
             );
         }
         let mut spec = self.clone().with_root(root).spec;
-        let read = Inventory::of_directory(&mut spec, "minioadmin", OsClock::new().wall());
+        let read = Inventory::of_directory(&mut spec, "minioadmin", now);
         let mut plan = read
             .map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?
             .0
@@ -193,6 +194,11 @@ impl Node {
             };
             importer.change_migration(&update).await?;
         }
-        self.set_bandwidth(&current, request.options.bandwidth).await
+        self.set_bandwidth(&current, request.options.bandwidth).await?;
+        // MinIO may have run since the last comparison.
+        if source.kind() == Some(DirectoryKind::TakenOver) && importer.leads_migration() {
+            importer.compare_migration(Losses::Refuse).await?;
+        }
+        Ok(())
     }
 }

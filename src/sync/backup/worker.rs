@@ -210,6 +210,12 @@ impl BackupWorker {
         copy: &mut BackupCopy,
         attempt: &mut Attempt,
     ) -> Duration {
+        if quorate_catalog::import_of(bucket).is_some() {
+            let problem =
+                "the bucket is being imported; its copy is verified after that has finished";
+            (copy.problem, attempt.verification) = (Some(problem.to_owned()), None);
+            return RETRY_INTERVAL;
+        }
         let Some(state) = self.state_of(bucket).await else { return RETRY_INTERVAL };
         let verification =
             attempt.verification.get_or_insert_with(|| Verification::new(self.now()));

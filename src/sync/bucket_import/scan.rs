@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{Either, select};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use parking_lot::Mutex;
 use quorate_network::client::s3::RemoteError;
@@ -259,7 +260,7 @@ impl Scan {
                 let Progress { current, after, verification, .. } = &mut self.progress;
                 verification.abort_pass();
                 current.fail(after.as_bytes(), &format!("cannot list the following keys: {error}"));
-                return self.end_pass().await;
+                return self.end_pass(bucket).await;
             }
             page => page?,
         };
@@ -279,7 +280,7 @@ impl Scan {
                 let found = self.find_leftovers(bucket).await;
                 found.inspect_err(|_| drop(self.progress.rewind()))?;
             }
-            return self.end_pass().await;
+            return self.end_pass(bucket).await;
         };
         (self.progress.cursor, self.progress.after) = (next, page.last_key);
         self.checkpoint_if_due().await
@@ -399,7 +400,7 @@ impl Scan {
         pass.fail(key, &reason);
     }
 
-    async fn end_pass(&mut self) -> Result<(), ImportError> {
+    async fn end_pass(&mut self, bucket: &BucketRecord) -> Result<(), ImportError> {
         let progress = &mut self.progress;
         let pass = progress.rewind();
         let (has_copied, is_first) =
@@ -414,10 +415,18 @@ impl Scan {
         }
         self.checkpoint().await?;
         // A migration can wait for weeks. The operator's next command replaces this scan.
-        while self.progress.target == MIGRATION_TARGET
-            && self.importer.progress(self.bucket).is_some_and(|it| it.is_clean())
+        let importer = &self.importer;
+        let ready = async {
+            while self.progress.target == MIGRATION_TARGET
+                && importer.progress(self.bucket).is_some_and(|it| it.is_clean())
+            {
+                importer.clock().sleep(PASS_BACKOFF.first()).await;
+            }
+        };
+        if let Either::Right((error, _)) =
+            select(ready.boxed(), importer.await_outage(bucket).boxed()).await
         {
-            self.importer.clock().sleep(PASS_BACKOFF.first()).await;
+            return Err(error);
         }
         if !is_first && !has_copied {
             self.importer.clock().sleep(self.pass_delay).await;

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{Either, select};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ use quorate_base::codec::Crc32c;
 use quorate_base::types::{Key, SortedSet};
 use quorate_catalog::{ImportState, OriginEntry, OriginObject};
 use quorate_macros::boxed;
+use quorate_network::client::s3::ListQuery;
 use quorate_registry::BucketRecord;
 
 use super::copy::started;
@@ -32,6 +34,10 @@ const FAILED_KEYS_MAX: usize = 5_000;
 const PERMIT_BYTES: u64 = 64 << 20;
 /// The concurrent copies of one node may take the inverse of this share of the spare space.
 const SPARE_SHARES: u64 = 4;
+/// The time at the bandwidth limit after which a batch ends, so that the progress stays current.
+const PACED_BATCH_SECONDS: u64 = 2;
+/// The interval at which a scan that waits checks whether clients can still reach a server.
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 const PREPARATION_POLL: Duration = Duration::from_millis(200);
 /// The size from which each copy checks the free space.
 const SPACE_CHECK_BYTES: u64 = 1 << 20;
@@ -169,6 +175,27 @@ impl Importer {
         Ok((entries.collect(), token))
     }
 
+    /// Fails if the source is a server that cannot list the bucket.
+    #[boxed]
+    async fn probe_server(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        let Some(origin) = self.origin_of_migration(bucket)? else { return Ok(()) };
+        origin.0.list_objects(ListQuery { max_keys: Some(1), ..<_>::default() }).await?;
+        Ok(())
+    }
+
+    /// Waits until a server fails, on which clients depend even while the scan has no use for it.
+    pub(in crate::bucket_import) async fn await_outage(
+        &self,
+        bucket: &BucketRecord,
+    ) -> ImportError {
+        loop {
+            self.clock().sleep(PROBE_INTERVAL).await;
+            if let Err(error) = self.probe_server(bucket).await {
+                return error;
+            }
+        }
+    }
+
     /// Verifies a key, and removes its old files if the migration does that.
     async fn verify_and_free(
         &self,
@@ -249,8 +276,10 @@ impl Scan {
         }
         while !due.is_empty() {
             let mut bytes = 0_u64;
+            let rate = self.progress.options.bandwidth.filter(|rate| *rate > 0);
             let is_open = |(index, (_, object, _)): &(usize, &Examined)| {
-                let is_large = *index >= CONCURRENT_COPIES && bytes >= BATCH_BYTES;
+                let is_slow = rate.is_some_and(|rate| bytes / rate >= PACED_BATCH_SECONDS);
+                let is_large = is_slow || (*index >= CONCURRENT_COPIES && bytes >= BATCH_BYTES);
                 bytes = bytes.saturating_add(object.size);
                 !is_large && *index < BATCH_OBJECTS
             };
@@ -264,7 +293,15 @@ impl Scan {
             let unit = (spare / SPARE_SHARES / CONCURRENT_COPIES as u64).clamp(1, PERMIT_BYTES);
             let work: Vec<_> =
                 batch.iter().map(|key| self.migrate_key(bucket, key, unit).boxed()).collect();
-            let results: Vec<_> = stream::iter(work).buffered(BATCH_OBJECTS).collect().await;
+            let copies = stream::iter(work).buffered(BATCH_OBJECTS).collect::<Vec<_>>();
+            let results = match select(copies, self.importer.await_outage(bucket).boxed()).await {
+                Either::Left((results, _)) => results,
+                Either::Right((error, _)) => return Err(error),
+            };
+            // An outage is no fault of the keys, which the operator must not be asked to give up.
+            if results.iter().any(|it| matches!(it, Err(ImportError::Origin(_)))) {
+                self.importer.probe_server(bucket).await?;
+            }
             for (key, result) in batch.iter().zip(results) {
                 self.count_migrated((&mut pass, &mut tally), key, result);
             }

@@ -131,7 +131,7 @@ impl Importer {
                     tally.superseded += 1
                 }
                 _ => {
-                    let reason = "the source was written after the key had been copied".to_owned();
+                    let reason = "the source was written after the key had been copied; repeat that write here".to_owned();
                     return Err(ImportError::Conflict(reason).in_version(&version.id));
                 }
             }
