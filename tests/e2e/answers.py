@@ -86,13 +86,13 @@ def version_answers(s3: Any, at: dict[str, str], listed: Answers) -> Answers:
     return {**found, "get": read(s3.get_object, **at)}
 
 
-def bucket_answers(s3: Any, bucket: str, page_size: int) -> Answers:
+def bucket_answers(s3: Any, bucket: str, page_size: int, asks_minio: bool) -> Answers:
     found = {"settings": settings(s3, bucket)}
     for operation in ("list_objects", "list_objects_v2", "list_object_versions"):
         for arguments in ({}, {"Delimiter": "/"}, {"Prefix": "dir"}, {"Prefix": "dir/", "Delimiter": "/"}):
             found[f"{operation} {arguments}"] = listing(s3, operation, page_size, Bucket=bucket, **arguments)
     # Unlike S3, MinIO lists a common prefix under which all keys are deleted.
-    if s3.list_buckets()["ResponseMetadata"]["HTTPHeaders"].get("server", "").startswith("MinIO"):
+    if asks_minio or s3.list_buckets()["ResponseMetadata"]["HTTPHeaders"].get("server", "").startswith("MinIO"):
         keys = [it["Key"] for it in found["list_objects {}"]["Contents"]]
         for listed in (answer for name, answer in found.items() if name.startswith("list_objects")):
             prefixes = listed["CommonPrefixes"]
@@ -107,10 +107,13 @@ def bucket_answers(s3: Any, bucket: str, page_size: int) -> Answers:
     return found
 
 
-def contents(s3: Any, page_size: int = 1000) -> Answers:
-    """Returns the answers about all buckets. The reads make an import copy their keys."""
+def contents(s3: Any, page_size: int = 1000, asks_minio: bool = False) -> Answers:
+    """Returns the answers about all buckets. The reads make an import copy their keys.
+
+    With `asks_minio`, the server passes on the listings of a running MinIO."""
     buckets = [it["Name"] for it in s3.list_buckets()["Buckets"]]
-    return {f"{it} {name}": answer for it in buckets for name, answer in bucket_answers(s3, it, page_size).items()}
+    found = {it: bucket_answers(s3, it, page_size, asks_minio) for it in buckets}
+    return {f"{bucket} {name}": answer for bucket, answers in found.items() for name, answer in answers.items()}
 
 
 def permissions(endpoint: str) -> Answers:

@@ -15,7 +15,7 @@ from minio_server import BUCKETS, ROOT, Minio, Workload, s3_client
 from replicas import PATIENCE_SECONDS, end_second
 from test_backup_commands import Clusters
 from test_backup_manual import write_profile
-from test_backup_stores import await_complete
+from test_backup_stores import await_complete, settled_second
 from test_backup_stores import status as backup_status
 from test_salvage import UNSAFE_KEYS, salvage
 from test_takeover import EVERY_RELEASE, Takeover
@@ -57,7 +57,8 @@ def test_a_running_minio_arrives_with_its_identities(new_cluster: Any, tmp_path:
         assert [it["name"] for it in checked["buckets"]] == list(BUCKETS)
 
         migrate(first, "start", source.endpoint, *credentials(ROOT), "--bandwidth", 1)
-        assert_same({**contents(client(second), page_size=3), **permissions(second.endpoint)}, expected)
+        during = contents(client(second), page_size=3, asks_minio=True)
+        assert_same({**during, **permissions(second.endpoint)}, expected)
         third.kill()
         migrate(second, "start")
         third.start()
@@ -152,7 +153,7 @@ def test_a_backup_becomes_complete_after_the_finish(new_cluster: Any, tmp_path: 
     migrate(new, "finish")
 
     await_complete(new, 1)
-    clusters.run(new, "restore", "photos", "--as", "restored")
+    clusters.run(new, "restore", "photos", "--as", "restored", "--to", settled_second(new, ["photos"]))
     for seed, version in enumerate(ids):
         assert client(new).get_object(Bucket="restored", Key="a", VersionId=version)["Body"].read() == data(seed, 10)
 

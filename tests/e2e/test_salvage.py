@@ -48,7 +48,7 @@ def snapshot(directory: Path) -> dict[Path, tuple[int, int]]:
 
 
 class Export:
-    """A finished export, which changed no input and wrote only the files that its report names."""
+    """A finished export, which changed no input and wrote only an index and the files that its report names."""
 
     def __init__(self, parent: Path, inputs: list[Path], *options: str | Path) -> None:
         self.root = Path(tempfile.mkdtemp(dir=parent)) / "export"
@@ -58,6 +58,10 @@ class Export:
         self.summary = json.loads((self.root / "summary.json").read_text())
         self.items = self.lines("report.jsonl")
         named = {it["path"] for it in self.items if it["path"]} | {"report.jsonl", "summary.json"}
+        buckets = {it["bucket"] for it in self.items if it["kind"] == "object" and it["bucket"]}
+        settings = (self.root / "index/buckets.msgpack").read_bytes()
+        buckets |= {it.stem for it in self.root.glob("index/*.jsonl") if it.stem.encode() in settings}
+        named |= {"index/buckets.msgpack", *(f"index/{it}.jsonl" for it in buckets)}
         assert {it for it in self.root.parent.rglob("*") if it.is_file()} == {self.root / it for it in named}
         assert all(digest(self.read(it)) == it["sha256"] for it in self.items if it["sha256"])
 

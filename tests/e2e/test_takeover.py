@@ -14,7 +14,7 @@ import pytest
 
 from answers import Answers, assert_same, attempt, contents, listing, permissions
 from cluster import PATIENCE_SECONDS, until
-from content import MIB, data, digest
+from content import GIB, MIB, data, digest
 from minio_server import BUCKETS, ROOT, VARIABLES, Minio, s3_client
 from replicas import put_parts
 from servers import Server
@@ -149,12 +149,15 @@ def test_a_missing_drive_and_kills_during_the_copy(new_takeover: Any, release: s
 @pytest.mark.parametrize("drives", [1, 4])
 @pytest.mark.parametrize("release", EVERY_RELEASE)
 def test_drives_that_are_too_full_for_two_copies(new_takeover: Any, release: str, drives: int) -> None:
-    it = new_takeover(release, drives, mebibytes=1024)
+    it = new_takeover(release, drives, mebibytes=4096)
     with it.minio:
         it.minio.fill(seed=drives, operations=40)
-        while (usage := shutil.disk_usage(it.drives[0])).used < 0.8 * usage.total:
+        while (usage := shutil.disk_usage(it.drives[0])).used < 0.8 * GIB:
             it.minio.s3.put_object(Bucket="plain", Key=f"large/{usage.used}", Body=data(usage.used, 16 * MIB))
         it.record()
+    # The release of 2023 does not write to such small drives.
+    for drive in it.drives:
+        subprocess.run(["mount", "-o", "remount,size=1g", drive], check=True)
     checked = it.check()
     assert checked.returncode == 3 and "It needs --free-old-files" in checked.stdout, checked.stdout + checked.stderr
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{Key, SortSmall as _};
+use quorate_base::types::{Key, SortSmall as _, SortedSet};
 use quorate_catalog::{OriginObject, OriginQuery};
 use quorate_network::client::s3::{ListQuery, RemoteObject, RemoteVersion};
 use quorate_registry::BucketRecord;
@@ -14,8 +14,8 @@ use crate::bucket_import::ImportError;
 use crate::bucket_import::listing::acceptable_start;
 use crate::bucket_import::remote::{RemoteOrigin, is_unstorable_name, malformed};
 
-/// The maximum number of versions of one key, which bounds the memory of its history.
-const VERSIONS_MAX: usize = 100_000;
+/// The maximum number of pages for one key, which bounds the memory of its history.
+const PAGES_MAX: usize = 110;
 /// The size of the first page of one key's versions. Other keys may share its prefix.
 const FIRST_PAGE_VERSIONS: usize = 16;
 const PAGE_VERSIONS: usize = 1000;
@@ -71,7 +71,10 @@ impl RemoteOrigin {
             (is_inside && !query.after.is_empty()).then(|| acceptable_start(text(&query.after)));
         let mut marker = start.map(|key| (key, String::new()));
         let (mut listed, mut max_keys) = (Vec::new(), query.max.clamp(1, PAGE_VERSIONS));
-        loop {
+        // MinIO before 2025 lists a key from its start again after the marker `null`. Pages of varying
+        // sizes do not end at that version twice.
+        let mut seen = SortedSet::new();
+        for pages in 0..PAGES_MAX {
             let (start_after, continuation) = marker.as_ref().map(|it| (&*it.0, &*it.1)).unzip();
             let (prefix, delimiter) = (prefix.as_str(), delimiter.as_deref());
             let request = ListQuery {
@@ -94,9 +97,10 @@ impl RemoteOrigin {
             if !is_sorted(true) || !is_sorted(false) {
                 return Err(malformed("the versions are not listed in the order of their keys"));
             }
-            listed.extend(
-                page.versions.into_iter().filter(|it| it.object.key.as_bytes() > &query.after[..]),
-            );
+            listed.extend(page.versions.into_iter().filter(|it| {
+                it.object.key.as_bytes() > &query.after[..]
+                    && seen.insert((it.object.key.clone(), it.version_id.clone()))
+            }));
             prefixes.retain(|prefix| *prefix != query.after);
             let keys = listed.iter().map(|it| &it.object.key);
             // The next page may have more versions of the last key.
@@ -115,13 +119,9 @@ impl RemoteOrigin {
                 let end = page.next.and(entries.last()).map(|(position, _)| position.clone());
                 return Ok(SourcePage { entries, end });
             }
-            if page.next == marker || listed.len() > VERSIONS_MAX {
-                return Err(malformed(
-                    "a key has more than 100,000 versions, or its listing does not advance",
-                ));
-            }
-            (marker, max_keys) = (page.next, PAGE_VERSIONS);
+            (marker, max_keys) = (page.next, PAGE_VERSIONS - pages);
         }
+        Err(malformed("a key has more than 100,000 versions, or its listing does not advance"))
     }
 
     /// Returns the versions of one key.
