@@ -610,6 +610,7 @@ FEATURE_ROUTES = {
     "/v1/conflicts",
 }
 # These routes report an error on an ordinary node.
+MIGRATION_ROUTES = {"/v1/buckets/{name}/migration/changes"}
 SERVER_ROUTES = {"/v1/server"}
 
 
@@ -648,6 +649,7 @@ def rejected_admin_reads(cluster, bucket):
     for path, operation in reads.items():
         query = f"?bucket={bucket}&key=k" * any(it["in"] == "query" for it in operation.get("parameters", []))
         query = "?state=degraded" if path == "/v1/objects" else query
+        query = "" if path in MIGRATION_ROUTES else query
         name = "n1" if path.startswith("/v1/nodes/") else bucket
         answer = ask(cluster.nodes[0], path.format(name=name, id=cluster.key[0]) + query, cluster.token)
 
@@ -664,7 +666,7 @@ def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
     validate(json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text()))
     s3.put_object(Bucket=bucket, Key="k", Body=data("k", 2 * MIB))
 
-    assert rejected_admin_reads(cluster, bucket) == FEATURE_ROUTES | SERVER_ROUTES
+    assert rejected_admin_reads(cluster, bucket) == FEATURE_ROUTES | SERVER_ROUTES | MIGRATION_ROUTES
 
 
 def test_the_admin_api_describes_imports_replication_and_sites_as_its_document_says(new_cluster):
@@ -677,7 +679,18 @@ def test_the_admin_api_describes_imports_replication_and_sites_as_its_document_s
     assert admin(node, f"buckets/{source}/replication/verify", b"{}")[0] == 200
     node.cli("bucket", "import", imported, "--from", source)
     with contextlib.closing(SitePair(cluster, new_cluster(1))):
-        assert rejected_admin_reads(cluster, source) & rejected_admin_reads(cluster, imported) == SERVER_ROUTES
+        rejected = rejected_admin_reads(cluster, source) & rejected_admin_reads(cluster, imported)
+        assert rejected == SERVER_ROUTES | MIGRATION_ROUTES
+
+
+def test_the_admin_api_describes_a_migration_as_its_document_says(new_cluster):
+    old, new = new_cluster(1), new_cluster(1)
+    bucket = new_bucket(old.nodes[0].s3())
+    key = ["--access-key-id", old.key[0], "--secret-access-key", old.key[1]]
+    new.nodes[0].cli("migrate", "start", old.nodes[0].endpoint, *key)
+    new.nodes[0].s3().put_object(Bucket=bucket, Key="k", Body=b"v")
+
+    assert not rejected_admin_reads(new, bucket) & MIGRATION_ROUTES
 
 
 def test_the_admin_api_describes_a_server_as_its_document_says(tmp_path):
