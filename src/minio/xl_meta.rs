@@ -146,7 +146,7 @@ fn record_of(version: &ValueRef<'_>) -> Option<Record> {
     })
 }
 
-/// Returns the stand-in for an object whose format is not read.
+/// Returns a placeholder record for an object in an unsupported format.
 pub(crate) fn legacy_record() -> Record {
     let (contents, metadata) = (Contents::Legacy, SortedMap::new());
     Record { id: [0; 16], modified: 0, contents, metadata, shard: 0, inline: None }

@@ -178,7 +178,7 @@ impl FromStr for VersionId {
 
 #[doc(hidden)]
 impl VersionId {
-    /// Returns the stand-in for a foreign ID, which the catalog resolves.
+    /// Returns a placeholder for a foreign ID, which the catalog resolves.
     pub fn foreign(text: &str) -> Option<Self> {
         let is_valid = (1..=FOREIGN_BYTES_MAX).contains(&text.len());
         is_valid.then(|| Self::Named(VersionName::foreign(UNRESOLVED_ORDER, text)))

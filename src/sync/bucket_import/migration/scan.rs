@@ -298,7 +298,7 @@ impl Scan {
                 Either::Left((results, _)) => results,
                 Either::Right((error, _)) => return Err(error),
             };
-            // An outage is no fault of the keys, which the operator must not be asked to give up.
+            // An outage must not mark keys as failed, or the status would suggest skipping them.
             if results.iter().any(|it| matches!(it, Err(ImportError::Origin(_)))) {
                 self.importer.probe_server(bucket).await?;
             }
