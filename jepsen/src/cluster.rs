@@ -374,7 +374,6 @@ impl Cluster {
         self.take_fallen().into_iter().map(|(_, message)| message).collect()
     }
 
-    #[doc(hidden)]
     pub fn fallen(&mut self) -> Vec<String> {
         self.unexpected_exits()
     }

@@ -3,8 +3,6 @@
 
 use bytes::Bytes;
 
-#[doc(hidden)]
-pub use crate::aliases::content::*;
 
 /// An attempted write, which determines a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

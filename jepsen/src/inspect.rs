@@ -16,8 +16,6 @@ use crate::report::page::page;
 use crate::report::text::text;
 use crate::report::{Report, write};
 
-#[doc(hidden)]
-pub use crate::aliases::inspect::*;
 
 /// Assumed clock skew under clock faults. A node stops assigning timestamps once it detects a large
 /// offset, and this bound includes the detection delay.

@@ -8,7 +8,6 @@
 //! 3. An indeterminate operation may take effect at any later time. It is never treated as a
 //!    failure.
 
-mod aliases;
 mod gray;
 
 pub mod checker;
@@ -36,5 +35,3 @@ pub mod testbed;
 pub mod webhook;
 pub mod workload;
 
-#[doc(hidden)]
-pub use crate::aliases::root::*;

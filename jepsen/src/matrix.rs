@@ -16,8 +16,6 @@ use crate::run::{RunConfig, RunResult, run};
 use crate::testbed::{DiskProxy, faketime_library};
 use crate::workload::Workload;
 
-#[doc(hidden)]
-pub use crate::aliases::matrix::*;
 
 /// The reasons for skipping a fault.
 const SINGLE_COPY: &str =

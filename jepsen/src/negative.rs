@@ -14,8 +14,6 @@ use crate::history::parse;
 use crate::run::{RunConfig, RunResult, run};
 use crate::workload::Workload;
 
-#[doc(hidden)]
-pub use crate::aliases::negative::*;
 
 /// The results of the negative control.
 pub struct NegativeResult {

@@ -5,8 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-#[doc(hidden)]
-pub use crate::aliases::node_location::*;
 
 /// The region that every node is configured with.
 pub const REGION: &str = "us-east-1";

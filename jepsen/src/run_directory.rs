@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 
-#[doc(hidden)]
-pub use crate::aliases::run_directory::*;
 
 /// Name prefix of all run directories.
 const PREFIX: &str = "quorate-jepsen-";

@@ -26,8 +26,6 @@ use crate::scenario::{Options, Verdict};
 use crate::testbed::{ClockSource, Testbed, TestbedConfig, between};
 use crate::workload::{Completion, Target, Worker, WorkloadContext};
 
-#[doc(hidden)]
-pub use crate::aliases::split_sides::*;
 
 /// The nodes of each side.
 const SIDES: [&[usize]; 2] = [&[1, 2], &[3, 4, 5]];

@@ -109,7 +109,6 @@ impl WallClock {
     }
 
     /// Lets `duration` pass on this clock alone, as a suspension does, and reports it to the node.
-    #[doc(hidden)]
     pub fn suspend(&self, duration: Duration) {
         self.jump(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
         *self.suspended.lock() += duration;

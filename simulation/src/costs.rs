@@ -12,7 +12,6 @@ use crate::tasks::running_task;
 
 /// Operation counts, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Cost {
     /// The number of rows that lookups and scans returned.
     pub rows_read: u64,
@@ -41,7 +40,6 @@ pub struct Cost {
 
 /// The accesses to one column family, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FamilyCost {
     /// The number of point lookups.
     pub lookups: u64,
@@ -53,7 +51,6 @@ pub struct FamilyCost {
 
 /// The costs of a period.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Costs {
     /// The sum over all tasks.
     pub total: Cost,

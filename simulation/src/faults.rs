@@ -16,8 +16,6 @@ use crate::entropy::Seed;
 use crate::trace::Event;
 use crate::world::World;
 
-#[doc(hidden)]
-pub use crate::aliases::faults::*;
 
 /// A kind of fault. Each variant documents how it uses the `other` and `amount` fields of
 /// [`Fault`].

@@ -4,8 +4,6 @@
 
 use std::cell::Cell;
 
-#[doc(hidden)]
-pub use crate::aliases::io_counters::*;
 
 /// Operation counts, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

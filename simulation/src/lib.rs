@@ -11,7 +11,6 @@
 //! 4. A simulated component only rejects or loses what its production counterpart may reject or
 //!    lose. It returns only the errors that `quorate_network::net::PeerError` documents.
 
-mod aliases;
 mod seeks;
 mod stalls;
 
@@ -41,5 +40,3 @@ pub mod trace;
 pub mod work_counters;
 pub mod world;
 
-#[doc(hidden)]
-pub use crate::aliases::root::*;

@@ -10,8 +10,6 @@ use quorate_store::{Disk, Mounts, StoreError};
 use crate::disk::SimDisk;
 use crate::power::Power;
 
-#[doc(hidden)]
-pub use crate::aliases::mounts::*;
 
 /// The additional disks of one machine during one boot, by mount path. Clones share the same disks.
 #[derive(Clone, Default)]

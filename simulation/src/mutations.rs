@@ -13,8 +13,6 @@ use crate::entropy::Seed;
 use crate::scenario::{self, Plan, Report, RunOptions, Scenario};
 use crate::trace::TextLog;
 
-#[doc(hidden)]
-pub use crate::aliases::mutations::*;
 
 /// The check that detects a planted bug.
 #[derive(Clone, Copy, Debug)]
@@ -169,7 +167,6 @@ pub fn run_plan(
 ///
 /// # Errors
 /// Returns the same errors as [`run_with`].
-#[doc(hidden)]
 pub fn run_plan_with_bug(
     bug: Option<&'static str>,
     scenario: Scenario,

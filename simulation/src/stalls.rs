@@ -25,7 +25,6 @@ std::thread_local! {
 
 /// How quickly a device responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Speed {
     /// The device responds immediately.
     #[default]

@@ -13,7 +13,6 @@ use crate::tasks::running_node;
 
 /// Operation counts, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WorkCounters {
     /// The number of heap allocations and reallocations.
     pub allocations: u64,
@@ -45,7 +44,6 @@ pub fn take() -> WorkCounters {
 
 /// The work of all tasks with one name.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct TaskCounters {
     /// The number of spawned tasks.
     pub spawns: u64,

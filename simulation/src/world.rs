@@ -224,7 +224,6 @@ impl World {
     }
 
     /// Limits the throughput of each link to and from `node`. `None` removes the limit.
-    #[doc(hidden)]
     pub fn limit_bandwidth(&self, node: NodeId, bytes_per_second: Option<u64>) {
         let quality = LinkQuality { bytes_per_second, ..self.network.usual_quality() };
         for peer in self.nodes() {
@@ -235,7 +234,6 @@ impl World {
 
     /// Returns the names of the async tasks that have used a disk outside of blocking work.
     #[must_use]
-    #[doc(hidden)]
     pub fn tasks_that_blocked(&self) -> BTreeSet<&'static str> {
         let machines = self.machines.lock();
         machines.values().flat_map(|it| &it.tasks).flat_map(|it| it.tasks_that_blocked()).collect()

@@ -36,7 +36,6 @@ const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The recent read latency of one disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DiskLatency {
     /// The mean duration of a read in the last measuring period.
     pub mean: Duration,
@@ -46,7 +45,6 @@ pub struct DiskLatency {
 
 impl DiskLatency {
     /// Returns whether the disk is slow even in comparison with disks whose latency is `usual`.
-    #[doc(hidden)]
     #[must_use]
     pub fn stands_out(&self, usual: Duration) -> bool {
         self.is_slow && self.mean >= slow_threshold(usual)

@@ -44,13 +44,11 @@ mod availability;
 mod cached_read;
 mod compaction;
 mod compaction_trend;
-mod compat;
 mod context;
 mod disk_latency;
 mod disk_recovery;
 mod erasure;
 mod error;
-mod exported_params;
 mod extent;
 mod extent_row;
 mod extent_write;
@@ -95,7 +93,6 @@ pub use disk_latency::DiskLatency;
 pub use erasure::OfflineExtent;
 pub use erasure::fragment_write_quorum;
 pub use error::BlobError;
-pub use exported_params::ExportedWriteParams;
 pub use extent::{
     BlobWriteParams, CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding, ExtentRecord, ExtentRef,
     ObjectName, Origin, extent_of, extent_row,

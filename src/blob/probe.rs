@@ -126,7 +126,6 @@ impl ExtentProber {
     ///
     /// # Errors
     /// Returns an error if the cluster is not initialized.
-    #[doc(hidden)]
     #[boxed]
     pub async fn reported_health(
         &self,
@@ -193,7 +192,6 @@ impl ExtentProber {
     ///
     /// # Errors
     /// Returns an error if the fetch queue or an extent row cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn queued_objects(
         &self,

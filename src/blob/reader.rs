@@ -77,20 +77,17 @@ impl BlobReader {
     /// Makes this node use `cache` instead of its own, until the last clone of this reader is dropped.
     /// The nodes that share a cache also pool their read-ahead budgets, and read each other's chunks
     /// from the page cache. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn share_cache(&self, cache: &SharedReadCache) {
         let alone = &self.state.alone;
         self.state.server.get_or_init(|| cache.join(&self.context, alone.slot, alone.read_ahead));
     }
 
     /// Sets the memory limit of the read cache. Zero disables the cache.
-    #[doc(hidden)]
     pub fn set_cache_size(&self, size: ByteCount) {
         self.group().cache.set_capacity(size);
     }
 
     /// Returns the memory that the read cache uses.
-    #[doc(hidden)]
     #[must_use]
     pub fn cached_bytes(&self) -> ByteCount {
         self.group().cache.used()
@@ -98,7 +95,6 @@ impl BlobReader {
 
     /// Returns the read latency of each local disk that was read recently. Call this every few
     /// seconds, because it also ends the measuring periods.
-    #[doc(hidden)]
     #[must_use]
     pub fn disk_latencies(&self) -> BTreeMap<DiskId, DiskLatency> {
         self.context.latency.latencies()
@@ -141,7 +137,6 @@ impl BlobReader {
     }
 
     /// Streams `range` of a body without the read cache, which may hold chunks that no disk has.
-    #[doc(hidden)]
     #[must_use]
     pub fn read_uncached(
         &self,

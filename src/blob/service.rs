@@ -110,7 +110,6 @@ impl Blobs {
     }
 
     /// Replaces the limit on fetched bytes per second. Pauses that have begun are not shortened.
-    #[doc(hidden)]
     pub fn set_fetch_rate(&self, rate: Option<ByteCount>) {
         *self.inner.context.fetch_rate.lock() = rate;
     }
@@ -177,14 +176,12 @@ impl Blobs {
     }
 
     /// Returns the number of corrupt extents that await repair and that an object may refer to.
-    #[doc(hidden)]
     #[must_use]
     pub fn corrupt_extents(&self) -> usize {
         self.inner.context.hook.referenced_suspects()
     }
 
     /// Returns whether every segment file has been measured since startup.
-    #[doc(hidden)]
     #[must_use]
     pub fn are_files_checked(&self) -> bool {
         self.inner.context.are_files_checked.load(std::sync::atomic::Ordering::Acquire)
@@ -228,7 +225,6 @@ impl Blobs {
     ///
     /// # Errors
     /// Returns an error if the write does not reach a quorum.
-    #[doc(hidden)]
     pub async fn free(
         &self,
         row: &RowKey,
@@ -240,7 +236,6 @@ impl Blobs {
 
     /// Frees, in the background, extents that were written with the parameters `params` and were
     /// never referenced.
-    #[doc(hidden)]
     pub fn discard(&self, extents: Vec<ExtentRef>, params: &BlobWriteParams) {
         discard_extents(&self.inner.context, extents, params);
     }

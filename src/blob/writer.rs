@@ -100,7 +100,6 @@ impl BlobWriter {
     /// larger body, which would otherwise survive fewer failures than the rest. Some fragments of
     /// such an extent are empty.
     #[must_use]
-    #[doc(hidden)]
     pub const fn coding_short_extents(mut self) -> Self {
         self.codes_short_extents = true;
         self

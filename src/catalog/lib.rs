@@ -19,7 +19,6 @@ mod body;
 mod change_recorder;
 mod changes;
 mod classes;
-mod compat;
 mod encryption;
 mod error;
 mod exact_replication;

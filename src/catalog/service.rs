@@ -214,7 +214,6 @@ impl Catalog {
     }
 
     /// Returns the memory in KiB that an object body of the declared `length` reserves.
-    #[doc(hidden)]
     #[must_use]
     pub fn body_kib(&self, length: Option<u64>) -> usize {
         self.bodies.kib_of(length)
@@ -246,7 +245,6 @@ impl Catalog {
 
     /// Sets the external KMS, which is used for key names that the cluster does not have. Only the
     /// first call has an effect.
-    #[doc(hidden)]
     pub fn set_kms(&self, kms: Arc<dyn KeyManagementService>) {
         self.kms_keys.set_kms(kms);
     }

@@ -54,7 +54,6 @@ impl CatalogWriteHook {
     }
 
     /// Returns a hook for the table of extents that runs `inner` and maintains the job index.
-    #[doc(hidden)]
     #[must_use]
     pub fn around_extents(self: &Arc<Self>, inner: Arc<dyn WriteHook>) -> Arc<dyn WriteHook> {
         Arc::new(ExtentHook { catalog: Arc::clone(self), inner })

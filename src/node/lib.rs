@@ -7,7 +7,6 @@
 //!    startup, and passed down.
 //! 2. A node serves no request until it has recovered its identity, its tables and its segments.
 
-pub mod compat;
 pub mod config;
 pub mod server;
 

@@ -46,13 +46,11 @@ impl Node {
     }
 
     /// Returns the logical and raw bytes of the cluster.
-    #[doc(hidden)]
     pub async fn usage_report(&self) -> UsageReport {
         self.admin().usage_report().await
     }
 
     /// Returns the findings about storage classes and media.
-    #[doc(hidden)]
     #[must_use]
     pub fn media_findings(&self, peers: &[PeerState]) -> Vec<Finding> {
         self.admin().media_findings(peers)
@@ -62,7 +60,6 @@ impl Node {
     ///
     /// # Errors
     /// Returns an error if the cluster is not initialized, or if local storage fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn ok_to_stop(
         &self,

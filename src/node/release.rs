@@ -16,7 +16,6 @@ use super::start::Node;
 impl Node {
     /// Stops serving peers. The transport otherwise keeps all components alive, because they refer
     /// to the transport and its handler refers to them. Call this in the node's slot.
-    #[doc(hidden)]
     pub fn release(&self) {
         refuse_requests(&**self.coordinator.transport());
         metrics::stop_reporting_memory();
@@ -24,7 +23,6 @@ impl Node {
 
     /// Stops all writes to the node's directory as after a failed sync. The node can still
     /// coordinate requests through the other replicas.
-    #[doc(hidden)]
     pub fn abandon_disk(&self, reason: &str) {
         let environment = self.environment();
         let (path, rows) = (environment.disk.location(), self.coordinator.replica().rows());

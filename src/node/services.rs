@@ -127,7 +127,6 @@ impl Services {
     }
 
     /// Handles a request to the admin port.
-    #[doc(hidden)]
     pub async fn handle_admin(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
         self.admin.api().call(request.map(Body::new)).await.map(boxed_body)
     }

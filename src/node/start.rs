@@ -165,7 +165,6 @@ pub struct StoredState {
     /// is set only during a rotation.
     pub(super) previous_secret: Option<[u8; 32]>,
     /// The settings for media, which the exported [`NodeSettings`] cannot hold.
-    #[doc(hidden)]
     pub media: MediaSettings,
     /// The commits of this node and of its peers.
     pub(super) witness: Arc<Witness>,
@@ -237,7 +236,6 @@ pub struct Node {
     /// Membership and the layout.
     pub membership: Arc<Membership>,
     /// Use [`Node::registry`] instead.
-    #[doc(hidden)]
     pub directory: Registry,
     /// The catalog of objects and key-value entries.
     pub catalog: Catalog,
@@ -252,7 +250,6 @@ pub struct Node {
     /// Membership changes and rebalancing.
     pub topology: Topology,
     /// Use [`Node::environment`] instead.
-    #[doc(hidden)]
     pub seams: NodeEnvironment,
     /// The settings that the node was started with.
     pub settings: NodeSettings,

@@ -4,7 +4,6 @@ use super::service::Registry;
 
 impl Registry {
     /// Returns whether any bucket has server access logging enabled.
-    #[doc(hidden)]
     pub fn has_access_logging(&self) -> bool {
         self.cache.has_access_logging()
     }

@@ -153,7 +153,6 @@ impl Registry {
     }
 
     /// Returns the epoch at which versioning was last enabled, or zero if that is not recorded.
-    #[doc(hidden)]
     #[must_use]
     pub fn versioned_since(&self, bucket: &BucketRecord) -> u64 {
         self.cache.bucket_row(bucket.name.as_str()).and_then(|row| row.versioned_since).unwrap_or(0)

@@ -21,7 +21,6 @@ impl Registry {
 
     /// Returns whether the cache reflects all local bucket rows. A voter may have passed on a
     /// committed change as a value that it had only accepted.
-    #[doc(hidden)]
     pub async fn are_buckets_decided(&self) -> bool {
         self.table_summary(TableId::Buckets).await.is_ok_and(|it| it.undecided.is_empty())
     }

@@ -122,20 +122,17 @@ impl CreateBucket {
 
 impl Registry {
     /// Disables ACLs and blocks public access in the buckets that this node creates from now on.
-    #[doc(hidden)]
     pub fn create_private_buckets(&self) {
         self.private_buckets.store(true, Ordering::Relaxed);
     }
 
     /// Returns the buckets for which this node has stored many client writes since the previous call.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_busy_buckets(&self) -> Vec<Arc<BucketRecord>> {
         self.cache.take_busy().into_iter().filter_map(|id| self.cache.bucket_by_id(id)).collect()
     }
 
     /// Fills in the access settings that a request for a new bucket left open.
-    #[doc(hidden)]
     pub fn apply_bucket_defaults(&self, settings: &mut BucketSettings) {
         if self.private_buckets.load(Ordering::Relaxed) {
             settings.ownership.get_or_insert(Ownership::BucketOwnerEnforced);
@@ -278,7 +275,6 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and
     /// [`RegistryError::Unavailable`] if the change does not reach this node in time.
-    #[doc(hidden)]
     #[boxed]
     pub async fn refresh_bucket(
         &self,

@@ -94,7 +94,6 @@ impl RegistryCache {
     }
 
     /// Creates an empty view.
-    #[doc(hidden)]
     pub fn new(secrets: SecretBox) -> Arc<Self> {
         let (tables, identities, documents, sites) = <_>::default();
         let (has_access_logging, has_account_limits) = <_>::default();
@@ -277,7 +276,6 @@ impl RegistryCache {
     }
 
     /// Returns the bucket with this ID, unless it was deleted.
-    #[doc(hidden)]
     pub fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
         let tables = self.tables.read();
         let name = tables.names.get(&id)?;
@@ -288,7 +286,6 @@ impl RegistryCache {
     /// Returns whether the bucket is known to have no write that fewer than a majority of its
     /// replicas acknowledged.
     #[must_use]
-    #[doc(hidden)]
     pub fn has_only_majority_writes(&self, id: BucketId) -> bool {
         let tables = self.tables.read();
         let cached = tables.names.get(&id).and_then(|name| tables.buckets.get(name));

@@ -32,7 +32,6 @@ fn document_name(bucket: &BucketName) -> String {
 
 impl Registry {
     /// Returns the compression mode of a bucket. An unreadable setting turns compression off.
-    #[doc(hidden)]
     #[must_use]
     pub fn compression_of(&self, bucket: &BucketName) -> CompressionMode {
         let stored = self.document::<CompressionMode>(&document_name(bucket));
@@ -44,7 +43,6 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, if an upgrade is
     /// held, or if a member's release does not support compression.
-    #[doc(hidden)]
     #[boxed]
     pub async fn set_compression(
         &self,

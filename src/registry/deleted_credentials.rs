@@ -46,7 +46,6 @@ pub(super) fn grants_access(id: &str) -> bool {
 
 impl Registry {
     /// Returns the tombstones in this node's replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn deleted_credentials(&self) -> DeletedCredentials {
         let rows = self.cache.rows_where(|row| row.deleted).into_iter();
@@ -61,7 +60,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
-    #[doc(hidden)]
     #[boxed]
     pub async fn store_deleted_credentials(
         &self,

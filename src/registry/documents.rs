@@ -106,15 +106,12 @@ fn decode<T: DeserializeOwned>(name: &str, text: Option<&str>) -> Result<T, Regi
 
 impl Registry {
     /// The name of the document that describes the latest migration. It is never removed.
-    #[doc(hidden)]
     pub const MIGRATION_DOCUMENT: &'static str = "local/migration";
 
     /// The prefix of the documents that record what setup files have declared.
-    #[doc(hidden)]
     pub const SETUP_DOCUMENT_PREFIX: &'static str = "setup/";
 
     /// Returns whether any version can have the ID that another store gave it.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_migrated(&self) -> bool {
         self.cache.documents().0.read().contains_key(Self::MIGRATION_DOCUMENT)

@@ -239,7 +239,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if the passphrase is too short.
-    #[doc(hidden)]
     #[boxed]
     pub async fn export_key(&self, passphrase: &str) -> Result<ExportKey, ExportError> {
         if passphrase.len() < PASSPHRASE_BYTES_MIN {
@@ -249,7 +248,6 @@ impl Registry {
     }
 
     /// Returns a digest that changes whenever the entries of an export do.
-    #[doc(hidden)]
     #[must_use]
     pub fn export_digest(&self) -> String {
         let plaintext = encode_message(&self.exported_entries()).unwrap_or_default();
@@ -273,7 +271,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if this node's replica may be stale.
-    #[doc(hidden)]
     pub fn export_with(&self, key: Option<&ExportKey>) -> Result<ExportFile, ExportError> {
         if let Some(reason) = self.unready() {
             return Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into());

@@ -19,7 +19,6 @@ mod bucket_view;
 mod buckets;
 mod cache;
 mod changes;
-mod compat;
 mod compression;
 mod credentials;
 mod deleted_credentials;

@@ -132,7 +132,6 @@ impl LossRecords {
     }
 
     /// Returns the shards with an unacknowledged possible loss, each with its detection time.
-    #[doc(hidden)]
     pub fn suspected(&self) -> impl Iterator<Item = (ShardId, HybridTime)> + '_ {
         let pending = self.shards.iter().filter(|(_, it)| it.suspected > it.suspicion_acknowledged);
         pending.map(|(shard, loss)| (*shard, loss.suspected))
@@ -237,7 +236,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be written.
-    #[doc(hidden)]
     #[boxed]
     pub async fn record_lost_majority(
         &self,

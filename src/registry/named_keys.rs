@@ -57,7 +57,6 @@ pub struct InvalidKeyName(String);
 impl KeyName {
     /// Returns the name of the default key, which is used when a request does not name a key.
     #[must_use]
-    #[doc(hidden)]
     pub fn default_key() -> Self {
         Self("default".to_owned())
     }
@@ -230,7 +229,6 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the key must be created and the metadata voters
     /// have no quorum.
-    #[doc(hidden)]
     #[boxed]
     pub async fn default_key(&self) -> Result<NamedKey, RegistryError> {
         let name = KeyName::default_key();
@@ -295,7 +293,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the peer does not respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), RegistryError> {
         if peer != self.coordinator.context().node {

@@ -209,7 +209,6 @@ pub(super) fn check_level(level: Level, n: u8) -> Result<(), LevelNotAllowed> {
 }
 
 // The tests of other crates use this code. A test-only feature would compile every crate twice.
-#[doc(hidden)]
 #[expect(clippy::unwrap_used, reason = "the input is constant")]
 impl BucketRecord {
     /// Returns an example bucket for tests.
@@ -242,7 +241,6 @@ impl BucketRecord {
     /// Returns whether `owner` has `right` on this bucket, either as the bucket owner or through a
     /// grant.
     #[must_use]
-    #[doc(hidden)]
     pub fn allows(&self, owner: &OwnerId, right: Right) -> bool {
         self.owner == *owner || self.settings.rights_of(owner).has(right)
     }

@@ -31,7 +31,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the same errors.
-    #[doc(hidden)]
     #[boxed]
     pub async fn edit_replication(
         &self,

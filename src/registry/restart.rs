@@ -29,7 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 impl Registry {
     /// Waits for a limited time until a restarted node has fetched the changes that it has missed.
-    #[doc(hidden)]
     #[boxed]
     pub async fn await_restart_sync(&self) {
         let clock = &*self.coordinator.context().clock;

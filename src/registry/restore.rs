@@ -92,7 +92,6 @@ impl RestorePlan {
     }
 
     /// Returns whether the import would write a credential or the identities of an account.
-    #[doc(hidden)]
     #[must_use]
     pub fn writes_credentials(&self) -> bool {
         let mut entries = self.writes.iter().map(|(_, entry)| entry);

@@ -131,7 +131,6 @@ impl Registry {
     /// Returns whether the [administrators](crate::Principal::is_cluster_administrator) are
     /// operators unless the configuration says otherwise. That requires that no key of the root
     /// account was issued under the earlier rule, by this cluster or by another one.
-    #[doc(hidden)]
     #[must_use]
     pub fn trusts_administrators(&self) -> bool {
         let roots = self.root_rows();
@@ -142,7 +141,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
-    #[doc(hidden)]
     #[boxed]
     pub async fn distrust_administrators(&self) -> Result<(), RegistryError> {
         for existing in self.root_rows().into_iter().filter(|row| row.administers) {

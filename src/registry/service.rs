@@ -74,7 +74,6 @@ impl Registry {
     }
 
     /// Returns the repair service, once it is connected.
-    #[doc(hidden)]
     #[must_use]
     pub fn repair(&self) -> Option<Arc<Repair>> {
         self.repair.get()?.upgrade()
@@ -105,7 +104,6 @@ impl Registry {
 
     /// Works like [`Registry::unready`], but ignores the other sites.
     #[must_use]
-    #[doc(hidden)]
     pub fn unready_locally(&self) -> Option<String> {
         let members = match self.coordinator.layout() {
             Ok(layout) if layout.member(self.coordinator.context().node).is_none() => {
@@ -176,7 +174,6 @@ impl Registry {
 
     /// Returns the lowest replication factor of any existing bucket.
     #[must_use]
-    #[doc(hidden)]
     pub fn smallest_replication_factor(&self) -> Option<u8> {
         self.cache.smallest_replication_factor()
     }
@@ -184,14 +181,12 @@ impl Registry {
     /// Returns a counter that rises with every change to a bucket. A result that was derived from the
     /// buckets after this call is valid while the counter is unchanged.
     #[must_use]
-    #[doc(hidden)]
     pub fn bucket_changes(&self) -> u64 {
         self.cache.bucket_changes()
     }
 
     /// Returns the buckets that have subscriptions, sorted by name.
     #[must_use]
-    #[doc(hidden)]
     pub fn subscribed_buckets(&self) -> Vec<Arc<BucketRecord>> {
         self.cache.subscribed_buckets()
     }

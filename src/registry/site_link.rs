@@ -88,7 +88,6 @@ pub trait SiteLink: Send + Sync {
     fn local_name(&self) -> Option<String>;
 
     /// Returns the term of the latest forced promotion, or zero if there was none.
-    #[doc(hidden)]
     fn takeover_term(&self) -> u64 {
         0
     }
@@ -129,7 +128,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the principal is unreachable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn refresh_entry(&self, key: &EntryKey) -> Result<(), RegistryError> {
         if !key.is_global() {
@@ -151,7 +149,6 @@ impl Registry {
     ///
     /// # Errors
     /// Also returns [`RegistryError::NoSuchBucket`] if the bucket has been deleted.
-    #[doc(hidden)]
     pub async fn bucket_at_principal(
         &self,
         bucket: &BucketRecord,

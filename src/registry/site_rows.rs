@@ -131,7 +131,6 @@ impl Registry {
     /// Returns the reason why this site's state may be older than the other sites have seen it. The
     /// node must then neither serve that state nor send it anywhere.
     #[must_use]
-    #[doc(hidden)]
     pub fn site_hold(&self) -> Option<&'static str> {
         let index = self.cache.sites();
         if !self.has_sites() {
@@ -150,13 +149,11 @@ impl Registry {
 
     /// Returns whether [`RESTORE_DOCUMENT`] exists.
     #[must_use]
-    #[doc(hidden)]
     pub fn is_restored_site(&self) -> bool {
         self.cache.sites().is_restored.load(Ordering::Acquire)
     }
 
     /// Ends the [hold](Registry::site_hold) that follows the start of this node.
-    #[doc(hidden)]
     pub fn finish_restore_check(&self) {
         self.cache.sites().is_checked.store(true, Ordering::Release);
     }
@@ -164,14 +161,12 @@ impl Registry {
     /// Returns the time at which this site last stored a change to a global credential, identity or
     /// document, including a deletion.
     #[must_use]
-    #[doc(hidden)]
     pub fn credentials_changed(&self) -> UnixMillis {
         UnixMillis(self.cache.sites().credentials_changed.load(Ordering::Acquire))
     }
 
     /// Returns whether any access key is disabled at this site. The check is one atomic load.
     #[must_use]
-    #[doc(hidden)]
     pub fn has_keys_disabled_here(&self) -> bool {
         self.cache.sites().has_disabled_keys.load(Ordering::Acquire)
     }
@@ -189,7 +184,6 @@ impl Registry {
     }
 
     /// Returns the name of this site, if the cluster is one.
-    #[doc(hidden)]
     #[must_use]
     pub fn site_name(&self) -> Option<String> {
         self.cache.sites().link()?.local_name()

@@ -59,7 +59,6 @@ fn could_form_quorum(layout: &Layout, bucket: &BucketRow, nodes: &BTreeSet<NodeI
 
 impl BucketRow {
     /// Returns whether only `nodes` may have a write that was acknowledged below the bucket's level.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_have_sloppy_writes_on(&self, layout: &Layout, nodes: &BTreeSet<NodeId>) -> bool {
         let has_values =
@@ -72,7 +71,6 @@ impl BucketRow {
 impl Registry {
     /// Returns whether a value may be written to `bucket` with a sloppy quorum now. Starts to mark
     /// the bucket if it has no mark.
-    #[doc(hidden)]
     #[must_use]
     pub fn admit_sloppy_values(&self, bucket: &BucketRecord) -> bool {
         // A sloppy bucket needs no mark, because its deletion requires all members until its
@@ -96,7 +94,6 @@ impl Registry {
     }
 
     /// Works like [`Registry::admit_sloppy_values`], but waits briefly for the mark.
-    #[doc(hidden)]
     #[boxed]
     pub async fn await_sloppy_values(&self, bucket: &BucketRecord) -> bool {
         let clock = &self.coordinator.context().clock;

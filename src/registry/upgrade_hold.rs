@@ -31,7 +31,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Internal`] if the document is unreadable.
-    #[doc(hidden)]
     pub fn upgrade_hold(&self) -> Result<UpgradeHold, RegistryError> {
         Ok(self.document::<UpgradeHold>(DOCUMENT)?.map(|it| *it).unwrap_or_default())
     }
@@ -40,7 +39,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the errors of [`Registry::change_document`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn hold_upgrade(&self, revision: u32) -> Result<(), RegistryError> {
         let change = |stored: &mut Option<UpgradeHold>| {
@@ -57,7 +55,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the errors of [`Registry::change_document`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn finalize_upgrade(&self) -> Result<(), RegistryError> {
         let change = |stored: &mut Option<UpgradeHold>| {
@@ -73,7 +70,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] with the remedy.
-    #[doc(hidden)]
     pub fn require(&self, feature: Feature, usage: &str) -> Result<(), RegistryError> {
         if feature.revision() > ROLLBACK_REVISION_MIN {
             self.require_no_hold(feature.revision(), usage)?;

@@ -58,26 +58,22 @@ pub trait Disk: Send + Sync + 'static {
     fn space(&self) -> Result<DiskSpace, StoreError>;
 
     /// Returns a number that all directories on the same file system share, if it is known.
-    #[doc(hidden)]
     fn file_system(&self) -> Option<u64> {
         None
     }
 
     /// Returns a number that identifies the directory's ZFS dataset, if it is in one.
-    #[doc(hidden)]
     fn dataset(&self) -> Option<u64> {
         None
     }
 
     /// Returns the age of the oldest unfinished read, write or sync. This method does not block.
-    #[doc(hidden)]
     fn longest_wait(&self) -> Duration {
         Duration::ZERO
     }
 
     /// Makes every later use of the directory's path, and every later change to its open files, fail
     /// with [`StoreError::Stopped`]. Open files stay readable. This method does not block.
-    #[doc(hidden)]
     fn stop_writes(&self, _reason: &str) {}
 
     /// Returns the path of this directory, for use in messages.
@@ -125,7 +121,6 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Returns whether a large write avoids copying the buffers that have the same offset within a
     /// block of 4 KiB in memory as in the file. This method does not block.
-    #[doc(hidden)]
     fn writes_directly(&self) -> bool {
         false
     }

@@ -19,7 +19,6 @@
 mod disk;
 mod error;
 mod meta;
-mod scratch;
 
 mod descriptors;
 mod direct_io;
@@ -76,7 +75,6 @@ pub use rocks_shared::SharedRocks;
 pub use row_expiry::RowExpiry;
 pub use rows::{FamilyVersion, RowUpdate, Rows};
 pub use scan_cache::{ScanCache, ScanSummary};
-pub use scratch::Scratch;
 pub use segment::{
     CachedExtent, CapacityUse, CheckedChunk, CompactionBacklog, CompactionLimits, CompactionReport,
     CompactionStep, CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories,
@@ -93,5 +91,4 @@ mod rocks_reclaim_tests;
 #[cfg(test)]
 mod rows_tests;
 mod test_support;
-#[doc(hidden)]
 pub use test_support::ReadOnlyMeta;

@@ -350,7 +350,6 @@ pub trait MetaStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the same errors as [`MetaStore::scan`].
-    #[doc(hidden)]
     fn first_key(
         &self,
         family: Family,
@@ -413,7 +412,6 @@ pub trait MetaStore: Send + Sync + 'static {
     fn sync(&self) -> Result<(), StoreError>;
 
     /// Makes every later write and sync fail with [`StoreError::Stopped`]. This method does not block.
-    #[doc(hidden)]
     fn stop_writes(&self, _reason: &str) {}
 
     /// Allows the store to drop the rows that `rule` selects, until the next call replaces the rule.
@@ -421,7 +419,6 @@ pub trait MetaStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the errors of [`MetaStore::scan`] and [`MetaStore::write`].
-    #[doc(hidden)]
     fn expire_rows(&self, rule: Arc<dyn RowExpiry>) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         self.scan(Family::Local, &KeyRange::prefix(rule.prefix()), &mut |key, value| {
@@ -446,7 +443,6 @@ pub trait MetaStore: Send + Sync + 'static {
     }
 
     /// Returns the reads that have hit a corrupt block since the previous call.
-    #[doc(hidden)]
     fn take_corrupt_reads(&self) -> Vec<CorruptRead> {
         Vec::new()
     }
@@ -455,7 +451,6 @@ pub trait MetaStore: Send + Sync + 'static {
     fn figures(&self) -> MetaStats;
 
     /// Returns the size of the write-ahead log, which [`MetaStats::disk_bytes`] excludes.
-    #[doc(hidden)]
     fn log_bytes(&self) -> u64 {
         0
     }
@@ -464,30 +459,25 @@ pub trait MetaStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns an error if the directory exists or cannot be written.
-    #[doc(hidden)]
     fn write_checkpoint(&self, directory: &std::path::Path) -> Result<(), StoreError> {
         Err(StoreError::io("create", directory, &std::io::ErrorKind::Unsupported.into()))
     }
 
     /// Adapts the storage engine to its data and its disk. Call this method every few seconds.
-    #[doc(hidden)]
     fn tune(&self) {}
 
     /// Returns whether recent reads that missed the cache did not have to wait for a drive.
-    #[doc(hidden)]
     fn has_fast_reads(&self) -> bool {
         false
     }
 
     /// Returns a count that grows with each written row, if the store needs
     /// [`MetaStore::reclaim`]. This method does not block.
-    #[doc(hidden)]
     fn rows_written(&self) -> Option<u64> {
         None
     }
 
     /// Estimates the bytes of deleted rows that [`MetaStore::reclaim`] would free.
-    #[doc(hidden)]
     fn reclaimable_bytes(&self) -> u64 {
         0
     }
@@ -497,7 +487,6 @@ pub trait MetaStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the errors of [`MetaStore::write`].
-    #[doc(hidden)]
     fn reclaim(&self) -> Result<bool, StoreError> {
         Ok(false)
     }

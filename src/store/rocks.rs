@@ -104,7 +104,6 @@ impl RocksMeta {
     ///
     /// # Errors
     /// Returns the errors of [`RocksMeta::open`].
-    #[doc(hidden)]
     pub fn open_shared(
         path: &Path,
         options: MetaOptions,
@@ -160,7 +159,6 @@ impl RocksMeta {
     }
 
     /// Allows [`MetaStore::tune`] to grow the write buffers to `limit`.
-    #[doc(hidden)]
     #[must_use]
     pub fn growing_to(mut self, limit: ByteCount) -> Self {
         self.tuner.get_mut().limit = limit.0;

@@ -67,7 +67,6 @@ impl Rows {
     }
 
     /// Records all further commits in `history`.
-    #[doc(hidden)]
     pub fn number_commits(&self, history: Arc<CommitHistory>) {
         self.inner.committer.history.get_or_init(|| history);
     }
@@ -104,7 +103,6 @@ impl Rows {
 
     /// Behaves like [`Rows::scan_with`] for `work` that only looks up a few rows. Such work may share
     /// a blocking thread with other lookups.
-    #[doc(hidden)]
     pub fn read_with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn MetaStore) -> Result<T, StoreError> + Send + 'static,
@@ -149,7 +147,6 @@ impl Rows {
     }
 
     /// Stops all commits as after a failed sync, without blocking.
-    #[doc(hidden)]
     pub fn stop(&self, error: StoreError) {
         self.inner.committer.stop(error);
     }
@@ -161,7 +158,6 @@ impl Rows {
     }
 
     /// Returns a number for the oldest update that is not yet durable, which a hung disk never changes.
-    #[doc(hidden)]
     #[must_use]
     pub fn oldest_pending(&self) -> Option<u64> {
         self.inner.committer.oldest_pending()
@@ -221,7 +217,6 @@ impl Rows {
     ///
     /// # Errors
     /// Returns the errors of [`Rows::update`].
-    #[doc(hidden)]
     pub async fn update_pair<T, E>(
         &self,
         (family, key): (Family, Bytes),

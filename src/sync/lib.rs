@@ -3,7 +3,6 @@
 pub mod backup;
 pub mod bucket_import;
 pub mod bucket_replication;
-pub mod compat;
 pub mod events;
 pub mod sites;
 mod target_clients;

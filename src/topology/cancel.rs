@@ -44,7 +44,6 @@ impl Topology {
     }
 
     /// Works like [`cancel_plan`](Self::cancel_plan), and adds the effect on space and redundancy.
-    #[doc(hidden)]
     pub fn preview_cancellation(&self, layout: &Layout) -> Result<PlanPreview, TopologyError> {
         let plan = self.cancellation(layout)?;
         let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();

@@ -144,7 +144,6 @@ impl Topology {
     }
 
     /// Returns the abandoned members, and this node if it has yet to rebuild `partition`.
-    #[doc(hidden)]
     #[must_use]
     pub fn destroyed_members(&self, layout: &Layout, partition: Partition) -> Vec<NodeId> {
         let is_wiped = !self.coordinator.replica().local_status().rebuilt.has(partition);

@@ -140,7 +140,6 @@ impl Topology {
     }
 
     /// Returns the members that may be metadata voters.
-    #[doc(hidden)]
     #[must_use]
     pub fn voter_candidates<'a>(&self, layout: &'a Layout) -> VoterCandidates<'a> {
         VoterCandidates::of(layout, self.widest_bucket())

@@ -30,7 +30,6 @@
 
 mod cancel;
 mod catch_up;
-mod compat;
 mod doubling;
 mod driver;
 mod handoff;

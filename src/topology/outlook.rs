@@ -86,7 +86,6 @@ fn overhead(protection: &Protection) -> f64 {
 impl Topology {
     /// Returns the failures during which requests are served. Except on a sole server, small
     /// objects need a majority of their ordinary replicas.
-    #[doc(hidden)]
     #[must_use]
     pub fn requests_survive(layout: &Layout, protection: &Protection) -> FailuresSurvived {
         if protection.is_uniform {

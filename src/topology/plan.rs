@@ -332,7 +332,6 @@ impl Topology {
     }
 
     /// Works like [`plan_with`](Self::plan_with), and adds the effect on space and redundancy.
-    #[doc(hidden)]
     pub fn preview_with(
         &self,
         layout: &Layout,

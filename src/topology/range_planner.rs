@@ -134,7 +134,6 @@ impl Topology {
 
     /// Sets the number of widened shards beyond which buckets share ranges, so that a test can
     /// share them with few buckets.
-    #[doc(hidden)]
     pub fn set_sharing_threshold(&self, shards: usize) {
         self.state.lock().sharing_threshold = Some(shards);
     }

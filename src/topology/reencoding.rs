@@ -27,7 +27,6 @@ fn may_lack_extents(peer: &PeerState) -> bool {
 
 impl Topology {
     /// Returns whether a working disk of a sole server is not known to have all its data.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_unverified_disks(&self, layout: &Layout) -> bool {
         let peers = self.membership.gossip().peers();

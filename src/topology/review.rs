@@ -41,7 +41,6 @@ impl Topology {
 
     /// Describes the acknowledged data that is lost if `node` is rebuilt from an empty disk and the
     /// members in `down` do not return.
-    #[doc(hidden)]
     #[must_use]
     pub fn rebuild_losses(
         &self,

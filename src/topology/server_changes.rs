@@ -22,7 +22,6 @@ const SERVER_SETTLE_ROUNDS: u32 = 4;
 impl Topology {
     /// Waits briefly for the nodes to add, because a node that just started takes a moment to
     /// appear in gossip.
-    #[doc(hidden)]
     #[boxed]
     pub async fn await_joining_nodes(&self, request: &StageRequest) {
         let clock = &self.coordinator.context().clock;

@@ -148,7 +148,6 @@ fn object_space(
 impl Topology {
     /// Returns the total size of the large objects that fit with `protection`, and the size of those
     /// that can be added now. Only the latter reflects older codes, replicas and uncollected garbage.
-    #[doc(hidden)]
     #[must_use]
     pub fn usable_and_free(
         &self,
@@ -159,7 +158,6 @@ impl Topology {
     }
 
     /// Converts space according to the capacities in `layout` into the space that the disks provide.
-    #[doc(hidden)]
     #[must_use]
     pub fn actual_space(&self, layout: &Layout, nominal: ByteCount) -> ByteCount {
         space_on_disks(nominal, layout.members(), self.membership.gossip().peers())

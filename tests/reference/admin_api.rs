@@ -234,7 +234,7 @@ fn admin_openapi_document_is_up_to_date() {
 /// Generated clients name their types after the schemas.
 #[test]
 fn schemas_keep_their_published_names() {
-    let published = include_str!("../compatibility/admin_schemas_0e08512.txt").split_whitespace();
+    let published = include_str!("admin_schemas_0e08512.txt").split_whitespace();
     let components = document().components;
 
     let missing: Vec<_> = published.filter(|name| components["schemas"][*name].is_null()).collect();

@@ -8,8 +8,6 @@ use super::call::calls;
 use super::{Verdict, Violation};
 use crate::history::{Entry, FINAL_READS, NEMESIS};
 
-#[doc(hidden)]
-pub use crate::aliases::checker_progress::*;
 
 /// The interval of one fault in a history.
 #[derive(Clone, Debug, PartialEq)]

@@ -14,8 +14,6 @@ use super::register::{Access, FUNCTIONS, RegisterHistory, describe};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-#[doc(hidden)]
-pub use crate::aliases::checker_regular::*;
 
 /// The policy for stale reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,8 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::register::{Action, Content};
 use crate::content::mix;
 
-#[doc(hidden)]
-pub use crate::aliases::checker_search::*;
 
 /// An operation on one register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,8 +11,6 @@ use super::{
 };
 use crate::history::Entry;
 
-#[doc(hidden)]
-pub use crate::aliases::checker_suite::*;
 
 /// The classes of workloads that need different checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

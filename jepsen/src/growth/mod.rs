@@ -41,8 +41,6 @@ use crate::workload::{Workload, WorkloadContext};
 pub use measure::{Stage, Table};
 pub use preload::Preload;
 
-#[doc(hidden)]
-pub use crate::aliases::growth::*;
 
 /// Total number of machines.
 const MACHINES: usize = 7;

@@ -27,5 +27,3 @@ pub use fault::{Fault, Kind};
 pub use mix::Mix;
 pub use schedule::{Event, Schedule};
 
-#[doc(hidden)]
-pub use crate::aliases::nemesis::*;

@@ -11,8 +11,6 @@ use super::{Report, finding_badge, write};
 use crate::checker::{Finding, Verdict};
 use crate::history::Entry;
 
-#[doc(hidden)]
-pub use crate::aliases::report_directory::*;
 
 /// A directory of reports.
 #[derive(Clone, Debug)]

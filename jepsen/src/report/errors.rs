@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::checker::call::Call;
 use crate::history::Kind;
 
-#[doc(hidden)]
-pub use crate::aliases::report_errors::*;
 
 /// Maximum number of groups. The least frequent errors are merged into one group.
 const GROUPS_MAX: usize = 16;

@@ -9,8 +9,6 @@ use super::series::Counts;
 use crate::checker::call::Call;
 use crate::checker::progress::FaultInterval;
 
-#[doc(hidden)]
-pub use crate::aliases::report_fault_summary::*;
 
 /// Whether a fault had an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

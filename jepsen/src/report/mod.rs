@@ -34,8 +34,6 @@ use fault_summary::FaultSummary;
 use quantiles::Quantiles;
 use series::{Counts, Series};
 
-#[doc(hidden)]
-pub use crate::aliases::report::*;
 
 /// The data of a report.
 #[derive(Clone, Debug)]

@@ -1,7 +1,5 @@
 //! Latency percentiles.
 
-#[doc(hidden)]
-pub use crate::aliases::report_quantiles::*;
 
 /// Latency percentiles in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,6 @@ use super::quantiles::Quantiles;
 use crate::checker::call::Call;
 use crate::history::Kind;
 
-#[doc(hidden)]
-pub use crate::aliases::report_series::*;
 
 /// Maximum number of time steps. A longer history uses longer steps.
 const STEPS_MAX: u64 = 180;

@@ -15,8 +15,6 @@ use rustix::process::geteuid;
 
 use super::command::{exists, run};
 
-#[doc(hidden)]
-pub use crate::aliases::testbed_sandbox::*;
 
 /// Environment variable that is set inside the sandbox.
 const INSIDE_VARIABLE: &str = "QUORATE_JEPSEN_INSIDE";

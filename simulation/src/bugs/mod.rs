@@ -17,7 +17,6 @@ use anyhow::Context;
 
 use crate::mutations::{Detector, SeedRange, TestName};
 
-#[doc(hidden)]
 pub use self::ALL as NAMED;
 
 /// A planted bug and the check that detects it.
@@ -52,7 +51,6 @@ pub fn all() -> Vec<Bug> {
 ///
 /// # Errors
 /// Returns an error if no bug has this name.
-#[doc(hidden)]
 pub fn known_name(name: &str) -> anyhow::Result<&'static str> {
     ALL.iter().map(|bug| bug.name).find(|it| *it == name).with_context(|| {
         format!("unknown mutation '{name}'; run 'mutations --list' to list the mutations")

@@ -46,7 +46,6 @@ impl Cluster {
     }
 
     /// Makes `node` a disk of `server` with an automatic code for `STANDARD`, from its next start on.
-    #[doc(hidden)]
     pub fn set_server(&self, node: NodeId, server: &str) {
         let mut media = self.media.lock();
         let settings = media.entry(node).or_default();

@@ -12,7 +12,6 @@ use crate::trace::Event;
 
 /// A part of a machine's storage that can fail alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Volume {
     /// The metadata store and the identity file. Reads of rows never stall, as if they were cached.
     Metadata,
@@ -35,7 +34,6 @@ impl Machine {
     }
 }
 
-#[doc(hidden)]
 impl Cluster {
     /// Sets the speed of a volume, which persists across restarts.
     pub fn set_speed(&self, node: NodeId, volume: Volume, speed: Speed) {

@@ -40,14 +40,11 @@ use crate::world::{SimNode, World};
 use membership::MemberTracker;
 
 pub use cold_copy::ColdCopy;
-#[doc(hidden)]
 pub use {
     crate::stalls::Speed,
     gray_failures::{Snapshot, Volume},
 };
 
-#[doc(hidden)]
-pub use crate::aliases::cluster::*;
 
 /// The interval at which wait loops check their condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -360,7 +357,6 @@ impl Cluster {
     }
 
     /// Assigns zones to the machines, in order. Call this before the nodes start.
-    #[doc(hidden)]
     pub fn set_zones(&self, zones: &[&'static str]) {
         *self.zones.lock() = self.world.nodes().into_iter().zip(zones.iter().copied()).collect();
     }

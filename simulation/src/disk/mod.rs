@@ -275,7 +275,6 @@ impl SimDisk {
     }
 
     /// Removes a file durably. Open handles can still read it.
-    #[doc(hidden)]
     pub fn lose(&self, name: &str) {
         let mut state = self.state.lock();
         state.names.remove(name);

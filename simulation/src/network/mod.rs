@@ -245,7 +245,6 @@ impl SimNetwork {
     }
 
     /// Drops all requests to `service`, and no longer those to the previously blocked service.
-    #[doc(hidden)]
     pub fn block_service(&self, service: Option<ServiceId>) {
         self.state.lock().blocked_service = service;
     }

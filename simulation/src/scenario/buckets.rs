@@ -31,8 +31,6 @@ use crate::entropy::Seed;
 use crate::faults::{DISKS, MACHINES, NETWORK, pick};
 use crate::world::{SimNode, simulate};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_buckets::*;
 
 /// The names of the buckets that clients create and delete.
 const NAMES: [&str; 2] = ["coming", "going"];

@@ -12,8 +12,6 @@ use crate::coverage::POINTS;
 use crate::entropy::Seed;
 use crate::faults::{self, DESTRUCTIVE, DISKS, FaultMix, Kind, MACHINES, MEMBERS, NETWORK, pick};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_members::*;
 
 /// The scenarios that can provide the workload.
 const WORKLOADS: &[&str] =

@@ -34,8 +34,6 @@ use crate::trace::{TextLog, TraceSummary};
 
 pub use plan::{Plan, key_in_first_shards};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario::*;
 
 /// Options that apply to every scenario.
 #[derive(Clone, Copy, Debug)]

@@ -27,8 +27,6 @@ use crate::faults::{self, CLOCKS, Fault, FaultTarget, Kind, NETWORK};
 use crate::trace::{Digest, Event};
 use crate::world::{SimNode, World, WorldOptions, simulate};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_register::*;
 
 /// The service that sets a register.
 pub const WRITE: ServiceId = ServiceId(1);

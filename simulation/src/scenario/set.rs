@@ -33,8 +33,6 @@ use crate::faults::{
 };
 use crate::world::{SimNode, simulate};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_set::*;
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "set";

@@ -136,7 +136,6 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Previews a commit with `more` changes, or without them a cancellation, including the effect
     /// on space and redundancy.
-    #[doc(hidden)]
     async fn preview_plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
         let report = match more {
             Some(more) => self.plan(more).await?,
@@ -164,7 +163,6 @@ pub trait ClusterControl: Send + Sync + 'static {
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError>;
 
     /// Adds the media and the read times to `report`.
-    #[doc(hidden)]
     fn describe_disks(&self, report: DisksReport) -> DisksOverview {
         report.into()
     }
@@ -215,7 +213,6 @@ pub trait ClusterControl: Send + Sync + 'static {
     }
 
     /// Works like [`Self::losses`], and includes the writes that may be lost.
-    #[doc(hidden)]
     async fn all_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
         Ok(Losses { confirmed: self.losses(action).await?, possible: Vec::new() })
     }

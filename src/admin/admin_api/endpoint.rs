@@ -22,7 +22,6 @@ impl<const N: usize, I, R> Clone for Endpoint<N, I, R> {
 }
 
 /// The description of an endpoint. It is not generic, so the code that uses it is compiled once.
-#[non_exhaustive]
 pub struct Operation {
     /// The name of the endpoint's constant.
     pub name: &'static str,

@@ -178,7 +178,6 @@ fn convert_key(
 
 impl ImportedKind {
     /// Returns MinIO's term for the kind.
-    #[doc(hidden)]
     #[must_use]
     pub const fn noun(self) -> &'static str {
         match self {

@@ -7,7 +7,6 @@ use super::settings::MissingResponse;
 /// The state of the link from one node to another, as the first node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum LinkState {
     /// No fault was detected.
     Ok,

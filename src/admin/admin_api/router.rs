@@ -42,7 +42,6 @@ impl AdminToken {
 
     /// Sets the token that may call only the endpoints for monitoring.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_read_only(self, token: Option<&str>) -> Self {
         Self { read_only: token.map(|token| hash(token.as_bytes())), ..self }
     }

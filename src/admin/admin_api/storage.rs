@@ -65,7 +65,6 @@ pub struct StorageDisk {
 
 impl StorageDisk {
     /// Returns whether the disk's node is up and the disk has not failed.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_working(&self) -> bool {
         self.is_up && !["failed", "stopped"].contains(&self.state.as_str())

@@ -84,7 +84,6 @@ impl Console {
     }
 
     /// Creates a console with this value of `console.administrators`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_administrators(config: ConsoleConfig, administrators: Option<bool>) -> Self {
         let selection_limit = DefaultBodyLimit::max(archives::SELECTION_BYTES_MAX);
@@ -120,19 +119,16 @@ impl Console {
     }
 
     /// Enables the pages for key-value entries, which call `kv`.
-    #[doc(hidden)]
     pub fn with_kv(self, kv: Api) -> Self {
         Self(self.0.layer(Extension(KvApi(kv))))
     }
 
     /// Records each S3 request for an archive as a separate audit event.
-    #[doc(hidden)]
     pub fn with_recorder(self, recorder: Recorder) -> Self {
         Self(self.0.layer(Extension(recorder)))
     }
 
     /// Enables single sign-on, if `federation` has a client for the console.
-    #[doc(hidden)]
     pub fn with_federation(self, federation: Arc<Federation>) -> Self {
         Self(self.0.layer(Extension(federation)))
     }

@@ -127,7 +127,6 @@ impl KvFrontend {
     }
 
     /// Adapts the number of waiting readers to changed limits of the listeners.
-    #[doc(hidden)]
     pub fn set_limits(&self, limits: &Limits) {
         self.waiting.set_readers_max(limits.waiting_max());
     }
@@ -141,7 +140,6 @@ impl KvFrontend {
     /// Returns this frontend with the rate limiter of another API, so that a limit covers the sum
     /// of both APIs.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_rate_limiter(self, limiter: RateLimiter) -> Self {
         Self { limiter, ..self }
     }

@@ -120,7 +120,6 @@ impl S3Frontend {
     }
 
     /// Returns this frontend with the notifier that sends the events of its reads.
-    #[doc(hidden)]
     pub fn with_notifier(self, notifier: Option<quorate_sync::events::Notifier>) -> Self {
         drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
         self
@@ -129,14 +128,12 @@ impl S3Frontend {
     /// Returns this frontend with the unknown headers that it ignores instead of rejecting them.
     /// Only the first call has an effect.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_ignored_headers(self, names: Vec<IgnoredHeader>) -> Self {
         self.shared.ignored_headers.get_or_init(|| names);
         self
     }
 
     /// Lets web pages from `origins` use the buckets that have no CORS configuration.
-    #[doc(hidden)]
     pub fn allow_origins(&self, origins: &[String]) {
         if !origins.is_empty() {
             self.shared.default_cors.get_or_init(|| cors::default_rule(origins));
@@ -144,20 +141,17 @@ impl S3Frontend {
     }
 
     /// Accepts Signature Version 2 in the `Authorization` header from now on.
-    #[doc(hidden)]
     pub fn accept_version_2_headers(&self) {
         self.shared.authenticator.accept_version_2_headers();
     }
 
     /// Changes the limits that derive from the maximum number of in-flight requests.
-    #[doc(hidden)]
     pub fn set_requests_max(&self, requests_max: usize) {
         self.shared.admission.set_requests_max(requests_max);
         self.shared.limiter.set_requests_max(requests_max);
     }
 
     /// Returns the rate limiter, so that the node's other APIs can share it.
-    #[doc(hidden)]
     pub fn rate_limiter(&self) -> RateLimiter {
         self.shared.limiter.clone()
     }

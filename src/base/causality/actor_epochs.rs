@@ -56,7 +56,6 @@ impl ActorEpochs {
     }
 
     /// Returns this state without the epochs below `epoch`.
-    #[doc(hidden)]
     #[must_use]
     pub fn starting_at(self, epoch: u64) -> Self {
         Self { next: AtomicU64::new(epoch), min_epoch: AtomicU64::new(epoch), ..self }

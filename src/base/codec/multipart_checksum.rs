@@ -28,7 +28,6 @@ pub struct PartMetadata {
 
 impl PartMetadata {
     /// Creates the record of a part.
-    #[doc(hidden)]
     #[must_use]
     pub fn new(number: u16, size: u64, checksums: Vec<Checksum>) -> Self {
         let (checksums, later_checksums) = split_by_compatibility(checksums);

@@ -74,7 +74,6 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the CRC variant, or `None` if the algorithm is not a CRC.
-    #[doc(hidden)]
     #[must_use]
     pub const fn crc(self) -> Option<CrcAlgorithm> {
         match self {
@@ -97,7 +96,6 @@ impl ChecksumAlgorithm {
 
     /// Returns whether this is one of the five original algorithms, which older releases can
     /// decode.
-    #[doc(hidden)]
     #[must_use]
     pub const fn is_original(self) -> bool {
         matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256)
@@ -169,7 +167,6 @@ impl ChecksumHasher {
     }
 
     /// Returns the raw checksum of `bytes`.
-    #[doc(hidden)]
     #[must_use]
     pub fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
         let mut sum = Self::new(algorithm);

@@ -190,7 +190,6 @@ impl<V: Content> Acceptor<V> {
     /// as an accept at `ballot`. If not, the caller must store nothing. An acceptor that has reached
     /// `ballot` cannot store the offer, so it gives its ordinary response.
     #[must_use]
-    #[doc(hidden)]
     pub fn admits_offer(
         &self,
         rules: &impl Rules,
@@ -228,7 +227,6 @@ impl<V: Content> Acceptor<V> {
     /// Returns the current value. A tombstone at or below the purge watermark counts as absent even
     /// before it is erased, so that replicas agree whether or not they have erased it yet.
     #[must_use]
-    #[doc(hidden)]
     pub fn current_value(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
         self.accepted.as_ref().filter(|accepted| !is_purged(accepted, partition_state))
     }

@@ -78,7 +78,6 @@ impl BallotGenerator {
     ///
     /// `now` is the node's hybrid clock, whereas `above` comes from peers. Even if `above` is far
     /// in the future, it affects only this ballot and never advances the clock (rule 2).
-    #[doc(hidden)]
     pub fn generate(&mut self, era: u32, now: HybridTime, above: HybridTime) -> Ballot {
         let time = now.max(HybridTime(above.0.saturating_add(1)));
         self.serial = self.serial.saturating_add(1);

@@ -22,7 +22,6 @@ mod acceptor;
 mod backoff;
 mod ballot;
 mod cell;
-mod compat;
 mod history;
 mod label;
 mod message;

@@ -19,7 +19,6 @@ use super::rules::Rules;
 
 /// The coordinator's state of one offer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Offer {
     ballot: Ballot,
     base: Option<Ballot>,

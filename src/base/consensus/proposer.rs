@@ -157,7 +157,6 @@ where
     }
 
     /// Returns the voter configuration.
-    #[doc(hidden)]
     pub fn voter_config(&self) -> &VoterConfig {
         &self.voter_config
     }
@@ -192,7 +191,6 @@ where
     ///
     /// Returns `None` if the prepare phase must continue. That includes a failed condition, because
     /// the value that failed it may be stale (rule 6).
-    #[doc(hidden)]
     pub fn offer(&mut self) -> Option<(Offer, AcceptorRequest<V>)> {
         let (Phase::Preparing(round), Intent::Change(change)) = (&self.phase, &self.intent) else {
             return None;
@@ -261,7 +259,6 @@ where
 
     /// Records that `node`, whose promise is handled next, has shown this operation's blind write to
     /// no other operation (R13).
-    #[doc(hidden)]
     pub fn record_unobserved(&mut self, node: NodeId) {
         if let (Phase::Preparing(round), Intent::Write(_)) = (&mut self.phase, &self.intent) {
             round.promises.unobserved = Some(node);

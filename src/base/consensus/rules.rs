@@ -260,7 +260,6 @@ pub trait Rules {
 
     /// Returns whether the latest value proves that a write that it lacks was never chosen. Every
     /// value after a chosen one derives from it, unless a blind write intervenes (R11).
-    #[doc(hidden)]
     fn is_bypassed(&self, latest: &Lineage, first: Ballot) -> bool {
         !latest.may_start_blindly_after(first)
     }
@@ -268,7 +267,6 @@ pub trait Rules {
     /// Returns whether an unconditional write may count as applied and overwritten, once a majority
     /// holds the latest value. No ballot from the time of `horizon` onward was chosen before the
     /// write began, so the write can be ordered directly before such an unconditional write (R12).
-    #[doc(hidden)]
     fn is_overwritten(&self, latest: &Lineage, horizon: Ballot) -> bool {
         latest.has_write_since(horizon)
     }

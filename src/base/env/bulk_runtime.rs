@@ -117,7 +117,6 @@ impl BulkThreads {
     }
 
     /// Cancels the tasks, and waits at most `timeout` for threads that a disk blocks.
-    #[doc(hidden)]
     pub fn stop(self, timeout: Duration) {
         self.0.shutdown_timeout(timeout);
     }

@@ -44,7 +44,6 @@ pub trait Clock: Send + Sync + 'static {
     fn wall(&self) -> UnixMillis;
 
     /// Returns the total time for which the machine has been suspended, which the monotonic time omits.
-    #[doc(hidden)]
     fn suspended(&self) -> Duration {
         Duration::ZERO
     }

@@ -9,7 +9,6 @@ use prometheus::IntCounter;
 use super::metrics;
 use super::node_slot::PerNode;
 
-#[doc(hidden)]
 pub use tracing;
 pub use tracing::Instrument;
 
@@ -72,7 +71,6 @@ const TARGETS: &[(&str, &str)] = &[
 ];
 
 /// The log target of a module, in a buffer that constant evaluation can fill.
-#[doc(hidden)]
 pub struct Target {
     bytes: [u8; 96],
     length: usize,
@@ -117,7 +115,6 @@ const fn below<'a>(module: &'a [u8], parent: &[u8]) -> Option<&'a [u8]> {
     }
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! log_with_target {
     ($kind:ident, $level:ident, $($argument:tt)+) => {{

@@ -62,7 +62,6 @@ impl Clock for OsClock {
 
 /// A cryptographic random number generator seeded by the operating system. Each thread has its own
 /// state, so requests share no lock.
-#[non_exhaustive]
 pub struct OsEntropy {}
 
 impl OsEntropy {

@@ -54,7 +54,6 @@ pub trait Tasks: Send + Sync + 'static {
 
     /// Returns the wait for the simulated disks that the latest blocking work uses. Real disks need
     /// none, because they block the work itself.
-    #[doc(hidden)]
     fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {
         None
     }

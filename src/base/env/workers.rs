@@ -46,7 +46,6 @@ tokio::task_local! {
 }
 
 /// Returns whether the caller is part of a worker's step.
-#[doc(hidden)]
 #[must_use]
 pub fn is_in_worker() -> bool {
     IN_STEP.try_with(|()| ()).is_ok()
@@ -103,14 +102,12 @@ impl NextStep {
     /// Skips the steps of this schedule while the node has not been [active](Activity) since the
     /// last two steps began. Use it only if the last step left nothing to do, and if time alone
     /// cannot create work. A failed step is repeated regardless.
-    #[doc(hidden)]
     #[must_use]
     pub fn unless_idle(self) -> Self {
         Self { rest: Some(Rest { due: None }), ..self }
     }
 
     /// Works like [`Self::unless_idle`], but for work that becomes due after `due`.
-    #[doc(hidden)]
     #[must_use]
     pub fn unless_idle_for(self, due: Duration) -> Self {
         Self { rest: Some(Rest { due: Some(due) }), ..self }
@@ -298,7 +295,6 @@ impl Workers {
     }
 
     /// Lets the workers rest while there is no `activity`. Otherwise they keep their schedules.
-    #[doc(hidden)]
     #[must_use]
     pub fn resting_without(self, activity: Arc<Activity>) -> Self {
         Self { activity: Some(activity), ..self }

@@ -100,7 +100,6 @@ impl ReplicaAssignments {
 
     /// Returns the voter configuration of this epoch.
     #[must_use]
-    #[doc(hidden)]
     pub fn voter_config(&self) -> VoterConfig {
         VoterConfig::new(self.number(), nodes(&self.owners))
     }
@@ -112,7 +111,6 @@ impl ReplicaAssignments {
     /// one, so their promises reveal every chosen value. A rewrite that unblocks the join thus needs no
     /// more replicas than the previous epoch did.
     #[must_use]
-    #[doc(hidden)]
     pub fn spare_voter(&self) -> Option<NodeId> {
         let is_even = self.owners.len().is_multiple_of(2) && self.before.len() <= self.owners.len();
         self.newcomers().last().filter(|_| is_even).map(|assignment| assignment.node)
@@ -124,7 +122,6 @@ impl ReplicaAssignments {
     /// previous replicas. The joining replica must therefore run the rewrite itself, and must merge all
     /// its sources again afterwards, so that it learns the promise.
     #[must_use]
-    #[doc(hidden)]
     pub fn previous_voters(&self, joiner: NodeId) -> Option<BTreeSet<NodeId>> {
         let mut previous = self.owners.iter().filter(|it| it.node != joiner);
         let is_allowed = self.newcomers().any(|it| it.node == joiner)
@@ -140,7 +137,6 @@ impl ReplicaAssignments {
     /// sees what it writes back. It does not intersect the failed half, so it must decide no write, and
     /// the caller must know that the failed half serves no reads.
     #[must_use]
-    #[doc(hidden)]
     pub fn spare_reader(&self, has_failed: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let failed: Vec<NodeId> =
             self.owners.iter().map(|it| it.node).filter(|it| has_failed(*it)).collect();
@@ -157,7 +153,6 @@ impl ReplicaAssignments {
 
     /// Returns the assignment of `node`, if it is a replica.
     #[must_use]
-    #[doc(hidden)]
     pub fn assignment(&self, node: NodeId) -> Option<&ReplicaAssignment> {
         self.owners.iter().find(|assignment| assignment.node == node)
     }

@@ -72,7 +72,6 @@
 //!   until it holds no row.
 
 mod assignments;
-mod compat;
 mod protection;
 mod range_steps;
 mod reencoder;

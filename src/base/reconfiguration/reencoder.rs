@@ -13,19 +13,16 @@ pub trait Reencoder: Send + Sync {
     fn notes(&self, layout: &Layout, target: &Layout) -> Vec<String>;
 
     /// Returns the space and the failure tolerance of the `STANDARD` class in `layout`.
-    #[doc(hidden)]
     fn standard_protection(&self, _layout: &Layout, _replicas: usize) -> Option<Protection> {
         None
     }
 
     /// Returns the number of disks whose loss new bodies survive on a sole server, or else zero.
-    #[doc(hidden)]
     fn promised_disks(&self) -> usize {
         0
     }
 
     /// Returns that number once all stored bodies are known to survive as many, and until then zero.
-    #[doc(hidden)]
     fn protected_disks(&self) -> usize {
         0
     }

@@ -73,7 +73,6 @@ impl ReplicaState {
 
     /// Returns the assignments of the epoch that the node serves.
     #[must_use]
-    #[doc(hidden)]
     pub const fn assignments(&self) -> &ReplicaAssignments {
         &self.assignments
     }
@@ -146,7 +145,6 @@ impl ReplicaState {
     }
 
     /// Discards the record of the merged sources, so that the catch-up starts again.
-    #[doc(hidden)]
     pub fn restart_merges(&mut self) {
         self.merged.clear();
     }

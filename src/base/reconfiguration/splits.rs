@@ -81,7 +81,6 @@ impl<'a> SplitBuilder<'a> {
 
     /// Works like [`SplitBuilder::new`], but also during a plan. The caller may only set replica
     /// counts, and must replace a target with the result of [`Layout::target_with`].
-    #[doc(hidden)]
     #[must_use]
     pub fn for_widening(layout: &'a Layout, nonce: u32) -> Self {
         let mut next = layout.successor();
@@ -148,7 +147,6 @@ impl<'a> SplitBuilder<'a> {
     /// # Errors
     ///
     /// Returns [`SplitError`] if the partition cannot be split now.
-    #[doc(hidden)]
     pub fn share(
         &mut self,
         ring: Partition,

@@ -76,7 +76,6 @@ impl ReplicaAssignments {
 
     /// Returns the assignments of the metadata voters.
     #[must_use]
-    #[doc(hidden)]
     pub fn of_voters(voters: &VoterSet) -> Self {
         Self::from_replicas(
             &voters.nodes,

@@ -14,7 +14,6 @@ use crate::types::NodeId;
 /// The state of absent members. Releases before feature revision 7 reject a layout in which it is
 /// not empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Absences {
     /// The *sole holders*: former replicas that were replaced while they were down, and that have
     /// the only copy of a partition's rows with replication factor 1.

@@ -70,7 +70,6 @@ impl MemberSpace {
     }
 }
 
-#[doc(hidden)]
 impl FragmentPlacement {
     /// Returns the code for a bucket with replication factor `replicas`, or `None` for replication.
     #[must_use]

@@ -112,7 +112,6 @@ pub(crate) fn domains_survived(mut loads: Vec<usize>, spare: usize) -> usize {
     survived.count()
 }
 
-#[doc(hidden)]
 impl Layout {
     /// Returns whether any member names its server.
     #[must_use]

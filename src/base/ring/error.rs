@@ -47,7 +47,6 @@ pub enum LayoutError {
 impl LayoutError {
     /// Returns the message for an operator. A layout holds no node names, so `name_of` supplies
     /// them.
-    #[doc(hidden)]
     pub fn describe(&self, name_of: impl Fn(NodeId) -> String) -> String {
         match self {
             Self::DuplicateNode(node) => listed_twice(name_of(*node)),

@@ -135,14 +135,12 @@ impl Layout {
     }
 
     /// Returns the state of absent members.
-    #[doc(hidden)]
     #[must_use]
     pub const fn absences(&self) -> &Absences {
         &self.absences
     }
 
     /// Replaces the state of absent members in a layout that is not decided yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_absences(mut self, absences: Absences) -> Self {
         if self.absences != absences {
@@ -154,14 +152,12 @@ impl Layout {
 
     /// Returns the rebalance state.
     #[must_use]
-    #[doc(hidden)]
     pub const fn rebalance(&self) -> &Rebalance {
         &self.rebalance
     }
 
     /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
-    #[doc(hidden)]
     pub fn reassignment(&self, partition: Partition) -> Option<&Reassignment> {
         self.rebalance.shifts.get(&partition)
     }
@@ -174,7 +170,6 @@ impl Layout {
 
     /// Returns the metadata voters.
     #[must_use]
-    #[doc(hidden)]
     pub fn voters(&self) -> VoterSet {
         self.rebalance.deciders.clone().unwrap_or_else(|| VoterSet {
             nodes: self

@@ -132,7 +132,6 @@ impl Layout {
 
     /// Returns the scan range of an index shard that contains an object key.
     #[must_use]
-    #[doc(hidden)]
     pub fn scan_range_of_key(&self, routing: &Bytes, key: &[u8]) -> ScanRange {
         let shard = self.splits().shard(routing);
         shard.and_then(|shard| shard.scan_range(shard.index_of(key))).unwrap_or_else(|| ScanRange {
@@ -145,7 +144,6 @@ impl Layout {
 
     /// Returns the scan ranges of an index shard in key order. A shard that is not split has one.
     #[must_use]
-    #[doc(hidden)]
     pub fn scan_ranges_of_shard(&self, routing: &Bytes) -> Vec<ScanRange> {
         match self.splits().shard(routing) {
             Some(shard) => (0..shard.ranges.len()).filter_map(|it| shard.scan_range(it)).collect(),
@@ -181,7 +179,6 @@ impl Layout {
 
     /// Works like [`Layout::bounds`] for the rows of index shards, which a ring partition leaves to
     /// its shared ranges. A shared compact pool is listed by its ID prefix, like one split shard.
-    #[doc(hidden)]
     #[must_use]
     pub fn index_bounds(&self, partition: Partition) -> Option<PartitionBounds> {
         if self.ring_index(partition).is_none() || self.splits().shared().is_empty() {

@@ -57,14 +57,12 @@ impl Member {
     const SERVER_TAG: &'static str = "quorate.server=";
 
     /// Returns the name of the node's server, if the node has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn server(&self) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(Self::SERVER_TAG))
     }
 
     /// Returns this member on the server `name`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_server(mut self, name: &str) -> Self {
         self.tags.retain(|tag| !tag.starts_with(Self::SERVER_TAG));
@@ -73,7 +71,6 @@ impl Member {
     }
 
     /// Returns the node's server, which is the node itself if it names none.
-    #[doc(hidden)]
     #[must_use]
     pub fn machine(&self) -> FailureDomain<'_> {
         self.server().map_or(FailureDomain::Node(self.node), FailureDomain::Server)

@@ -24,7 +24,6 @@
 
 mod absences;
 mod automatic_code;
-mod compat;
 mod domains;
 mod encoding;
 mod error;

@@ -42,7 +42,6 @@ impl Layout {
     /// # Errors
     ///
     /// Returns [`LayoutError`] if `splits` is invalid.
-    #[doc(hidden)]
     pub fn target_with(
         &self,
         splits: &Splits,

@@ -13,14 +13,12 @@ use super::replica_placement::BALANCED_SLOTS;
 impl Layout {
     /// Returns the number of nodes over which the data of one partition can be spread, which
     /// includes the members in reserved slots.
-    #[doc(hidden)]
     #[must_use]
     pub fn slots(&self) -> usize {
         self.storage_nodes().max(self.list_length())
     }
 
     /// Returns whether `node` has a reserved slot in this layout or in its target.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_reserved_slot(&self, node: NodeId) -> bool {
         [self, self.target()].into_iter().any(|layout| {
@@ -34,7 +32,6 @@ impl Layout {
     /// Returns `target` with its lists filled up to `width` with members that are out. Returns
     /// `None` if that is unnecessary or impossible. A member that is down cannot join, so it must
     /// already be among the first `width` nodes in this layout.
-    #[doc(hidden)]
     #[must_use]
     pub fn reserve_slots(
         &self,

@@ -145,7 +145,6 @@ impl SharedInterval {
 
 impl Splits {
     /// Returns the split shards whose routing keys start with `prefix`, such as a bucket ID.
-    #[doc(hidden)]
     #[must_use]
     pub fn shards_with_prefix(&self, prefix: &[u8]) -> &[SplitShard] {
         let later =
@@ -154,14 +153,12 @@ impl Splits {
     }
 
     /// Returns the entries of all shared ranges.
-    #[doc(hidden)]
     #[must_use]
     pub fn shared(&self) -> &[SplitShard] {
         self.shards_with_prefix(KEY_PREFIX)
     }
 
     /// Returns the entries of the shared ranges of one pool.
-    #[doc(hidden)]
     #[must_use]
     pub fn shared_in(&self, pool: SharedPool) -> &[SplitShard] {
         let mut prefix = [pool.0; KEY_PREFIX.len() + 1];
@@ -189,7 +186,6 @@ impl Splits {
 impl Layout {
     /// Returns the ranges that store an index shard, which are its own or a shared one. Returns
     /// `None` if the shard is in its ring partition.
-    #[doc(hidden)]
     #[must_use]
     pub fn ranges_of_shard(&self, routing: &[u8]) -> Option<&SplitShard> {
         let splits = self.splits();
@@ -208,7 +204,6 @@ impl Layout {
     }
 
     /// Iterates over the ring partitions that can have a shared range for `pool` but have none.
-    #[doc(hidden)]
     pub fn unshared_partitions(&self, pool: SharedPool) -> impl Iterator<Item = Partition> + '_ {
         self.ring_partitions().filter(move |ring| {
             let interval = SharedInterval::of_ring(self.splits(), *ring, pool);
@@ -217,7 +212,6 @@ impl Layout {
     }
 
     /// Iterates over the pools that have all their shared ranges.
-    #[doc(hidden)]
     pub fn complete_pools(&self) -> impl Iterator<Item = SharedPool> + '_ {
         SharedPool::all().filter(|pool| {
             !self.splits().shared_in(*pool).is_empty()

@@ -16,7 +16,6 @@ use super::{
     SharedPool, SplitShard, Splits, VoterSet,
 };
 
-#[doc(hidden)]
 impl Layout {
     /// Returns whether all members are disks of one server.
     #[must_use]

@@ -8,7 +8,6 @@
 mod backoff;
 mod boxed_future;
 mod bytecount;
-pub mod compat;
 mod cut;
 mod erasure_code;
 mod id;

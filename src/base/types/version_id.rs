@@ -63,7 +63,6 @@ fn parse_hex(text: &str) -> Option<u128> {
     u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32 && text.bytes().all(is_digit))
 }
 
-#[doc(hidden)]
 impl VersionName {
     /// The name of the object that existed before versioning was enabled.
     pub const FIRST: Self = Self::new(0, 0);
@@ -176,7 +175,6 @@ impl FromStr for VersionId {
     }
 }
 
-#[doc(hidden)]
 impl VersionId {
     /// Returns a placeholder for a foreign ID, which the catalog resolves.
     pub fn foreign(text: &str) -> Option<Self> {

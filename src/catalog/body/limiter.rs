@@ -47,13 +47,11 @@ impl SharedBodies {
 
 impl Catalog {
     /// Replaces this node's own budget for request bodies. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn share_bodies(&self, shared: &SharedBodies) {
         self.bodies.shared.get_or_init(|| shared.clone());
     }
 
     /// Returns the reserved KiB of each credential on this server, if its nodes share a budget.
-    #[doc(hidden)]
     #[must_use]
     pub fn shared_body_kib(&self) -> Option<&Arc<PermitPool<OwnerId>>> {
         self.bodies.shared.get().map(|shared| &shared.by_caller)

@@ -62,11 +62,9 @@ pub trait BodySource: Send {
 
     /// Announces that the caller regroups the body into chunks of this size. The source may then
     /// return such chunks itself. It is called before the first read, if at all.
-    #[doc(hidden)]
     fn prefer_chunks_of(&mut self, _bytes: usize) {}
 
     /// Announces the number of data chunks in a stripe, after [`BodySource::prefer_chunks_of`].
-    #[doc(hidden)]
     fn prefer_stripes_of(&mut self, _chunks: usize) {}
 
     /// Returns the next bytes, or `None` at the end of the body.

@@ -25,7 +25,6 @@ pub struct DeliveryRequest<'a> {
 impl DeliveryRequest<'_> {
     /// Returns the deleted version that the target must retain as a noncurrent version, if the change
     /// is such a withdrawal.
-    #[doc(hidden)]
     #[must_use]
     pub fn withdrawn_version(&self) -> Option<VersionName> {
         let is_backup = self.subscription.purpose() == Purpose::Replication;

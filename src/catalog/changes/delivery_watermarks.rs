@@ -67,7 +67,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
-    #[doc(hidden)]
     #[boxed]
     pub async fn delivery_watermarks(&self) -> Result<DeliveryWatermarks, CatalogError> {
         let (coordinator, context) = (&self.coordinator, self.coordinator.context());

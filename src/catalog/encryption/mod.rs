@@ -191,7 +191,6 @@ impl Encryption {
     }
 
     /// Returns the plaintext size that each salt covers, in an object with this size and parts.
-    #[doc(hidden)]
     pub fn body_sizes(&self, size: u64, parts: &[PartMetadata]) -> Vec<u64> {
         match (&self.sizes[..], parts) {
             ([], []) => vec![size],
@@ -219,7 +218,6 @@ impl Encryption {
 
     /// Returns the data key and the body descriptors for decryption. `sizes` has the size of each
     /// part, or the object's size if it has no parts.
-    #[doc(hidden)]
     pub fn bodies(&self, sizes: Vec<u64>) -> Result<(ObjectKey, Vec<Body>), CatalogError> {
         let key = self.data_key.clone().ok_or(EncryptionError::NeedsClientsKey)?;
         if sizes.len() != self.salts.len() {

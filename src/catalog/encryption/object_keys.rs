@@ -22,7 +22,6 @@ fn associated_data(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
 
 impl Encryption {
     /// Unwraps the data key of the object `key` with its master key `secret`.
-    #[doc(hidden)]
     pub fn unwrap_with(
         &mut self,
         secret: &WrappingKey,

@@ -138,14 +138,12 @@ impl ReplicaChange {
     }
 
     /// Returns whether a release without withdrawals would end up with the wrong current version.
-    #[doc(hidden)]
     pub const fn needs_withdrawals(&self) -> bool {
         self.withdrawal.is_some()
             || matches!(self.state, SourceState::Withdrawn { hides_current: true })
     }
 
     /// Returns whether the change deletes a version that the sender had not received.
-    #[doc(hidden)]
     pub const fn is_blind_deletion(&self) -> bool {
         self.stamps.is_blind
     }

@@ -195,7 +195,6 @@ type Listed = (DataCursor, LocalBody);
 
 impl Catalog {
     /// Returns whether every member can search for damaged data and heal it.
-    #[doc(hidden)]
     #[must_use]
     pub fn supports_data_checks(&self) -> bool {
         self.coordinator.supports(Feature::DataChecks)
@@ -205,7 +204,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the records cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn find_damaged_bodies(
         &self,
@@ -371,7 +369,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the records cannot be read.
-    #[doc(hidden)]
     pub async fn has_record_of(
         &self,
         bucket: &BucketRecord,

@@ -243,7 +243,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn scan_digests(
         &self,
@@ -288,7 +287,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn scan_entry_digests(
         &self,
@@ -315,7 +313,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn entry_statuses(
         &self,
@@ -340,7 +337,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn version_statuses(
         &self,
@@ -361,7 +357,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn is_expiry_marker(
         &self,

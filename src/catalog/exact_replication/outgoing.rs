@@ -98,7 +98,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond or the object's key cannot be unwrapped.
-    #[doc(hidden)]
     #[boxed]
     pub async fn read_replica(
         &self,

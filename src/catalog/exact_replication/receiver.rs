@@ -84,7 +84,6 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the bucket is not strong, or if a member runs an older release, whose
     /// garbage collection would free the data of replicas.
-    #[doc(hidden)]
     pub fn replica_receiver<'a>(
         &self,
         bucket: &'a BucketRecord,

@@ -20,7 +20,6 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the object does not use SSE-C, if a member runs an older release, or if
     /// too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn save_ciphertext(
         &self,

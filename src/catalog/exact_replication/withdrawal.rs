@@ -77,7 +77,6 @@ impl VersionRows {
 
 impl Catalog {
     /// Returns whether all members understand withdrawals and blind deletions.
-    #[doc(hidden)]
     #[must_use]
     pub fn supports_withdrawals(&self) -> bool {
         self.coordinator.supports(Feature::Withdrawals)
@@ -108,7 +107,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     pub async fn would_hide_current(
         &self,
         bucket: &BucketRecord,
@@ -124,7 +122,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn queue_withdrawal(
         &self,
@@ -193,7 +190,6 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn omit_withdrawn(
         &self,

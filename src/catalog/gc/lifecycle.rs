@@ -190,7 +190,6 @@ pub(super) fn abort_time<'a>(
 
 impl Catalog {
     /// Aborts the uploads that reach `age` and that no lifecycle rule selects. Zero means never.
-    #[doc(hidden)]
     pub fn abort_uploads_after(&self, age: Duration) {
         if !age.is_zero() {
             self.jobs.upload_expiry.get_or_init(|| age);
@@ -198,7 +197,6 @@ impl Catalog {
     }
 
     /// Returns when, and by which rule, the upload with this key and start time is aborted.
-    #[doc(hidden)]
     #[must_use]
     pub fn upload_abort_time<'a>(
         &self,

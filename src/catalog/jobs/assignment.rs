@@ -86,7 +86,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
-    #[doc(hidden)]
     pub fn assignment(&self) -> Result<Arc<Assignment>, CatalogError> {
         let layout = self.coordinator.layout()?;
         let members = layout.members().iter().map(|member| member.node);

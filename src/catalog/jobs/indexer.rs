@@ -167,7 +167,6 @@ struct Indexer {
 
 impl Catalog {
     /// Returns the worker that builds and verifies the job index.
-    #[doc(hidden)]
     #[must_use]
     pub fn indexer(&self) -> Worker {
         ROWS_READ.with_label_values(&["scan"]).inc_by(0);

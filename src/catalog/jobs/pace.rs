@@ -38,14 +38,12 @@ impl Pace {
 
 impl Catalog {
     /// Returns this node's pacer.
-    #[doc(hidden)]
     #[must_use]
     pub fn pacer(&self) -> &Pacer {
         self.coordinator.replica().pacer()
     }
 
     /// Returns the status of this node's backlogs.
-    #[doc(hidden)]
     #[must_use]
     pub fn backlog_statuses(&self) -> Vec<BacklogStatus> {
         let mut backlogs = self.pacer().backlogs();
@@ -72,7 +70,6 @@ impl Catalog {
     }
 
     /// Returns the pause after a page that began at `started`.
-    #[doc(hidden)]
     #[must_use]
     pub fn pause_after(&self, pace: Pace, started: Monotonic) -> Duration {
         if pace.deadline.is_some_and(|deadline| self.monotonic() >= deadline) {
@@ -85,7 +82,6 @@ impl Catalog {
     }
 
     /// Sleeps for the pause after a page that began at `started`.
-    #[doc(hidden)]
     pub async fn rest(&self, pace: Pace, started: Monotonic) {
         self.coordinator.context().clock.sleep(self.pause_after(pace, started)).await;
     }

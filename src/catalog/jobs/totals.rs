@@ -303,7 +303,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if storage fails.
-    #[doc(hidden)]
     pub async fn stored_versions(&self, scan_range: &ScanRange) -> Result<u64, CatalogError> {
         Ok(self.totals_of(scan_range).await?.of(|form| form.kind.is_version()).objects)
     }
@@ -313,7 +312,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if storage fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn stored_shards(&self) -> Result<Option<BTreeSet<Bytes>>, CatalogError> {
         if !self.jobs.is_complete() {

@@ -46,7 +46,6 @@ pub enum Bypass {
 
 impl ObjectLock {
     /// Returns the lock in the headers of an S3 response, or `None` if it is malformed.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_headers(headers: &[(String, String)]) -> Option<Self> {
         let value = |name: &str| headers.iter().find(|it| it.0 == name).map(|it| it.1.as_str());

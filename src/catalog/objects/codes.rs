@@ -101,7 +101,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns the error with which [`Catalog::code_of`] would fail for any bucket.
-    #[doc(hidden)]
     pub fn check_class(&self, class: StorageClass) -> Result<(), CatalogError> {
         let layout = self.coordinator.layout()?;
         match (self.classes.agreement(&layout).agreed.0.get(&class).copied(), layout.slots()) {
@@ -117,7 +116,6 @@ impl Catalog {
     /// Returns the number of disks whose loss every new body survives on a sole server, which is the
     /// parity of the class `STANDARD`. It is zero in other clusters, before the upgrade is final, and for
     /// a bucket that has chosen fewer than three `replicas`.
-    #[doc(hidden)]
     #[must_use]
     pub fn disks_survived(&self, replicas: usize) -> usize {
         let Ok(layout) = self.coordinator.layout() else { return 0 };
@@ -136,7 +134,6 @@ impl Catalog {
 
     /// Returns the space and the failure tolerance of `class` at replication factor `replicas`.
     /// `layout` may be the target of a plan that is not committed yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn protection(&self, layout: &Layout, class: StorageClass, replicas: usize) -> Protection {
         let code =
@@ -148,7 +145,6 @@ impl Catalog {
     }
 
     /// Returns the medium for new extents of `class`.
-    #[doc(hidden)]
     #[must_use]
     pub fn medium_of(&self, class: StorageClass) -> Medium {
         let Ok(layout) = self.coordinator.layout() else { return Medium::Regular };
@@ -156,7 +152,6 @@ impl Catalog {
     }
 
     /// Returns the classes that the live members assign to different media.
-    #[doc(hidden)]
     #[must_use]
     pub fn disputed_media(&self) -> Vec<StorageClass> {
         let Ok(layout) = self.coordinator.layout() else { return Vec::new() };

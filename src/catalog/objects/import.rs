@@ -68,7 +68,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns the errors of [`Catalog::put_object`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn store_imported_at(
         &self,
@@ -219,7 +218,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn has_imported(
         &self,

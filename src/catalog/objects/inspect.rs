@@ -61,7 +61,6 @@ impl ShardCursor {
     }
 
     /// Returns the position in the shard that follows `scan_range`, which contains this position.
-    #[doc(hidden)]
     pub fn after(&self, bucket: &BucketRecord, scan_range: &ScanRange) -> Option<Self> {
         let next_scan_range = scan_range.end.clone().map(|from| Self { from, ..self.clone() });
         next_scan_range.or_else(|| self.next_table(bucket))
@@ -239,7 +238,6 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::inspect_shard`] for one scan range of an index shard.
-    #[doc(hidden)]
     pub async fn inspect_scan_range(
         &self,
         bucket: &BucketRecord,
@@ -252,7 +250,6 @@ impl Catalog {
 
     /// Checks the versions of one key, or the first objects in the key range of a pack. The result
     /// has a next position if some of them may have been left out.
-    #[doc(hidden)]
     #[boxed]
     pub async fn inspect_object(
         &self,
@@ -281,7 +278,6 @@ impl Catalog {
     }
 
     /// Returns the availability that the metadata of all objects in `scan_range` shares.
-    #[doc(hidden)]
     pub fn metadata_availability(
         &self,
         bucket: &BucketRecord,
@@ -350,7 +346,6 @@ impl Catalog {
     }
 
     /// Returns the objects whose rows are known to be corrupt on this node.
-    #[doc(hidden)]
     pub fn corrupt_objects(&self) -> impl Iterator<Item = ObjectName> + use<> {
         let rows = self.coordinator.replica().corrupt_rows().all();
         rows.into_iter().filter_map(|(row, _)| {

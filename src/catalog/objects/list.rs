@@ -72,7 +72,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Without `gaps`, returns [`CatalogError::Unavailable`] if an index shard has no quorum.
-    #[doc(hidden)]
     #[boxed]
     pub async fn list_own_objects(
         &self,

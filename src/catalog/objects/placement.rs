@@ -52,7 +52,6 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`] if the key does not exist, or an error if the record or
     /// its manifest cannot be read.
-    #[doc(hidden)]
     pub async fn current_body_placement(
         &self,
         bucket: &BucketRecord,
@@ -63,7 +62,6 @@ impl Catalog {
 
     /// Works like [`Catalog::current_body_placement`], and also returns the offset of a packed body
     /// in its pack.
-    #[doc(hidden)]
     #[boxed]
     pub async fn body_placement(
         &self,

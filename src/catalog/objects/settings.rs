@@ -123,7 +123,6 @@ impl Catalog {
 
     /// Works like [`Catalog::replace_headers`] if `condition` holds. `change` receives the record
     /// that the write replaces, so it can enforce further conditions.
-    #[doc(hidden)]
     pub async fn replace_headers_if(
         &self,
         bucket: &BucketRecord,

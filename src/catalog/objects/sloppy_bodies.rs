@@ -59,7 +59,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the queue cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn check_sloppy_bodies(
         &self,

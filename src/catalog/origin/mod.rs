@@ -164,7 +164,6 @@ pub trait Origin: Send + Sync + 'static {
     ) -> Result<OriginPage, CatalogError>;
 
     /// Looks up a version, or the current one. Returns `None` if the origin has no history.
-    #[doc(hidden)]
     async fn open_version(
         &self,
         _key: (&BucketRecord, &Key),
@@ -176,7 +175,6 @@ pub trait Origin: Send + Sync + 'static {
 
     /// Works like [`Origin::list`] for all versions. With a `marker`, the page also has the versions
     /// of the key `query.after` that follow it.
-    #[doc(hidden)]
     async fn list_histories(
         &self,
         bucket: &BucketRecord,
@@ -231,7 +229,6 @@ impl Catalog {
     }
 
     /// Returns the origin if it determines the state of `key`.
-    #[doc(hidden)]
     #[boxed]
     pub async fn origin_if_vacant(
         &self,
@@ -248,7 +245,6 @@ impl Catalog {
     }
 
     /// Returns the time of the latest write or deletion that the record of `key` has seen.
-    #[doc(hidden)]
     #[boxed]
     pub async fn last_change(
         &self,

@@ -45,7 +45,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond or the bucket has changed.
-    #[doc(hidden)]
     pub async fn queue_repair(
         &self,
         bucket: &BucketRecord,

@@ -43,7 +43,6 @@ pub trait Delivery: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns an error if the target has not acknowledged the entry.
-    #[doc(hidden)]
     async fn deliver_entry(&self, _request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
         Err(DeliveryError::Retry("this node cannot deliver key-value entries".to_owned()))
     }

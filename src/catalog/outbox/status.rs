@@ -148,7 +148,6 @@ impl Catalog {
 
     /// Returns the number of members that do not respond, or `None` if any other member has a
     /// pending change. A write at a sloppy level can be pending on any member.
-    #[doc(hidden)]
     #[boxed]
     pub async fn silent_members_if_drained(
         &self,

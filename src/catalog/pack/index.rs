@@ -21,7 +21,6 @@ const BOUND_BYTES_MAX: usize = 128;
 
 /// An object version for which a pack was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct IndexEntry {
     #[serde(rename = "k")]
     pub key: Bytes,
@@ -49,7 +48,6 @@ impl IndexEntry {
 
 /// The list of a pack's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct PackIndex {
     #[serde(rename = "m")]
     pub entries: Vec<IndexEntry>,

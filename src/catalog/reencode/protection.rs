@@ -20,7 +20,6 @@ pub(super) fn sum_counts(counts: &[Option<u64>]) -> Option<u64> {
     (sum > 0 || !counts.contains(&None)).then_some(sum)
 }
 
-#[doc(hidden)]
 impl Catalog {
     /// Returns a lower bound of the underprotected objects in a scan range whose suspects have `forms`.
     /// A total of zero proves nothing.

@@ -29,7 +29,6 @@ pub(super) const COMPRESSED_FORMAT: u16 = 5;
 
 /// The location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum BodyLocation {
     /// Stored with the object record, in the same batch.
     #[serde(rename = "i")]
@@ -52,7 +51,6 @@ pub enum BodyLocation {
 
 /// The byte range of a pack that holds one body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct PackedBody {
     #[serde(rename = "x")]
     pub pack: ExtentRef,
@@ -65,7 +63,6 @@ pub struct PackedBody {
 
 /// The stored metadata of an existing object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct StoredObject {
     #[serde(rename = "z")]
     pub(crate) size: u64,
@@ -203,7 +200,6 @@ pub enum VersionLocation {
 
 /// The versioning state of a key, stored in its object record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct VersionState {
     /// The name of the current version.
     #[serde(rename = "c")]
@@ -238,7 +234,6 @@ impl VersionState {
 
 /// An object record or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ObjectRow {
     #[serde(rename = "v")]
     pub(crate) version: Version,

@@ -83,7 +83,6 @@ impl ChangeSummary {
     }
 
     /// Returns the site from which the change was received, unless it was made here.
-    #[doc(hidden)]
     #[must_use]
     pub fn relayed_from(&self) -> Option<&str> {
         self.requester

@@ -119,7 +119,6 @@ impl<'a> Uploads<'a> {
     }
 
     /// Works like [`Uploads::complete`] after [`Uploads::prepare_completion`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn complete_prepared(
         self,

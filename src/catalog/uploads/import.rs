@@ -95,7 +95,6 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns the errors of storing a part or a record.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn import_in_chunks(
         self,
@@ -189,7 +188,6 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn abort_import_uploads(self, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let mut request = ListUploads { max: PAGE_UPLOADS, ..ListUploads::default() };

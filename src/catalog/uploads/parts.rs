@@ -176,7 +176,6 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn get_in_any_state(
         self,

@@ -57,7 +57,6 @@ impl<'a> Uploads<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn prepare_completion(
         self,

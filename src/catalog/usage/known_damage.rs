@@ -54,13 +54,11 @@ impl KnownDamage {
 
 impl Catalog {
     /// Replaces the counts of the cluster.
-    #[doc(hidden)]
     pub fn set_known_damage(&self, damage: KnownDamage) {
         *self.known_damage.lock() = damage;
     }
 
     /// Returns the number of a bucket's versions that are known to be unreadable or lost.
-    #[doc(hidden)]
     #[must_use]
     pub fn damaged_versions(&self, bucket: BucketId) -> u64 {
         self.known_damage.lock().of(bucket)

@@ -65,7 +65,6 @@ type PendingCount = (CountedKeys, std::vec::IntoIter<NodeId>);
 
 /// The result of counting a bucket.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct BucketCounts {
     /// The usage as quotas count it, in which each key-value entry is an object.
     pub usage: Usage,
@@ -281,25 +280,21 @@ impl Catalog {
     }
 
     /// Returns a bucket's contents from counts that may be a few seconds old.
-    #[doc(hidden)]
     pub async fn recent_counts_of(&self, bucket: &Arc<BucketRecord>) -> BucketCounts {
         self.count_buckets(std::slice::from_ref(bucket), COUNT_AGE_MAX).await
     }
 
     /// Returns a bucket's current contents.
-    #[doc(hidden)]
     pub async fn counts_of(&self, bucket: &Arc<BucketRecord>) -> BucketCounts {
         self.count_buckets(std::slice::from_ref(bucket), Duration::ZERO).await
     }
 
     /// Returns the contents of all buckets from counts that may be a few seconds old.
-    #[doc(hidden)]
     pub async fn cluster_counts(&self) -> BucketCounts {
         self.count_buckets(&self.registry.buckets(), COUNT_AGE_MAX).await
     }
 
     /// Returns the usage of each bucket from counts that may be a few seconds old.
-    #[doc(hidden)]
     #[boxed]
     pub async fn usage_by_bucket(&self) -> Vec<CountedBucket> {
         let (buckets, mut shards) = (self.registry.buckets(), BTreeMap::new());

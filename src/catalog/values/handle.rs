@@ -23,7 +23,6 @@ pub struct KvStore<'a> {
 
 impl KvStore<'_> {
     /// Returns the time from which remaining lifetimes are reported.
-    #[doc(hidden)]
     pub fn now(self) -> UnixMillis {
         self.coordinator.context().time_of_day()
     }
@@ -34,7 +33,6 @@ impl KvStore<'_> {
     }
 
     /// Returns whether every member can read lifetimes and replicated entries.
-    #[doc(hidden)]
     pub fn supports_replication(self) -> bool {
         // Once another node has started to queue the existing entries, no write may go unrecorded.
         self.coordinator.supports(Feature::EntryReplication)

@@ -14,7 +14,6 @@ use super::handle::{KeyInBucket, KvStore};
 
 impl<'a> KvStore<'a> {
     /// Returns whether every member confirms that it has no hint to deliver.
-    #[doc(hidden)]
     pub async fn are_all_hints_delivered(self) -> bool {
         let Ok(layout) = self.coordinator.request_layout() else { return false };
         let members: Vec<NodeId> = layout.members().iter().map(|it| it.node).collect();

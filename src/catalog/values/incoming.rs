@@ -144,7 +144,6 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns an error if the bucket rejects the write or too few replicas respond.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn apply_entry(
         self,

@@ -56,7 +56,6 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     pub async fn queue_entry(
         self,
         bucket: &BucketRecord,
@@ -105,7 +104,6 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn queue_entries(
         self,
@@ -130,7 +128,6 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn has_entries_for(
         self,
@@ -182,7 +179,6 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn digest_of_known(
         self,

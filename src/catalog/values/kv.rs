@@ -85,7 +85,6 @@ pub struct KvWriteReceipt {
 
 impl KvWriteReceipt {
     /// Returns the receipt for a write that left `own_items` items of its own in `state`.
-    #[doc(hidden)]
     pub fn of(state: &KvState, own_items: usize) -> Self {
         // If all other siblings are tombstones, the writer has nothing to read before its next write.
         let has_seen_all = state.items.len() <= own_items && state.undecryptable.is_none();

@@ -95,7 +95,6 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn list(
         self,
@@ -312,7 +311,6 @@ impl<'a> KvStore<'a> {
     /// # Errors
     /// Returns the registry's error. If the bucket has keys, the error comes with a message that
     /// explains how to delete them, because S3 tools do not show them.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn delete_bucket(
         self,

@@ -87,7 +87,6 @@ impl EntryState {
 }
 
 /// An entry for another cluster.
-#[non_exhaustive]
 pub struct OutgoingEntry {
     /// The encoded state.
     pub state: Bytes,
@@ -100,7 +99,6 @@ pub struct OutgoingEntry {
 }
 
 /// A write of a register that lost to a write of a later home.
-#[non_exhaustive]
 pub struct LostEntry {
     /// The time of the write in Unix milliseconds, and a number that distinguishes the write.
     pub write: (u64, u64),

@@ -49,7 +49,6 @@ impl KvData {
 
 /// One opaque value, counter or set under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KvItem {
     /// The bytes and the latest write. The bytes of a counter or a set are its value as JSON.
     pub read: KvValueRead,
@@ -63,7 +62,6 @@ pub struct KvItem {
 
 impl KvItem {
     /// Returns an opaque value without a content type or an expiry time.
-    #[doc(hidden)]
     #[must_use]
     pub const fn opaque(read: KvValueRead) -> Self {
         Self { read, data: None, content_type: None, expires: None }
@@ -72,7 +70,6 @@ impl KvItem {
 
 /// The state of a key after a read or a write.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct KvState {
     /// The readable items. The list is empty if the key does not exist.
     pub items: Vec<KvItem>,
@@ -127,7 +124,6 @@ pub(super) struct LiveValue<'a> {
 
 /// The record of a key in either kind of bucket.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum KeyRecord {
     Missing,
     Siblings(KvRow),

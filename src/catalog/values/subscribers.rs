@@ -99,7 +99,6 @@ impl KvStore<'_> {
     }
 
     /// Returns whether this site and all other sites can exchange entries, as far as is known.
-    #[doc(hidden)]
     pub fn can_replicate_to_all_sites(self) -> bool {
         self.supports_replication()
             && self.coordinator.sites_without(Feature::EntryReplication).is_empty()

@@ -97,7 +97,6 @@ impl KvConditions {
 
 /// A write of one key.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct KvWrite {
     /// The change.
     pub change: KvChange,
@@ -110,7 +109,6 @@ pub struct KvWrite {
     /// The time after which the value expires. Without it, a counter or a set keeps its expiry time.
     pub ttl: Option<Duration>,
     /// Whether a value also replaces the siblings that its context does not cover (last-write-wins).
-    #[doc(hidden)]
     pub overwrites: bool,
 }
 

@@ -95,14 +95,12 @@ impl ListedVersion {
     }
 
     /// Returns the time at which the source of a backup deleted this noncurrent version, if it did.
-    #[doc(hidden)]
     #[must_use]
     pub fn deleted_at_source(&self) -> Option<UnixMillis> {
         self.withdrawal.map(|it| UnixMillis(it.deleted.millis())).filter(|it| it.0 > 0)
     }
 
     /// Returns the times at which the version was created and deleted at the source of a backup.
-    #[doc(hidden)]
     #[must_use]
     pub const fn lifetime(&self) -> Lifetime {
         self.lifetime
@@ -196,7 +194,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
-    #[doc(hidden)]
     #[boxed]
     pub async fn list_own_versions(
         &self,

@@ -141,7 +141,6 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
-    #[doc(hidden)]
     pub fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
         self.coordinator.layout()?;
         Ok(self.coordinator.context().confirmed_time().get())

@@ -198,7 +198,6 @@ impl Membership {
 
     /// Returns the maximum cluster size that gossip supports. The limit leaves room for two
     /// incarnations (starts) per node, because gossip lists that many after a restart of all nodes.
-    #[doc(hidden)]
     pub fn members_max(&self) -> usize {
         let peers = self.env.gossip.peers();
         match peers.iter().any(|peer| peer.peer_address.is_ipv6()) {

@@ -52,20 +52,17 @@ pub(super) struct Confirmation {
 
 impl Membership {
     /// Makes this service exchange commit numbers. Call this before the node serves peers.
-    #[doc(hidden)]
     pub fn rely_on(&self, witness: Arc<Witness>) {
         self.witness.get_or_init(|| witness);
     }
 
     /// Returns the witness of this node.
-    #[doc(hidden)]
     #[must_use]
     pub fn witness(&self) -> Option<&Arc<Witness>> {
         self.witness.get()
     }
 
     /// Returns the workers that report this node's commits, and store those of its peers.
-    #[doc(hidden)]
     pub fn witness_workers(self: &Arc<Self>) -> [Worker; 2] {
         let report: Step<Weak<Self>> =
             |it| async move { it.upgrade()?.report_own_votes().await }.boxed();
@@ -108,7 +105,6 @@ impl Membership {
     }
 
     /// Completes the work of the witness before a shutdown.
-    #[doc(hidden)]
     #[boxed]
     pub async fn flush_witness(&self) {
         if let Some(peer) = self.witness().and_then(|it| it.peer_to_notify(it.own_votes())) {
@@ -120,7 +116,6 @@ impl Membership {
     }
 
     /// Asks every member whether this node was rolled back, without waiting for gossip to find it.
-    #[doc(hidden)]
     pub async fn ask_all_members(&self) {
         join_all(self.unheard_members().into_iter().map(|it| self.exchange_commits(it))).await;
     }

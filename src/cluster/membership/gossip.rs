@@ -44,19 +44,16 @@ pub trait Gossip: Send + Sync + 'static {
     fn peers(&self) -> Vec<PeerState>;
 
     /// Returns the address of another live process that has this node's ID.
-    #[doc(hidden)]
     fn duplicate(&self) -> Option<SocketAddr> {
         None
     }
 
     /// Returns the time between gossip rounds, to which failure detection is proportional.
-    #[doc(hidden)]
     fn round_interval(&self) -> std::time::Duration {
         super::chitchat_gossip::GossipConfig::INTERVAL
     }
 
     /// Stops the heartbeats permanently, so that peers see this node as down. It keeps its view.
-    #[doc(hidden)]
     fn withdraw(&self) {}
 
     /// Returns a counter that increments whenever a node appears, disappears or changes a fact.

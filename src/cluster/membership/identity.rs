@@ -124,7 +124,6 @@ impl Identity {
 
     /// Returns whether the data directory is intact or being rebuilt.
     #[must_use]
-    #[doc(hidden)]
     pub const fn directory_state(&self) -> DataDirectoryState {
         if self.rebuilding { DataDirectoryState::Rebuilding } else { DataDirectoryState::Whole }
     }
@@ -173,7 +172,6 @@ impl Membership {
     ///
     /// # Errors
     /// Returns an error if the write fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn bar_earlier_releases(&self) -> Result<(), StoreError> {
         if self.identity().format == NEWEST_FORMAT {

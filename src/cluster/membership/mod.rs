@@ -17,7 +17,6 @@ mod chitchat_gossip;
 mod clocks;
 mod clones;
 mod cluster_clock;
-pub mod compat;
 mod confirmation;
 mod conflicts;
 mod disk_sizes;

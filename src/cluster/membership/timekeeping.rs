@@ -75,7 +75,6 @@ impl ClusterClock {
 
 impl Membership {
     /// Makes the membership rounds maintain `clock`. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn keep_time(
         &self,
         clock: &Arc<ClusterClock>,
@@ -98,7 +97,6 @@ impl Membership {
     ///
     /// # Errors
     /// Returns an error if the time cannot be stored. It still applies until the node restarts.
-    #[doc(hidden)]
     #[boxed]
     pub async fn accept_system_clock(&self) -> Result<(), StoreError> {
         let Some(keeper) = self.timekeeper.get() else { return Ok(()) };
@@ -179,7 +177,6 @@ impl Membership {
     }
 
     /// Stores the time before a shutdown, because an idle node may have stored it many hours ago.
-    #[doc(hidden)]
     #[boxed]
     pub async fn flush_time(&self) {
         let keeper = self.timekeeper.get().filter(|it| it.stored.lock().is_some());

@@ -38,7 +38,6 @@
 //! A replica that missed a write catches up through hinted handoff, read repair and anti-entropy.
 //! At consistency level `strong`, Paxos rounds decide the current value.
 
-mod compat;
 mod paxos;
 mod quorum;
 mod repair;

@@ -179,7 +179,6 @@ where
     ///
     /// # Errors
     /// Returns an error if no complete response arrives.
-    #[doc(hidden)]
     pub async fn ask_through(
         &self,
         outbound: &dyn outbound::Outbound,

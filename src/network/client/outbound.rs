@@ -95,7 +95,6 @@ pub trait Outbound: Send + Sync + 'static {
     ) -> Result<Response<OutboundBody>, TransportError>;
 
     /// Returns whether requests pass through an HTTP proxy.
-    #[doc(hidden)]
     fn is_proxied(&self) -> bool {
         false
     }
@@ -112,7 +111,6 @@ pub trait Connector: Send + Sync + 'static {
 
     /// Works like [`Connector::outbound`] for requests through a proxy. Returns `None` if this
     /// connector does not support proxies.
-    #[doc(hidden)]
     fn outbound_through(
         &self,
         _proxy: HttpProxy,
@@ -122,7 +120,6 @@ pub trait Connector: Send + Sync + 'static {
     }
 
     /// Reads a file on this node that holds credentials for a remote server.
-    #[doc(hidden)]
     fn read_credential_file(&self, _path: &str) -> BoxFuture<'static, io::Result<String>> {
         Box::pin(std::future::ready(Err(io::Error::from(io::ErrorKind::Unsupported))))
     }

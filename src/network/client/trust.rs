@@ -50,7 +50,6 @@ pub enum TrustError {
 
 impl Trust {
     /// Builds the TLS configuration that implements this policy.
-    #[doc(hidden)]
     pub fn tls_config(&self) -> Result<ClientConfig, TrustError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

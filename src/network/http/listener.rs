@@ -147,7 +147,6 @@ impl Listener {
     }
 
     /// Creates a listener on a port on which another process listens.
-    #[doc(hidden)]
     #[must_use]
     pub fn passed(name: &'static str, port: PassedPort, limits: Limits, tls: Option<Tls>) -> Self {
         Self { name, address: port.address, socket: Socket::Passed(port), limits, tls }
@@ -217,7 +216,6 @@ pub struct Server {
 
 impl Server {
     /// Returns the handle that changes this listener's limits.
-    #[doc(hidden)]
     pub fn live_limits(&self) -> LiveLimits {
         self.limits.clone()
     }

@@ -50,7 +50,6 @@ impl Proxies {
     /// `X-Forwarded-For`, so the client is the last entry that is not a trusted proxy. Earlier
     /// entries come from the client and are untrusted. If the entry is not a valid address, the
     /// client address is unknown.
-    #[doc(hidden)]
     pub fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
         if self.0.is_empty() {
             return caller;

@@ -97,7 +97,6 @@ impl Tls {
     }
 
     /// Loads the result of [`Self::generate_pem`].
-    #[doc(hidden)]
     pub fn from_generated([certificate, key]: &[String; 2]) -> Result<Self, TlsError> {
         let (certificate_path, key_path) = (Path::new("tls/cert.pem"), Path::new("tls/key.pem"));
         let chain = Self::parse_chain(certificate_path, certificate.as_bytes())?;
@@ -201,7 +200,6 @@ impl Tls {
     }
 
     /// Returns a new certificate like that of [`Self::self_signed`], followed by its key.
-    #[doc(hidden)]
     pub fn generate_pem(names: &[String]) -> Result<[String; 2], TlsError> {
         let mut covered: Vec<String> =
             ["localhost", "127.0.0.1", "::1"].iter().map(|name| (*name).to_owned()).collect();

@@ -95,7 +95,6 @@ impl QuicTransport {
     ///
     /// # Errors
     /// Returns the same errors as [`Self::bind`].
-    #[doc(hidden)]
     pub fn bind_with(
         claim: PortClaim,
         config: QuicConfig,

@@ -86,7 +86,6 @@ impl PeerError {
     }
 
     /// Returns whether the peer lacks the requested service, because it runs an earlier release.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unknown_service(&self) -> bool {
         matches!(self, Self::Refused { reason, .. } if reason.starts_with(UNKNOWN_SERVICE))
@@ -117,7 +116,6 @@ pub enum HandlerError {
 
 impl HandlerError {
     /// Returns the rejection that [`PeerError::is_unknown_service`] recognizes.
-    #[doc(hidden)]
     #[must_use]
     pub fn unknown_service(service: ServiceId) -> Self {
         Self::Refused(format!("{UNKNOWN_SERVICE}{}", service.0))
@@ -268,25 +266,21 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Returns whether `peer` runs in this process, so that messages reach it in memory.
-    #[doc(hidden)]
     fn is_local(&self, _peer: NodeId) -> bool {
         false
     }
 
     /// Returns the counters of the link to `peer`.
-    #[doc(hidden)]
     fn link_stats(&self, _peer: NodeId) -> LinkStats {
         LinkStats::default()
     }
 
     /// Returns whether this node is configured to use a TCP port for bulk data.
-    #[doc(hidden)]
     fn uses_bulk_port(&self) -> bool {
         false
     }
 
     /// Probes the TCP port of `peer`. Returns false if this node would not use that port anyway.
-    #[doc(hidden)]
     async fn is_bulk_port_blocked(&self, _peer: NodeId) -> bool {
         false
     }

@@ -94,7 +94,6 @@ impl Signer {
     /// # Errors
     /// Returns an error if the path or query cannot be decoded, or if the access key ID is not
     /// valid in a header.
-    #[doc(hidden)]
     pub fn sign<B>(&self, request: Request<B>, now: UnixMillis) -> Result<Request<B>, AuthError> {
         let Credentials { access_key_id, region, .. } = &self.credentials;
         let date = dates::basic(dates::seconds(now)).unwrap_or_default();
@@ -136,7 +135,6 @@ impl Signer {
     /// Presigns a GET of `target`, an encoded path with an optional query, on `host`. Returns
     /// `target` with a signature that is valid for `lifetime`, or `None` if the arguments do not
     /// form a valid request.
-    #[doc(hidden)]
     pub fn presign(
         &self,
         host: &str,

@@ -189,7 +189,6 @@ impl Config {
 
 impl GeneratedSettings {
     /// Returns the name and the text of the file that stores the settings.
-    #[doc(hidden)]
     pub fn to_file(&self) -> io::Result<(&'static str, String)> {
         let text = toml::to_string(self);
         let text = text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
@@ -197,7 +196,6 @@ impl GeneratedSettings {
     }
 
     /// Reads the settings in `directory`. They are empty if the directory stores none.
-    #[doc(hidden)]
     pub fn read(directory: &Path) -> Result<Self, GeneratedSettingsError> {
         Self::read_with(directory, Self::parse)
     }
@@ -213,7 +211,6 @@ impl GeneratedSettings {
     }
 
     /// Parses the contents of the file, or returns the reason why they are damaged.
-    #[doc(hidden)]
     pub fn parse(file: &[u8]) -> Result<Self, String> {
         TextSyntax::Toml.verify(file).map_err(|error| error.to_string())?;
         Self::parse_unchecked(file)
@@ -249,7 +246,6 @@ impl GeneratedSettings {
     }
 
     /// Returns whether these settings still hold the current secret of `earlier`, if it has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn retains_secret_of(&self, earlier: &Self) -> bool {
         [&None, &self.cluster_secret, &self.previous_cluster_secret]
@@ -258,7 +254,6 @@ impl GeneratedSettings {
 
     /// Returns the current and the previous secret, as far as `directory` stores them. They may be
     /// intact although the file does not match its checksum.
-    #[doc(hidden)]
     pub fn stored_secrets(directory: &Path) -> Result<Vec<String>, GeneratedSettingsError> {
         let settings = Self::read_with(directory, Self::parse_unchecked)?;
         Ok(settings.cluster_secret.into_iter().chain(settings.previous_cluster_secret).collect())

@@ -112,7 +112,6 @@ impl MinioVariables {
     }
 
     /// Removes the variables that describe MinIO's drives, which a takeover reads.
-    #[doc(hidden)]
     #[must_use]
     pub fn after_take_over(mut self) -> Self {
         let describes_drives = |name: &str| {
@@ -134,7 +133,6 @@ impl MinioVariables {
     ///
     /// # Errors
     /// Returns a [`MinioError`] if the file exists but cannot be read.
-    #[doc(hidden)]
     pub fn kms_key(&self) -> Result<Option<String>, MinioError> {
         let Some(path) = self.0.get(KEY_FILE).map(|it| secret_path(it)).filter(|it| it.exists())
         else {
@@ -149,7 +147,6 @@ impl MinioVariables {
     }
 
     /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.
-    #[doc(hidden)]
     pub fn webhooks(&self) -> Result<Vec<quorate_registry::Target>, MinioError> {
         minio_notify::targets(&self.0)
     }
@@ -176,7 +173,6 @@ impl MinioVariables {
     }
 
     /// Works like [`Self::defaults`], but includes the keys that the exported `Config` rejects.
-    #[doc(hidden)]
     #[must_use]
     pub fn all_defaults(&self) -> Vec<(String, String)> {
         let more = self.0.iter().filter_map(|(name, value)| minio_settings::translate(name, value));
@@ -184,7 +180,6 @@ impl MinioVariables {
     }
 
     /// Returns the names of the variables that have no effect, grouped by their remedy.
-    #[doc(hidden)]
     #[must_use]
     pub fn ignored_by_remedy(&self) -> BTreeMap<&'static str, Vec<String>> {
         let unusable = self.0.iter().filter(|(name, value)| {
@@ -199,7 +194,6 @@ impl MinioVariables {
     }
 
     /// Returns the drives that the variables name, with their ranges unexpanded.
-    #[doc(hidden)]
     #[must_use]
     pub fn volumes(&self) -> Vec<String> {
         let value = VOLUMES.iter().find_map(|name| self.0.get(*name));

@@ -37,7 +37,6 @@ static PROBE_TIME: PerNode<IntGaugeVec> = PerNode::new(|| {
 
 impl Node {
     /// Returns the reason why this node cannot store anything, if that reason is a hung disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn hang_reason(&self) -> Option<String> {
         let report = self.disk_probes.report.lock();

@@ -32,7 +32,6 @@ impl Node {
     }
 
     /// Returns the peer matrix.
-    #[doc(hidden)]
     #[boxed]
     pub async fn links_report(&self) -> LinksReport {
         let nodes = self.admin().queried_nodes();

@@ -63,7 +63,6 @@ impl MediaSettings {
 
 impl Node {
     /// Returns the usage of each medium on this node.
-    #[doc(hidden)]
     #[must_use]
     pub fn media_usage(&self) -> [MediumUsage; Medium::ALL.len()] {
         let disks = self.blobs.segments();

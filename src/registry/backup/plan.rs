@@ -195,7 +195,6 @@ impl TargetRole {
 
 impl Registry {
     /// Returns the backup plan, if the cluster has a readable one.
-    #[doc(hidden)]
     #[must_use]
     pub fn backup_plan(&self) -> Option<Arc<BackupPlan>> {
         self.document(DOCUMENT).ok().flatten()
@@ -205,7 +204,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns an error if the metadata voters have no quorum.
-    #[doc(hidden)]
     #[boxed]
     pub async fn change_backup_plan(
         &self,
@@ -220,7 +218,6 @@ impl Registry {
     }
 
     /// Returns `target` in the form in which a node connects to it.
-    #[doc(hidden)]
     #[must_use]
     pub fn connected_target(&self, target: Arc<Target>) -> Arc<Target> {
         let is_backup = target.connection().role.is_some_and(TargetRole::is_backup);
@@ -230,7 +227,6 @@ impl Registry {
     }
 
     /// Returns the role of the target of `subscription`, if it has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn target_role(&self, subscription: &Subscription) -> Option<TargetRole> {
         subscription.replication_rules().first()?;
@@ -240,6 +236,5 @@ impl Registry {
 
 impl Target {
     /// The access key ID and the secret of a target whose key is in the backup plan.
-    #[doc(hidden)]
     pub const NO_KEY: &str = "(backup)";
 }

@@ -123,7 +123,6 @@ impl AccountEdit<'_> {
 
 impl Registry {
     /// Records that a disabled key was disabled by its own user, who may therefore enable it again.
-    #[doc(hidden)]
     pub fn attribute_status_to_user(&self, edit: &mut AccountEdit<'_>, id: &str) {
         if let Some(key) = edit.account.keys.get_mut(id).map(Arc::make_mut)
             && self.coordinator.supports(Feature::SelfDisabledKeys)

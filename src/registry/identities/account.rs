@@ -296,7 +296,6 @@ pub struct AccessKey {
 
 impl AccessKey {
     /// Returns whether the key is disabled, and not known to be disabled only by its own user.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_disabled_by_administrator(&self) -> bool {
         self.is_disabled && self.disabled_by_user_at != Some(self.sessions_from)
@@ -505,7 +504,6 @@ impl Account {
     }
 
     /// Returns whether `key` is the key whose ID is the name of its user.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_user_key(&self, key: &AccessKey) -> bool {
         let user = key.user.as_ref().and_then(|name| self.users.get(name));

@@ -44,7 +44,6 @@ impl CallContext {
     }
 
     /// Sets the `admin:` action by which policies in MinIO's dialect decide the call.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_minio_action(self, action: &'static str) -> Self {
         Self { minio_action: Some(action), ..self }
@@ -59,7 +58,6 @@ impl CallContext {
     }
 
     /// Adds `aws:Referer`, `aws:UserAgent` and `s3:TlsVersion`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_request(self, request: &RequestParts) -> Self {
         let headers = ["referer", "user-agent"].map(|name| (name, request.header(name)));
@@ -69,7 +67,6 @@ impl CallContext {
     }
 
     /// Sets `aws:ResourceAccount`, which is otherwise the account of the caller.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_resource_account(self, owner: &str) -> Self {
         self.with(RESOURCE_ACCOUNT, owner)

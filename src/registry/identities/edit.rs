@@ -23,7 +23,6 @@ pub struct AccountEdit<'a> {
 
 impl<'a> AccountEdit<'a> {
     /// Returns an edit of an empty account that is never stored, to check changes without a cluster.
-    #[doc(hidden)]
     pub fn trial(now: UnixMillis, entropy: &'a dyn Entropy) -> Self {
         let account = Account::new(crate::Registry::root_account());
         Self { account, now, entropy, root_name: "root", is_key_taken: &|_| false }

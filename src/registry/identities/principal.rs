@@ -271,7 +271,6 @@ impl Principal {
     }
 
     /// Returns a user under each of its former names, for which a `Deny` still applies.
-    #[doc(hidden)]
     pub fn former_requesters(&self) -> impl Iterator<Item = Requester<'_>> {
         let names = self.identity().into_iter().flat_map(|user| &user.former_names);
         names.filter_map(move |name| Some(Requester::User { root: self.requester().root()?, name }))
@@ -435,7 +434,6 @@ impl Account {
 }
 
 // The tests of other crates use this code. A test-only feature would compile every crate twice.
-#[doc(hidden)]
 #[expect(clippy::unwrap_used, reason = "the input is constant")]
 impl Principal {
     /// Turns the principal of a credential into the user `name` of the same account.

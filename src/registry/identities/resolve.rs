@@ -200,7 +200,6 @@ impl RegistryCache {
 
 impl Registry {
     /// Returns the lookup that an [`Authenticator`](quorate_network::signature::Authenticator) needs.
-    #[doc(hidden)]
     pub const fn principals(&self) -> Principals<'_> {
         Principals(self)
     }

@@ -140,7 +140,6 @@ impl Registry {
     /// Returns `entry` with the revocations that this cluster knows and that the entry lacks. Returns
     /// `None` if the entry is a credential that this cluster has deleted.
     #[must_use]
-    #[doc(hidden)]
     pub fn retain_revocations(&self, mut entry: Entry) -> Option<Entry> {
         let Entry::Credential(theirs) = &mut entry else { return Some(entry) };
         let Some(row) = self.cache.credential_row(&theirs.id).filter(has_writer) else {

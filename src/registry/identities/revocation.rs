@@ -114,7 +114,6 @@ impl Registry {
     /// # Errors
     /// Returns [`IamError::ValidationError`] for an invalid name, and otherwise the errors of
     /// [`Registry::change_account`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn revoke_person(&self, owner: &OwnerId, name: &str) -> Result<(), IamError> {
         if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {

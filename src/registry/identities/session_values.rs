@@ -140,14 +140,12 @@ impl Session {
 
 impl Principal {
     /// Returns the keys and values of the session tags that pass to an assumed role.
-    #[doc(hidden)]
     #[must_use]
     pub fn transitive_tags(&self) -> Vec<(&String, &Vec<String>)> {
         self.session.iter().flat_map(|session| session.transitive_tags()).collect()
     }
 
     /// Returns whether the identity provider may have a value for `key` that the session lacks.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_unknown_value(&self, key: &ConditionKey) -> bool {
         let (ConditionKey::Named(key), Some(session)) = (key, &self.session) else { return false };

@@ -75,7 +75,6 @@ impl StorageClass {
     /// Returns the class to report to clients. Archive classes are reported as `GLACIER_IR`,
     /// because some clients (`aws s3 cp`, s5cmd) skip objects that appear to need a restore.
     #[must_use]
-    #[doc(hidden)]
     pub const fn reported(self) -> Self {
         match self {
             Self::Glacier | Self::DeepArchive => Self::GlacierIr,

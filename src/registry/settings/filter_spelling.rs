@@ -12,7 +12,6 @@ const MASK: u16 = 0x7f << SHIFT;
 const ENCODED: u8 = 1 << 6;
 
 /// The way in which a client wrote a key filter.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FilterSpelling {
     /// The filter needed no decoding, or a release that did not decode filters stored it.

@@ -205,7 +205,6 @@ impl BucketSettings {
     }
 
     /// Returns whether the local site's copy is being removed. It is the only copy without a subscription.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         let mut leaving = self.placement.iter().flat_map(|it| &it.leaving);

@@ -82,7 +82,6 @@ impl Subscription {
 
 impl ReplicationRule {
     /// The start of a rule whose bucket epoch is not fenced yet. No object counts as replicated by it.
-    #[doc(hidden)]
     pub const NOT_YET: UnixMillis = UnixMillis(u64::MAX);
 
     /// Returns the rule that applies to an object, if any.

@@ -266,7 +266,6 @@ impl Subscriptions {
     }
 
     /// Assigns IDs and times to the subscriptions that the bucket epoch `epoch` introduces.
-    #[doc(hidden)]
     pub fn assign_ids(&mut self, epoch: u64, now: UnixMillis) {
         let new = self.0.iter_mut().filter(|it| it.id == SubscriptionId::UNASSIGNED);
         for (subscription, index) in new.zip(1..) {

@@ -16,7 +16,6 @@ use super::{Target, TargetError, is_printable};
 /// The optional settings with which nodes connect to a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ConnectionSettings {
     /// The HTTP proxy of a webhook or an S3 target.
     pub proxy: Option<TargetUrl>,
@@ -60,20 +59,17 @@ fn require(rules: &[(bool, &str)]) -> Result<(), TargetError> {
 
 impl Target {
     /// Returns the connection settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn connection(&self) -> &ConnectionSettings {
         &self.url.connection
     }
 
     /// Returns the connection settings for a change.
-    #[doc(hidden)]
     pub fn connection_mut(&mut self) -> &mut ConnectionSettings {
         &mut self.url.connection
     }
 
     /// Changes the address, and keeps the connection settings.
-    #[doc(hidden)]
     pub fn set_url(&mut self, mut url: TargetUrl) {
         url.connection = std::mem::take(&mut self.url.connection);
         self.url = url;

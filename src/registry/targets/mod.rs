@@ -202,7 +202,6 @@ impl Target {
     }
 
     /// Works like [`Target::allows`] for a bucket that need not exist.
-    #[doc(hidden)]
     #[must_use]
     pub fn allows_name(&self, name: &str, owner: &crate::OwnerId) -> bool {
         let matches = |entry: &String| match entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
@@ -356,7 +355,6 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the rule that was violated.
-    #[doc(hidden)]
     pub fn check_target(&self, target: &Target) -> Result<(), TargetError> {
         target.validate()?;
         if target.connection().is_default() {

@@ -203,7 +203,6 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns an error if the free space cannot be measured.
-    #[doc(hidden)]
     #[boxed]
     pub async fn compaction_backlog(&self) -> Result<CompactionBacklog, StoreError> {
         let (inner, percent) =

@@ -18,7 +18,6 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn unlisted_segments(&self) -> Result<Vec<u32>, StoreError> {
         let log = self.clone();
@@ -37,7 +36,6 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns an error if too many files are open, or if a new segment cannot be started.
-    #[doc(hidden)]
     #[boxed]
     pub async fn check_files(&self, segments: Vec<u32>) -> Result<(), StoreError> {
         let inner = Arc::clone(&self.inner);

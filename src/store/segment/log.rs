@@ -375,7 +375,6 @@ impl SegmentLog {
 
     /// Returns size statistics for `/metrics`.
     #[must_use]
-    #[doc(hidden)]
     pub fn stats(&self) -> SegmentStats {
         self.inner.usage.stats(self.inner.segment_size)
     }

@@ -90,7 +90,6 @@
 
 mod cache_eviction;
 mod compaction;
-mod compat;
 mod conversion;
 mod deferred;
 mod disks;

@@ -62,7 +62,6 @@ impl Schedule {
 impl SegmentLog {
     /// Returns the time until [`SegmentLog::compact_by_age`] can have work at any threshold down to
     /// [`SETTLED_DEAD_PERCENT`], or `None` if only a write or a deletion can create work.
-    #[doc(hidden)]
     #[must_use]
     pub fn time_until_compaction(
         &self,

@@ -18,7 +18,6 @@ use quorate_base::types::ExtentId;
 
 /// The result of scrubbing some segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScrubReport {
     /// Total bytes of the live chunks that matched their checksums.
     pub verified_bytes: u64,

@@ -299,7 +299,6 @@ impl Importer {
     }
 
     /// Returns the limits of the comparison with the origin, which remain after the import has ended.
-    #[doc(hidden)]
     #[must_use]
     pub fn warnings(&self, bucket: &str) -> Vec<String> {
         let progress = self.registry().bucket(bucket).and_then(|it| self.progress(it.id));

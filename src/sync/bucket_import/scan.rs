@@ -94,7 +94,6 @@ impl Importer {
     }
 
     /// Returns whether this node does the work that concerns a migration as a whole.
-    #[doc(hidden)]
     #[must_use]
     pub fn leads_migration(&self) -> bool {
         let migration = self.migration().ok().flatten();

@@ -75,7 +75,6 @@ impl Replicator {
     }
 
     /// Returns the catalog whose buckets are replicated.
-    #[doc(hidden)]
     #[must_use]
     pub const fn catalog(&self) -> &Catalog {
         &self.catalog

@@ -175,7 +175,6 @@ pub struct ReplicaComparison {
 
 impl ReplicaComparison {
     /// Returns the reason that the destination may lack data. Extra objects do not count.
-    #[doc(hidden)]
     #[must_use]
     pub fn describe_gap(&self) -> Option<String> {
         let lacking = self.differing.saturating_sub(self.extra);

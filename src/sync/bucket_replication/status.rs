@@ -56,7 +56,6 @@ impl Replicator {
     ///
     /// # Errors
     /// Returns an error if the bucket does not exist or the cluster has no layout yet.
-    #[doc(hidden)]
     #[boxed]
     pub async fn report(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
         let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
@@ -197,7 +196,6 @@ impl Replicator {
     ///
     /// # Errors
     /// Returns an error if the bucket does not replicate to the target or cannot be changed.
-    #[doc(hidden)]
     #[boxed]
     pub async fn start_resync(
         &self,

@@ -55,7 +55,6 @@ impl Replicator {
     ///
     /// # Errors
     /// Returns the cause of the failure, which only operators may see.
-    #[doc(hidden)]
     #[boxed]
     pub async fn test_uploads(&self, target: &Target) -> Result<(), String> {
         let (name, clock) = (&target.name, &*self.catalog.coordinator().context().clock);

@@ -59,7 +59,6 @@ impl Replicator {
     /// # Errors
     /// Returns an error if the bucket does not replicate to the target, or if a different
     /// verification of the bucket or too many verifications are running.
-    #[doc(hidden)]
     pub fn verify_replicas(
         self: &Arc<Self>,
         name: &str,
@@ -105,7 +104,6 @@ impl Replicator {
     ///
     /// # Errors
     /// Returns an error if the bucket does not exist or this node has not verified it.
-    #[doc(hidden)]
     pub fn latest_verification(&self, name: &str) -> Result<ReplicaVerification, ReplicatorError> {
         let id = self.bucket(name)?.id;
         let report = self.verifications.jobs.lock().get(&id).map(|job| job.report.lock().clone());

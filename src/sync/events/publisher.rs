@@ -42,7 +42,6 @@ pub trait Publisher: Send + Sync + 'static {
     async fn publish(&self, message: &EventMessage) -> Result<(), PublishError>;
 
     /// Returns whether the broker is alive, but has announced that it does not read this connection.
-    #[doc(hidden)]
     fn is_blocked(&self) -> bool {
         false
     }

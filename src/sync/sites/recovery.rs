@@ -106,7 +106,6 @@ impl Sites {
 
     /// Describes the recovery from a restore, if one is in progress.
     #[must_use]
-    #[doc(hidden)]
     pub fn restore_state(&self) -> Option<String> {
         if self.registry().is_restored_site() {
             let obstacle =
@@ -124,7 +123,6 @@ impl Sites {
     /// Returns the time up to which this site's data of `bucket` comes from an outdated backup, if
     /// it does. Such data may have been deleted at the other sites, and must not be sent to them.
     #[must_use]
-    #[doc(hidden)]
     pub fn stale_until(&self, bucket: &BucketRecord) -> Option<UnixMillis> {
         let placement = bucket.settings.placement.as_deref().filter(|it| !it.leaving.is_empty())?;
         let is_leaving = placement.leaving.contains(&self.local()?);

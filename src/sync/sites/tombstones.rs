@@ -50,7 +50,6 @@ impl Sites {
     /// # Errors
     /// Returns [`SiteError::Refused`] if the import would write a credential and the deletions of
     /// a site are unknown. Also fails if the principal is unreachable or a registry is unavailable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn plan_import(
         &self,

@@ -24,7 +24,6 @@ const AFTER_CANCELLATION: Duration = Duration::from_secs(24 * 3_600);
 
 /// The members that an operator names.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum MemberSelector<'a> {
     /// The member with this name or ID, or all members of the server with this name.
     Name(&'a str),
@@ -37,7 +36,6 @@ impl Topology {
     ///
     /// # Errors
     /// Returns [`TopologyError::Refused`] if no member matches, or if a name is ambiguous.
-    #[doc(hidden)]
     pub fn select_members(
         &self,
         layout: &Layout,
@@ -81,7 +79,6 @@ impl Topology {
     ///
     /// # Errors
     /// Returns the errors of [`Topology::set_maintenance`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn set_maintenance_of(
         &self,

@@ -36,7 +36,6 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Topology {
     /// Sets the time after which a member that is out is written off. Zero means never.
-    #[doc(hidden)]
     pub fn set_rebuild_after(&self, delay: Duration) {
         self.healer.state.lock().rebuild_after = delay;
     }

@@ -36,8 +36,6 @@ use crate::world::simulate;
 use client::Client;
 use history::History;
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_objects::*;
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "objects";

@@ -53,7 +53,6 @@ use operator::{Incident, placement_at};
 use script::{OUTAGES, Round, UNEQUAL_ZONES};
 
 pub use script::generate_plan;
-#[doc(hidden)]
 pub use {
     commands::rehearse,
     script::{FIXED_SEEDS, coverage_of, topics_of},

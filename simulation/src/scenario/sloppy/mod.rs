@@ -33,8 +33,6 @@ use crate::world::simulate;
 use siblings::{SiblingLedger, SiblingWriter};
 use writer::{Ledger, Writer};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_sloppy::*;
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "sloppy";

@@ -34,8 +34,6 @@ use crate::world::simulate;
 use client::Client;
 use history::History;
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_strong::*;
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "strong";

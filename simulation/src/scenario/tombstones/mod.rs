@@ -38,8 +38,6 @@ use crate::world::simulate;
 
 use writer::{ExpectedKey, KeyWriter};
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_tombstones::*;
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "graves";

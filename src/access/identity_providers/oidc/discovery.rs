@@ -136,7 +136,6 @@ pub struct Origin {
 impl Origin {
     /// Returns `None` unless `url` is an absolute HTTP or HTTPS URL without user information and
     /// without a fragment.
-    #[doc(hidden)]
     pub fn of(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok().filter(|_| !url.contains('#'))?;
         let authority = uri.authority().filter(|it| !it.as_str().contains('@'))?;

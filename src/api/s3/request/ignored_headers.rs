@@ -18,7 +18,6 @@ pub struct IgnoredHeader(HeaderName);
 
 /// The reason why a header cannot be ignored. Each variant holds the name of the header.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum IgnoredHeaderError {
     /// The text is not the name of an `x-amz-*` header.
     #[error("cannot ignore '{0}': specify the full name of a header that starts with x-amz-")]

@@ -135,7 +135,6 @@ impl SharedMd5 {
 
     /// Returns whether appending `bytes` would start a batch for which other inputs have no data yet.
     /// The caller should then first let the tasks of those inputs run.
-    #[doc(hidden)]
     #[must_use]
     pub fn would_leave_lanes_empty(&self, bytes: usize) -> bool {
         let buffered = self.input.pending.lock().bytes;
@@ -149,7 +148,6 @@ impl SharedMd5 {
     }
 
     /// Returns and resets the usage of this input's group, if the input has joined it.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_lane_usage(&self) -> Option<LaneUsage> {
         self.lanes.map(|_| LaneUsage {

@@ -86,7 +86,6 @@ impl Coordinator {
 
     /// Works like [`Coordinator::write`] for a row of the uploads table. [`HeldBy::Quorum`] means that
     /// a majority of the replicas had nothing to add when they merged the record.
-    #[doc(hidden)]
     pub async fn write_and_compare(
         &self,
         row: &RowKey,
@@ -151,7 +150,6 @@ impl Coordinator {
 
     /// Runs a Paxos round that rewrites the latest value of a row on all replicas. The round writes
     /// `tombstone` if the row has no value.
-    #[doc(hidden)]
     pub async fn rewrite_latest(
         &self,
         row: &RowKey,
@@ -232,7 +230,6 @@ impl Coordinator {
     /// Works like [`Coordinator::scan`], but ends before the sort key `until`. With
     /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
     /// from an older release. With `gaps`, the scan returns the rows of the nodes that respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn scan_range(
         &self,
@@ -249,7 +246,6 @@ impl Coordinator {
 
     /// Works like [`Coordinator::scan`], but returns only the rows in `scan_range` if one is given.
     /// The scan range must belong to the query's only slice.
-    #[doc(hidden)]
     #[boxed]
     pub async fn scan_within(
         &self,
@@ -264,7 +260,6 @@ impl Coordinator {
 
     /// Works like [`Coordinator::scan_within`] for a query without a delimiter, but may omit the rows
     /// that the table's write hook does not select.
-    #[doc(hidden)]
     #[boxed]
     pub async fn scan_indexed(
         &self,

@@ -89,7 +89,6 @@ impl Coordinator {
 
     /// Sets the metadata voters with which this node must synchronize its registry. The caller must
     /// set them before it records the first synchronization.
-    #[doc(hidden)]
     pub fn set_registry_voters(&self, voters: &[NodeId]) {
         self.paxos_state.registry_sync.set_voters(voters, self.context.node);
     }

@@ -32,7 +32,6 @@ impl Coordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if a member does not respond. The caller should
     /// retry.
-    #[doc(hidden)]
     #[boxed]
     pub async fn begin_voter_config(&self) -> Result<VoterConfigNumber, ReplicationError> {
         let highest = self.highest_voter_config().await?;
@@ -44,7 +43,6 @@ impl Coordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if a member does not respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn highest_voter_config(&self) -> Result<VoterConfigNumber, ReplicationError> {
         let known = self.send_to_members(VoterConfigRequest::Query).await?;
@@ -56,7 +54,6 @@ impl Coordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if a member does not respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn enter_voter_config_after(
         &self,

@@ -19,7 +19,6 @@ use crate::tables::replica::table::TableId;
 
 impl QuorumCoordinator {
     /// Returns whether `node` is down, or reports that its disk has failed or hangs.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_failed(&self, node: NodeId) -> bool {
         !self.is_live(node) || !self.peers.takes_writes(node)

@@ -60,7 +60,6 @@ pub trait Payload: Send + Sync + 'static {
     }
 
     /// Returns a future that completes once a retry would not get the same rejection as `response`.
-    #[doc(hidden)]
     fn catch_up_after(
         &self,
         _response: &WriteResponse<Self::Remark>,
@@ -237,7 +236,6 @@ impl<C: Payload> Fanout<C> {
     }
 
     /// Returns the replicas that have not stored the payload, and were assigned a fallback node.
-    #[doc(hidden)]
     pub fn replaced(&self) -> impl Iterator<Item = NodeId> {
         let has_stored = |node| {
             self.responses.iter().any(|it| it.node == node && it.answer == WriteAnswer::Durable)

@@ -13,7 +13,6 @@ use crate::tables::replica::error::ReplicationError;
 
 impl QuorumCoordinator {
     /// Returns whether every member allows `feature`.
-    #[doc(hidden)]
     #[must_use]
     pub fn supports(&self, feature: Feature) -> bool {
         matches!(self.first_without(feature), Ok(None))
@@ -23,13 +22,11 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
-    #[doc(hidden)]
     pub fn member_without(&self, feature: Feature) -> Result<Option<String>, ReplicationError> {
         Ok(self.first_without(feature)?.map(|node| self.peers.name_of(node)))
     }
 
     /// Returns whether `node` allows `feature`, which is enough for a message to that node.
-    #[doc(hidden)]
     #[must_use]
     pub fn peer_supports(&self, node: NodeId, feature: Feature) -> bool {
         match feature {
@@ -49,7 +46,6 @@ impl QuorumCoordinator {
 
     /// Returns the other sites that reported that they lack `feature`. An unlisted site may lack it
     /// too: that site may not have responded, and sites report only [`Feature::EntryReplication`].
-    #[doc(hidden)]
     #[must_use]
     pub fn sites_without(&self, feature: Feature) -> Vec<String> {
         let missing = self.missing_at_sites.load();
@@ -57,7 +53,6 @@ impl QuorumCoordinator {
     }
 
     /// Replaces the list of the features that other sites lack.
-    #[doc(hidden)]
     pub fn set_missing_at_sites(&self, missing: Vec<(String, Feature)>) {
         self.missing_at_sites.store(Arc::new(missing));
     }

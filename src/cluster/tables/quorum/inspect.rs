@@ -26,7 +26,6 @@ pub struct RowCopies {
 impl QuorumCoordinator {
     /// Verifies `row` on its replicas, and returns `None` if no copy is corrupt. Sends no request
     /// unless a replica reports corrupt rows.
-    #[doc(hidden)]
     #[boxed]
     pub async fn copies_if_corrupt(&self, row: &RowKey, n: usize) -> Option<RowCopies> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All).ok()?;

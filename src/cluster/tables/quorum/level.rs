@@ -57,7 +57,6 @@ impl Level {
     }
 
     /// Returns how many of `replicas` must survive for reads in `layout`.
-    #[doc(hidden)]
     #[must_use]
     pub fn reads_in(self, layout: &Layout, replicas: usize) -> usize {
         match self {

@@ -144,7 +144,6 @@ impl Deref for QuorumCoordinator {
 
 /// The state that all clones of a coordinator share. It has one reference count, because every
 /// request to a replica clones the coordinator.
-#[doc(hidden)]
 pub struct CoordinatorState {
     pub(in crate::tables) context: Arc<NodeContext>,
     pub(in crate::tables) replica: Arc<Replica>,
@@ -219,7 +218,6 @@ impl QuorumCoordinator {
 
     /// Records that these replicas may have missed a write for which no hint exists. Live replicas
     /// are repaired soon, and the others are repaired when they return.
-    #[doc(hidden)]
     pub fn record_missed(&self, partition: Partition, replicas: &[NodeId]) {
         let me = self.context.node;
         let is_up = |replica_id: &NodeId| {
@@ -232,14 +230,12 @@ impl QuorumCoordinator {
 
     /// Returns the ledger with approximate totals of the hints stored on this node.
     #[must_use]
-    #[doc(hidden)]
     pub fn hint_ledger(&self) -> &Arc<HintLedger> {
         &self.hint_ledger
     }
 
     /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
     /// time.
-    #[doc(hidden)]
     #[boxed]
     pub async fn hint_stats_of(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
         match self.call_replica(peer, &ReplicaRequest::HintStats, Bytes::new()).await {
@@ -254,14 +250,12 @@ impl QuorumCoordinator {
     }
 
     /// Returns whether this node is rebuilding `partition`.
-    #[doc(hidden)]
     pub fn is_rebuilding(&self, partition: Partition) -> bool {
         self.quorum_status(partition) == QuorumStatus::Rebuilding
     }
 
     /// Returns the timeouts.
     #[must_use]
-    #[doc(hidden)]
     pub fn timeouts(&self) -> Timeouts {
         self.timeouts
     }
@@ -291,7 +285,6 @@ impl QuorumCoordinator {
     }
 
     /// Returns whether `node` is this node or a peer that appears to be up.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_live(&self, node: NodeId) -> bool {
         node == self.context.node || self.peers.liveness(node) == Liveness::Up
@@ -299,7 +292,6 @@ impl QuorumCoordinator {
 
     /// Returns the first live node of `nodes`, which is responsible for work that only one of them
     /// should do. Liveness views can differ, so several nodes may select themselves at once.
-    #[doc(hidden)]
     #[must_use]
     pub fn first_live<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Option<NodeId> {
         nodes.into_iter().copied().find(|node| self.is_live(*node))
@@ -324,7 +316,6 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
-    #[doc(hidden)]
     pub fn request_layout(&self) -> Result<Arc<Layout>, ReplicationError> {
         self.layout.for_requests().ok_or(ReplicationError::NoLayout)
     }

@@ -200,7 +200,6 @@ pub trait PeerView: Send + Sync {
     fn liveness(&self, node: NodeId) -> Liveness;
 
     /// Returns false if this node is known to have no connection to the node.
-    #[doc(hidden)]
     fn is_connected(&self, _node: NodeId) -> bool {
         true
     }
@@ -211,13 +210,11 @@ pub trait PeerView: Send + Sync {
     }
 
     /// Returns whether the node reports corrupt rows that await repair.
-    #[doc(hidden)]
     fn has_corrupt_rows(&self, _node: NodeId) -> bool {
         false
     }
 
     /// Returns false if the node is still starting, or has yet to recover its lost Paxos state.
-    #[doc(hidden)]
     fn has_vote(&self, _node: NodeId) -> bool {
         true
     }

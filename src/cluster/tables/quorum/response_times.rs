@@ -205,7 +205,6 @@ impl QuorumCoordinator {
 
     /// Returns the normal length of a pause in a transfer to `replicas`. A gateway without a
     /// measurement has been idle, so it expects no queues.
-    #[doc(hidden)]
     #[must_use]
     pub fn transfer_timeout(&self, replicas: &[NodeId]) -> Duration {
         self.measured_timeout(RequestKind::Write, replicas).unwrap_or(TIMEOUT_MIN)
@@ -222,7 +221,6 @@ impl QuorumCoordinator {
 
     /// Returns whether the local disk finishes a new commit in time. Unlike [`Self::is_disk_stalled`],
     /// this check also finds a disk that began to hang while it was idle, at the cost of an fsync.
-    #[doc(hidden)]
     #[boxed]
     pub async fn does_disk_commit(&self) -> bool {
         let (clock, mut batch) = (&*self.context.clock, Batch::new());
@@ -233,7 +231,6 @@ impl QuorumCoordinator {
 
     /// Returns whether the local disk fails to finish its oldest pending commit in time. A disk is
     /// declared hung only much later. The check does no I/O, so an idle disk passes it at once.
-    #[doc(hidden)]
     #[boxed]
     pub async fn is_disk_stalled(&self) -> bool {
         let (rows, clock) = (&self.replica.rows, &*self.context.clock);
@@ -261,7 +258,6 @@ impl QuorumCoordinator {
     }
 
     /// Records that `node` could not keep up with a transfer of object data.
-    #[doc(hidden)]
     pub fn record_slow_transfer(&self, node: NodeId) {
         if node != self.context.node {
             self.record_lag(node, RequestKind::Write);

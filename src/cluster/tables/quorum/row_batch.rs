@@ -51,7 +51,6 @@ type NodeResults = Vec<(usize, BatchResult)>;
 
 impl QuorumCoordinator {
     /// Plans a batch of rows, each with its replication factor.
-    #[doc(hidden)]
     #[must_use]
     pub fn batch(&self, rows: Vec<(RowKey, usize)>) -> RowBatch<'_> {
         let is_supported = self.supports(Feature::RowBatches);

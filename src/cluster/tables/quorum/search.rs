@@ -27,7 +27,6 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if only unreachable nodes may have the record.
-    #[doc(hidden)]
     #[boxed]
     pub async fn search(
         &self,

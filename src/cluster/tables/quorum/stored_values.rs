@@ -32,7 +32,6 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns an error if storage fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn stored_values(
         &self,
@@ -65,7 +64,6 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    #[doc(hidden)]
     #[boxed]
     pub async fn are_deleted(
         &self,

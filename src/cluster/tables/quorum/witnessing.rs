@@ -61,7 +61,6 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`HandlerError`] if the message cannot be decoded.
-    #[doc(hidden)]
     #[boxed]
     pub async fn serve_replica_of(
         &self,

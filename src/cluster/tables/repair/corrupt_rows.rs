@@ -124,7 +124,6 @@ impl Coordinator {
     ///
     /// # Errors
     /// Returns an error if the row is still unreadable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn refill_inline(
         &self,

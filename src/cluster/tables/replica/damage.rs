@@ -119,7 +119,6 @@ impl Replica {
     }
 
     /// Returns the reads that are known to hit a corrupt block of the metadata store.
-    #[doc(hidden)]
     #[must_use]
     pub fn corrupt_reads(&self) -> BTreeSet<CorruptRead> {
         let mut reads = self.damage.reads.lock();
@@ -157,7 +156,6 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if the commit fails. The next call retries it.
-    #[doc(hidden)]
     #[boxed]
     pub async fn store_damage(&self) -> Result<(), ReplicationError> {
         let mut stored = self.damage.stored.lock().await;

@@ -122,7 +122,6 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if storage fails.
-    #[doc(hidden)]
     pub async fn write_derived(
         &self,
         row: &RowKey,

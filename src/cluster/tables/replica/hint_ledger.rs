@@ -133,7 +133,6 @@ impl HintLedger {
 
     /// Returns the hint statistics for each target replica.
     #[must_use]
-    #[doc(hidden)]
     pub fn stats(&self) -> BTreeMap<NodeId, HintStats> {
         self.totals.lock().by_target.clone()
     }

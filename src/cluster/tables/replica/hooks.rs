@@ -117,7 +117,6 @@ pub trait WriteHook: Send + Sync {
 
     /// Returns the local rows that [`WriteHook::accompany`] reads for the record `incoming`, or for a
     /// refresh if there is none. They are loaded into the cache before the row is locked.
-    #[doc(hidden)]
     fn rows_to_prefetch(
         &self,
         _row: &RowKey,
@@ -132,14 +131,12 @@ pub trait WriteHook: Send + Sync {
     fn discard(&self, _row: &RowKey, _record: &[u8], _batch: &mut Batch) {}
 
     /// Returns whether an indexed scan of `table` returns a row with this record.
-    #[doc(hidden)]
     fn is_indexed(&self, _table: TableId, _record: &[u8]) -> bool {
         true
     }
 
     /// Returns the prefix under which the node-local family lists the routing and sort keys of all
     /// those rows, or `None` while that index is incomplete.
-    #[doc(hidden)]
     fn index_prefix(&self, _table: TableId) -> Option<&'static [u8]> {
         None
     }

@@ -99,7 +99,6 @@ impl KeyIntervals {
 
     /// Returns the intervals of a scan range of an index shard.
     #[must_use]
-    #[doc(hidden)]
     pub fn of_scan_range(scan_range: &ScanRange, table: TableId) -> Self {
         let interval = |kind: &&[u8]| {
             let base = [&scan_range.routing[..], kind].concat();

@@ -28,7 +28,6 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if the rows cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn last_keys(
         &self,

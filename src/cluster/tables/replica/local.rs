@@ -173,20 +173,17 @@ impl Replica {
 
     /// Returns this node's voter configuration state.
     #[must_use]
-    #[doc(hidden)]
     pub fn voter_state(&self) -> &VoterState {
         &self.local_status.electorates
     }
 
     /// Returns the quorum and voting status of this node's partitions.
     #[must_use]
-    #[doc(hidden)]
     pub const fn local_status(&self) -> &Arc<LocalStatus> {
         &self.local_status
     }
 
     /// Returns the queue of local rows that failed their checksum.
-    #[doc(hidden)]
     pub fn corrupt_rows(&self) -> &RepairQueue<Partition> {
         &self.damage.rows
     }
@@ -356,7 +353,6 @@ impl Replica {
     /// # Errors
     /// Returns the errors of [`Replica::write`]. If `on_versioned` was not called, nothing was
     /// changed.
-    #[doc(hidden)]
     pub async fn write_new_version(
         &self,
         write: RowWrite<'_>,
@@ -557,7 +553,6 @@ impl Replica {
     }
 
     /// Returns the pacer of this node's background work.
-    #[doc(hidden)]
     #[must_use]
     pub const fn pacer(&self) -> &Pacer {
         &self.pacer

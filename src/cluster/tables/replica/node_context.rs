@@ -88,7 +88,6 @@ impl NodeContext {
 
     /// Works like [`NodeContext::new`] for a node that takes its time from the cluster.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_time(
         node: NodeId,
         boot: u32,
@@ -199,26 +198,22 @@ impl NodeContext {
     }
 
     /// Returns the signal that everything which creates background work must give.
-    #[doc(hidden)]
     pub fn activity(&self) -> &Arc<Activity> {
         self.idleness.activity()
     }
 
     /// Returns the judgment of whether this node is idle.
-    #[doc(hidden)]
     pub const fn idleness(&self) -> &Arc<Idleness> {
         &self.idleness
     }
 
     /// Returns the cluster clock.
-    #[doc(hidden)]
     pub const fn time(&self) -> &Arc<ClusterClock> {
         &self.time
     }
 
     /// Returns the time by which data may be deleted. While this node's time is not confirmed, the
     /// result is [`ConfirmedTime::EPOCH`], so that nothing is due.
-    #[doc(hidden)]
     pub fn confirmed_time(&self) -> ConfirmedTime {
         self.time.confirmed().unwrap_or(ConfirmedTime::EPOCH)
     }
@@ -227,7 +222,6 @@ impl NodeContext {
     ///
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the time was never agreed, or is disputed.
-    #[doc(hidden)]
     pub fn agreed_time(&self) -> Result<UnixMillis, ReplicationError> {
         self.time.agreed().map_err(time_error)
     }
@@ -237,7 +231,6 @@ impl NodeContext {
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if a value seems expired and only another node can
     /// tell. A sole node keeps serving such a value.
-    #[doc(hidden)]
     pub fn time_for_read(
         &self,
         expiry: impl FnOnce() -> Option<UnixMillis>,
@@ -253,7 +246,6 @@ impl NodeContext {
     ///
     /// # Errors
     /// Fails on a sole node too, because the update would vanish once the time is confirmed.
-    #[doc(hidden)]
     pub fn time_for_update(
         &self,
         expiry: impl FnOnce() -> Option<UnixMillis>,
@@ -270,7 +262,6 @@ impl NodeContext {
     ///
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the time is unknown or disputed.
-    #[doc(hidden)]
     #[boxed]
     pub async fn period_start(&self) -> Result<UnixMillis, ReplicationError> {
         let deadline = deadline_in(&*self.clock, TIME_CHECK_TIMEOUT);
@@ -302,7 +293,6 @@ impl NodeContext {
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the node started with an implausible clock and
     /// has not learned the time since.
-    #[doc(hidden)]
     pub fn check_clock(&self) -> Result<(), ReplicationError> {
         match self.time.is_unknown() {
             true => self.time.confirmed().map(drop).map_err(time_error),
@@ -312,7 +302,6 @@ impl NodeContext {
 
     /// Returns cluster time for schedules and reports, erring early. Deletions use
     /// [`NodeContext::confirmed_time`].
-    #[doc(hidden)]
     pub fn time_of_day(&self) -> UnixMillis {
         self.time.earliest()
     }
@@ -414,7 +403,6 @@ impl NodeContext {
 
     /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
     /// unless a wall clock that was once fast has left the HLC far ahead.
-    #[doc(hidden)]
     pub fn date(&self) -> HybridTime {
         // A node that does not know the time stores only the writes of peers that do.
         let peer_time = self.peer_time.load(Ordering::Relaxed);
@@ -433,7 +421,6 @@ impl NodeContext {
     /// [`NodeContext::date`], but no earlier than the peers' timestamps. The lower bound is needed
     /// because a fence that was raised while the clocks were ahead stays ahead. A node that has
     /// received no peer timestamp uses its HLC for the same reason.
-    #[doc(hidden)]
     pub fn start_time(&self) -> HybridTime {
         match HybridTime(self.peer_time.load(Ordering::Relaxed)) {
             HybridTime(0) => self.now(),

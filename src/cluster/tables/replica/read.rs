@@ -73,7 +73,6 @@ impl Replica {
     ///
     /// # Errors
     /// Returns the errors of [`Replica::read`].
-    #[doc(hidden)]
     pub async fn fetch_verified(
         self: &Arc<Self>,
         row: &RowKey,

@@ -44,7 +44,6 @@ impl ReplicaSet {
     /// Returns the replica set like [`ReplicaSet::of`], but includes incoming and outgoing
     /// replicas.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_moving_replicas(layout: &Layout, partition: Partition) -> Self {
         let before = layout
             .reassignment(partition)

@@ -42,7 +42,6 @@ pub struct LocalRow {
 
 impl LocalRow {
     /// Returns the record in a stored value, or `None` for a tombstone.
-    #[doc(hidden)]
     #[must_use]
     pub fn live_record_in(value: &[u8]) -> Option<&[u8]> {
         (RowFlags::of(value).presence != Presence::Deleted).then(|| record_in(value))
@@ -104,7 +103,6 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if storage fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn local_page(
         &self,
@@ -141,7 +139,6 @@ impl Replica {
     /// # Errors
     /// Returns an error if storage fails, a record is corrupt, or the table's write hook rejects
     /// the change.
-    #[doc(hidden)]
     #[boxed]
     pub async fn revise(&self, revision: &Revision) -> Result<bool, ReplicationError> {
         let (row, partition) = (revision.row.clone().key(), Partition(revision.partition));

@@ -19,13 +19,11 @@ use super::table::{Presence, TableId};
 impl Replica {
     /// Returns a number that rises whenever a row of the partition changes, until the node
     /// restarts. The number rises before the change is committed.
-    #[doc(hidden)]
     pub fn change_count(&self, partition: Partition) -> u64 {
         self.activity.changes(partition)
     }
 
     /// Makes the purge watermark of a local partition rise once more, even without tombstones.
-    #[doc(hidden)]
     pub fn request_purge(&self, partition: Partition) {
         self.activity.request_purge(partition);
     }

@@ -114,7 +114,6 @@ impl Replica {
     }
 
     /// Works like [`Replica::fold_slice_rows`] for one scan range of an index shard.
-    #[doc(hidden)]
     pub async fn fold_scan_range<T: Default + Send + 'static>(
         &self,
         table: TableId,

@@ -203,7 +203,6 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
     }
 
     /// Records the date of a write whose version lies in the future.
-    #[doc(hidden)]
     fn set_date(&mut self, _date: HybridTime) {}
 
     /// Returns the reason, if any, to reject this client write, given the record it replaces.
@@ -238,7 +237,6 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
     }
 
     /// Returns the record with its embedded client data replaced by data of the same length.
-    #[doc(hidden)]
     fn refilled(self, _data: &Bytes) -> Option<Self> {
         None
     }
@@ -355,7 +353,6 @@ pub trait Schema: Send + Sync {
     fn record_info(&self, record: &[u8]) -> Result<RecordInfo, FormatError>;
 
     /// Returns the original bytes of a record whose embedded data is corrupt, if `data` restores them.
-    #[doc(hidden)]
     fn refilled(&self, _record: &[u8], _data: &Bytes) -> Option<Bytes> {
         None
     }
@@ -574,7 +571,6 @@ impl Tables {
     }
 
     /// Returns the schema of `table`, or `None` if the table is not registered.
-    #[doc(hidden)]
     pub fn schema(&self, table: TableId) -> Option<&Arc<dyn Schema>> {
         self.schemas.get(&table)
     }

@@ -174,7 +174,6 @@ impl Watermarks {
     ///
     /// # Errors
     /// Returns an error if the time cannot be stored.
-    #[doc(hidden)]
     #[boxed]
     pub async fn record_rejoin(&self) -> Result<(), ReplicationError> {
         let HybridTime(now) = self.context.now();

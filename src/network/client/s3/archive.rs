@@ -113,7 +113,6 @@ impl Position {
 impl S3Client {
     /// Returns this client for one area of an archive, as it is now or as it was at the end of the
     /// second `time`. Its listings ignore a delimiter.
-    #[doc(hidden)]
     #[must_use]
     pub fn archived(&self, area: ArchiveArea, time: Option<u64>) -> Self {
         let area = match area {
@@ -126,7 +125,6 @@ impl S3Client {
     }
 
     /// Returns whether the client has the view of an archive.
-    #[doc(hidden)]
     #[must_use]
     pub const fn is_archive(&self) -> bool {
         self.archive.is_some()

@@ -150,7 +150,6 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails or the listing is invalid.
-    #[doc(hidden)]
     #[boxed]
     pub async fn list_grouped_versions(
         &self,
@@ -175,7 +174,6 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails or the listing is invalid.
-    #[doc(hidden)]
     #[boxed]
     pub async fn list_history(
         &self,
@@ -196,7 +194,6 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error if the request fails or the listing is invalid.
-    #[doc(hidden)]
     #[boxed]
     pub async fn list_lifetimes(
         &self,

@@ -206,7 +206,6 @@ impl S3Client {
     }
 
     /// Creates a client that obtains the credentials for each request from `signers`.
-    #[doc(hidden)]
     #[must_use]
     pub fn signed_by(
         outbound: Arc<dyn Outbound>,
@@ -237,21 +236,18 @@ impl S3Client {
     }
 
     /// Returns a client whose requests for objects all name this version.
-    #[doc(hidden)]
     #[must_use]
     pub fn at_version(&self, version: &str) -> Self {
         Self { version: Some(version.to_owned()), ..self.clone() }
     }
 
     /// Returns whether this client comes from [`S3Client::at_version`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn names_version(&self) -> bool {
         self.version.is_some()
     }
 
     /// Returns a client for another bucket at the same endpoint.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_bucket(&self, bucket: &str) -> Self {
         Self { bucket: bucket.to_owned(), ..self.clone() }
@@ -280,7 +276,6 @@ impl S3Client {
     }
 
     /// Returns whether requests pass through an HTTP proxy.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_proxied(&self) -> bool {
         self.outbound.is_proxied()

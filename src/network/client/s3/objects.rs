@@ -124,7 +124,6 @@ impl S3Client {
     ///
     /// # Errors
     /// Returns an error unless the status is 2xx, or if the endpoint only serves decompressed data.
-    #[doc(hidden)]
     #[boxed]
     pub async fn read_stored(
         &self,

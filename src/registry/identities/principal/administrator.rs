@@ -15,7 +15,6 @@ const POLICIES: [&str; 2] = ["administratoraccess", "consoleadmin"];
 impl Principal {
     /// Returns whether the principal is an unrestricted long-term key of the root account, and
     /// belongs to the account itself or to a user with an administrator's policy and no `Deny`.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_cluster_administrator(&self) -> bool {
         if *self.account() != Registry::root_account() || self.is_restricted() {

@@ -44,7 +44,6 @@ impl Principal {
     }
 
     /// Works like [`Principal::decide`] for a request for which MinIO checks the action `name`.
-    #[doc(hidden)]
     #[must_use]
     pub fn decide_as(&self, query: &PolicyQuery<'_>, name: &str) -> PolicyDecision {
         if self.has_too_many_policies()
@@ -77,14 +76,12 @@ impl Principal {
     }
 
     /// Returns whether any of the principal's policies is in MinIO's dialect.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_minio_policies(&self) -> bool {
         self.policies.iter().chain(&self.boundaries).any(IdentityPolicy::is_minio)
     }
 
     /// Returns whether only policies in MinIO's dialect stand against a request.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_decided_by_minio_policies(&self, query: &PolicyQuery<'_>) -> bool {
         let allows =
@@ -98,7 +95,6 @@ impl Principal {
 
     /// Returns whether a policy withholds `action` on some resource whose ARN starts with `prefix`, by a
     /// `Deny` or by an exception to an `Allow`. The mere lack of an `Allow` does not count.
-    #[doc(hidden)]
     #[must_use]
     pub fn withholds_under(&self, action: &str, prefix: &str, call: &CallContext) -> bool {
         let facts = PrincipalCall { principal: self, call };

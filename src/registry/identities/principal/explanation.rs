@@ -12,7 +12,6 @@ use super::minio_facts::MinioFacts;
 
 impl PolicyQuery<'_> {
     /// Returns the sentence that gives `cause` as the reason for denying this request.
-    #[doc(hidden)]
     #[must_use]
     pub fn denied_because(&self, cause: &str) -> String {
         format!("{} on {}: {cause}", self.action, self.resource.unwrap_or("any resource"))
@@ -22,14 +21,12 @@ impl PolicyQuery<'_> {
 impl Principal {
     /// Explains why the principal's own policies do not allow a request. `name` is the action that
     /// MinIO checks, if that depends on the operation.
-    #[doc(hidden)]
     #[must_use]
     pub fn explain(&self, query: &PolicyQuery<'_>, name: Option<&str>) -> String {
         query.denied_because(&self.cause(query, name.unwrap_or_else(|| minio_action(query.action))))
     }
 
     /// Explains why [`Principal::allows_iam`] returned false.
-    #[doc(hidden)]
     #[must_use]
     pub fn explain_iam(&self, action: &str, resource: &str, call: &CallContext) -> String {
         let facts = PrincipalCall { principal: self, call };
@@ -37,7 +34,6 @@ impl Principal {
     }
 
     /// Explains why [`Principal::may_assume`] returned false.
-    #[doc(hidden)]
     #[must_use]
     pub fn explain_role(
         &self,

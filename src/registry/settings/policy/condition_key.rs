@@ -114,7 +114,6 @@ pub trait ConditionContext {
     fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>>;
 
     /// Works like [`ConditionContext::values`], but returns what MinIO would find in the same request.
-    #[doc(hidden)]
     fn minio_values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
         self.values(condition_key)
     }

@@ -10,7 +10,6 @@ use super::{IdentityPolicy, Policy, PolicyQuery, TrustPolicy, parse_document};
 
 impl Policy {
     /// Returns the first statement that denies the request, in the form `statement 2 (Sid)`.
-    #[doc(hidden)]
     #[must_use]
     pub fn denying_statement(&self, query: &PolicyQuery<'_>) -> Option<String> {
         find(self.text(), PolicyKind::Bucket, query, None)

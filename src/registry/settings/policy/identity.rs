@@ -134,7 +134,6 @@ impl IdentityPolicy {
     ///
     /// # Errors
     /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
-    #[doc(hidden)]
     pub fn parse_minio(text: &str) -> Result<Self, MalformedPolicy> {
         let text = text.trim_start_matches('\u{feff}');
         check_size(text)?;
@@ -153,7 +152,6 @@ impl IdentityPolicy {
     ///
     /// # Errors
     /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
-    #[doc(hidden)]
     pub fn edited(&self, text: &str) -> Result<Self, MalformedPolicy> {
         if self.is_minio() { Self::parse_minio(text) } else { Self::parse(text) }
     }
@@ -164,7 +162,6 @@ impl IdentityPolicy {
     }
 
     /// Returns whether the policy is in MinIO's dialect.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_minio(&self) -> bool {
         self.0.0.minio_form.is_some()

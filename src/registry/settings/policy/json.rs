@@ -109,7 +109,6 @@ impl<'de> Visitor<'de> for JsonVisitor {
 
 /// Describes a syntax error in `text`. If the failing line has something that an editor or a web
 /// page added to the JSON, the description names it instead of the token that the parser expected.
-#[doc(hidden)]
 #[must_use]
 pub fn describe_syntax_error(text: &str, error: &serde_json::Error) -> String {
     let line = text.split('\n').nth(error.line().saturating_sub(1)).filter(|_| error.is_syntax());

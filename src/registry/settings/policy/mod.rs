@@ -219,7 +219,6 @@ impl Policy {
     }
 
     /// Returns whether a statement that names the requester denies the request.
-    #[doc(hidden)]
     #[must_use]
     pub fn denies_by_name(&self, query: &PolicyQuery<'_>) -> bool {
         denies_by_name(self.statements.as_deref(), query)

@@ -115,14 +115,12 @@ impl Disks {
     }
 
     /// Returns the size and the estimated free space of the metadata store's disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn metadata_space(&self) -> DiskSpace {
         self.inner.metadata_headroom.space()
     }
 
     /// Starts to measure the free space of each disk, without waiting for the results.
-    #[doc(hidden)]
     pub fn refresh_space(&self) {
         self.inner.metadata_headroom.refresh();
         if self.are_several() {

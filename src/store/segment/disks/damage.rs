@@ -16,7 +16,6 @@ const PAGE_ROWS: usize = 4096;
 /// Some extents with their disks, and the index key at which the next page starts.
 type Page = (Vec<(DiskId, ExtentId)>, Option<Vec<u8>>);
 
-#[doc(hidden)]
 impl Disks {
     /// Returns the number of suspect segments.
     #[must_use]

@@ -51,7 +51,6 @@ fn fits(log: &SegmentLog, bytes: u64, percent: u64) -> bool {
 impl Disks {
     /// Declares which of the configured directories are fast disks. Call this once, before the
     /// first write. `boot` is the number of times that the node has started.
-    #[doc(hidden)]
     pub fn set_fast_directories(&self, directories: &[String], boot: u64) {
         if directories.is_empty() {
             return;
@@ -65,14 +64,12 @@ impl Disks {
     }
 
     /// Returns whether the node is configured with both fast and regular disks.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_both_media(&self) -> bool {
         self.misplaced_index().is_some()
     }
 
     /// Returns the medium of the disk in `directory`.
-    #[doc(hidden)]
     #[must_use]
     pub fn medium_in(&self, directory: &str) -> Medium {
         match self.inner.media.get() {
@@ -82,7 +79,6 @@ impl Disks {
     }
 
     /// Returns whether `bytes` of misplaced extents may be moved to `medium` now.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_room_on(&self, medium: Medium, bytes: u64) -> bool {
         let percent = match medium {
@@ -94,7 +90,6 @@ impl Disks {
     }
 
     /// Returns a fast disk that must give up extents, because the metadata store needs the space.
-    #[doc(hidden)]
     #[must_use]
     pub fn crowded_fast_disk(&self) -> Option<DiskId> {
         let home = self.metadata_space();

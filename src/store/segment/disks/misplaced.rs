@@ -134,14 +134,12 @@ impl Disks {
     }
 
     /// Returns the bytes that belong on `medium` and are stored on the other medium.
-    #[doc(hidden)]
     #[must_use]
     pub fn misplaced_bytes(&self, medium: Medium) -> u64 {
         self.misplaced_index().map_or(0, |index| index.summary.lock().bytes[medium as usize])
     }
 
     /// Returns whether the first survey is unfinished, so that more bytes may be misplaced.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_counting_misplaced(&self) -> bool {
         self.misplaced_index().is_some_and(|index| index.summary.lock().surveyed_at.is_none())
@@ -152,7 +150,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn misplaced(
         &self,
@@ -182,7 +179,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn update_misplaced(
         &self,

@@ -174,7 +174,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns the errors of [`Disks::open`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn open_within(
         dependencies: DisksDependencies,
@@ -252,7 +251,6 @@ impl Disks {
     }
 
     /// Makes all further appends, disk failures and suspect segments count as `activity`.
-    #[doc(hidden)]
     pub fn report_to(&self, activity: &Arc<quorate_base::env::Activity>) {
         self.inner.log_group.activity.connect(activity);
     }
@@ -290,7 +288,6 @@ impl Disks {
     }
 
     /// Stops all disks as after a failed sync. This method does not block.
-    #[doc(hidden)]
     pub fn stop(&self, reason: &str) {
         for log in self.online_logs() {
             let disk = log.inner.files.disk();
@@ -328,7 +325,6 @@ impl Disks {
     }
 
     /// Returns whether one point lookup finds any extent, whatever its disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_index_converted(&self) -> bool {
         self.index().locations.is_converted()
@@ -339,7 +335,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns an error if the metadata store fails or lacks free space.
-    #[doc(hidden)]
     pub async fn convert_index(&self, rows: usize) -> Result<(), StoreError> {
         self.inner.metadata_headroom.check(WriteSource::Repair)?;
         self.blocking(move |disks| disks.index().convert_page(rows)).await
@@ -358,7 +353,6 @@ impl Disks {
 
     /// Returns the combined size statistics of all online disks.
     #[must_use]
-    #[doc(hidden)]
     pub fn stats(&self) -> SegmentStats {
         let mut all = SegmentStats::default();
         for one in self.online_logs().iter().map(SegmentLog::stats) {
@@ -384,7 +378,6 @@ impl Disks {
     }
 
     /// Works like [`Disks::space`] for the disks of one medium.
-    #[doc(hidden)]
     #[must_use]
     pub fn space_on(&self, medium: Medium) -> DiskSpace {
         let mut logs = self.writable_logs();

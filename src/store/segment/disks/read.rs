@@ -46,7 +46,6 @@ impl Disks {
 
     /// Returns the key in `Family::Chunks` that [`Disks::find`] and [`Disks::forget`] read, so that
     /// async code can load the row first.
-    #[doc(hidden)]
     #[must_use]
     pub fn location_key(&self, extent: ExtentId, fragment: u8) -> Vec<u8> {
         self.index().locations.fixed_key(FragmentKey { extent, fragment })
@@ -118,7 +117,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns the same errors as [`SegmentLog::read_many`].
-    #[doc(hidden)]
     pub async fn read_guarded<G: Send + 'static>(
         &self,
         extent: ExtentId,
@@ -233,7 +231,6 @@ impl Disks {
 
     /// Estimates the number of unregistered extents. An extent counts until [`Disks::fresh`] has seen
     /// that it is registered.
-    #[doc(hidden)]
     #[must_use]
     pub fn unregistered_count(&self) -> usize {
         self.inner.log_group.unregistered.count()
@@ -271,7 +268,6 @@ impl Disks {
     }
 
     /// Returns the directory of a disk, without accessing that disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn path_of_disk(&self, disk: DiskId) -> Option<String> {
         self.with_slot(disk, |slot| slot.entry.directory.clone())

@@ -12,7 +12,6 @@ use quorate_base::types::DiskId;
 
 impl Disks {
     /// Returns the online disks, each with the age of its oldest unfinished read, write or sync.
-    #[doc(hidden)]
     #[must_use]
     pub fn longest_waits(&self) -> Vec<(DiskId, Duration)> {
         let wait = |log: &SegmentLog| (log.disk(), log.inner.files.disk().longest_wait());
@@ -20,14 +19,12 @@ impl Disks {
     }
 
     /// Returns the disks that accept new extents, including those that are stalled.
-    #[doc(hidden)]
     #[must_use]
     pub fn writable_disks(&self) -> Vec<DiskId> {
         self.writable_logs().iter().map(SegmentLog::disk).collect()
     }
 
     /// Replaces the set of stalled disks.
-    #[doc(hidden)]
     pub fn set_stalled(&self, disks: BTreeSet<DiskId>) {
         let is_any_stalled = !disks.is_empty();
         *self.inner.stalled.lock() = disks;

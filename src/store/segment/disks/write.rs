@@ -73,7 +73,6 @@ impl Disks {
     ///
     /// # Errors
     /// Returns the errors of [`Disks::append`], except for a checksum mismatch.
-    #[doc(hidden)]
     pub async fn append_checked(
         &self,
         extent: ExtentId,

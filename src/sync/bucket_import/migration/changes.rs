@@ -56,7 +56,6 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if the source no longer has the original data, or if either side is unavailable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn later_changes(
         &self,

@@ -45,7 +45,6 @@ pub(super) fn started(bucket: &BucketRecord) -> UnixMillis {
 
 impl Importer {
     /// Lets this node migrate from directories.
-    #[doc(hidden)]
     pub fn open_directories_with(&self, opener: DirectoryOpener) {
         let tasks = Arc::clone(&self.catalog.coordinator().context().tasks);
         *self.sources.opener.lock() = Some((opener, Caller::new(tasks)));

@@ -36,7 +36,6 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if there is no migration, or if the registry is unavailable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn compare_migration(&self, losses: Losses) -> Result<MigrationStatus, ImportError> {
         let migration = self.existing_migration()?;
@@ -66,7 +65,6 @@ impl Importer {
     /// # Errors
     /// Returns [`ImportError::Conflict`] if the comparison is missing or was not clean, or if the
     /// source has buckets that were not migrated and `losses` are refused.
-    #[doc(hidden)]
     #[boxed]
     pub async fn finish_migration(&self, losses: Losses) -> Result<MigrationStatus, ImportError> {
         let migration = self.existing_migration()?;

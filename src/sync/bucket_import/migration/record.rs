@@ -164,7 +164,6 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if this node cannot decrypt its record.
-    #[doc(hidden)]
     pub fn migration(&self) -> Result<Option<Arc<Migration>>, ImportError> {
         Ok(self.registry().document(Registry::MIGRATION_DOCUMENT)?)
     }
@@ -178,7 +177,6 @@ impl Importer {
     ///
     /// # Errors
     /// Returns the error of `edit`, or an error if the registry is unavailable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn change_migration(
         &self,
@@ -192,7 +190,6 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if the bucket has another import, or if too many members are down.
-    #[doc(hidden)]
     #[boxed]
     pub async fn migrate_bucket(
         &self,

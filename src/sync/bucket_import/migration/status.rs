@@ -195,7 +195,6 @@ impl Importer {
     ///
     /// # Errors
     /// Returns an error if this node cannot decrypt its record.
-    #[doc(hidden)]
     pub fn migration_status(&self) -> Result<Option<MigrationStatus>, ImportError> {
         Ok(self.migration()?.map(|migration| self.describe_migration(&migration)))
     }

@@ -211,7 +211,6 @@ impl WatchHub {
     }
 
     /// Returns whether the node is shutting down, so that other endless responses can end too.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.state.subscribers.lock().is_closed

@@ -35,7 +35,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns the errors of [`Replicator::report`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn replication_report(
         &self,
@@ -71,7 +70,6 @@ impl Placements {
     }
 
     /// Returns the message for a bucket whose replicas this site cannot judge, because it lacks a copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn describe_missing_copy(&self, name: &str) -> Option<String> {
         let (local, (_, placement)) = (self.sites.local()?, self.placed(name).ok()?);

@@ -32,7 +32,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
-    #[doc(hidden)]
     pub async fn screen_entry<'a>(
         &self,
         mut request: EntryDelivery<'a>,

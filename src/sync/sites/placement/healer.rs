@@ -52,7 +52,6 @@ struct Healer {
 impl Placements {
     /// Returns the worker that heals unreadable data. It also runs in a cluster that is not a site.
     /// From this call on, `replicator` exchanges the removals of sites with its targets.
-    #[doc(hidden)]
     #[must_use]
     pub fn healing_worker(self: &Arc<Self>, replicator: Arc<Replicator>) -> Worker {
         replicator.sites.get_or_init(|| Box::new(self.sites.clone()));

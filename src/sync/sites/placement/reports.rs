@@ -190,7 +190,6 @@ fn copy_status(
 
 impl Placements {
     /// Returns the placements of all buckets. The list is empty if the cluster is not a site.
-    #[doc(hidden)]
     pub async fn list_placements(&self) -> Vec<BucketPlacement> {
         let (buckets, reports) = (self.catalog.registry().buckets(), self.reports().await);
         buckets.iter().filter_map(|it| self.describe(it.name.as_str(), &reports).ok()).collect()
@@ -200,7 +199,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the bucket does not exist or the cluster is not a site.
-    #[doc(hidden)]
     pub async fn show_placement(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
         self.describe(name, &self.reports().await)
     }
@@ -229,7 +227,6 @@ impl Placements {
     /// # Errors
     /// Returns [`PlacementError::Refused`] if the bucket cannot have the requested placement, and
     /// [`PlacementError::Unavailable`] if the copies would change while the home is unavailable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn configure_placement(
         &self,

@@ -70,7 +70,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
-    #[doc(hidden)]
     #[boxed]
     pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
         let DeliveryRequest { bucket, subscription, change, .. } = request;
@@ -120,7 +119,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
-    #[doc(hidden)]
     #[boxed]
     pub async fn stale_for(
         &self,

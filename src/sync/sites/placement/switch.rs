@@ -72,7 +72,6 @@ impl Placements {
     /// # Errors
     /// Returns an error if the operation failed. The bucket is then no longer frozen, unless the
     /// principal site is unreachable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn switch_home(
         self: &Arc<Self>,
@@ -103,7 +102,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the principal site is unreachable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn abort_switch(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
         if let Some(freeze) = self.placed(name)?.1.frozen {

@@ -125,7 +125,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the bucket has no complete copy, or a site is unreachable.
-    #[doc(hidden)]
     #[boxed]
     pub async fn verify_copies(
         self: &Arc<Self>,

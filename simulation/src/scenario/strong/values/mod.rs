@@ -33,8 +33,6 @@ use crate::world::simulate;
 use client::Client;
 use versions::VersionLedger;
 
-#[doc(hidden)]
-pub use crate::aliases::scenario_strong_values::*;
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "values";

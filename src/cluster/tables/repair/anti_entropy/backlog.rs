@@ -48,7 +48,6 @@ pub(crate) struct OutageReport {
 
 /// The unfinished repair in the partitions of some nodes.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RepairBacklog {
     /// The live members that did not respond, or that disagree about which members are down.
     pub uncertain: BTreeSet<NodeId>,
@@ -79,7 +78,6 @@ impl Repair {
     ///
     /// # Errors
     /// Returns the errors of [`Repair::inventory`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn backlog(
         &self,

@@ -46,7 +46,6 @@ pub trait BucketView: LossRecorder {
 
 impl Repair {
     /// Connects the registry. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn rely_on(&self, buckets: Box<dyn BucketView>) {
         let buckets: Arc<dyn BucketView> = buckets.into();
         let recorder = Arc::clone(&buckets) as Arc<dyn LossRecorder>;

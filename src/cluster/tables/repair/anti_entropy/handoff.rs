@@ -57,7 +57,6 @@ impl Repair {
     ///
     /// # Errors
     /// Returns an error if a replica does not respond or local storage fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn hand_off(&self, partition: Partition) -> Result<usize, ReplicationError> {
         let (scope, me) = (self.scope(partition)?, self.me());

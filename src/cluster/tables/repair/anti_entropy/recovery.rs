@@ -39,7 +39,6 @@ impl Repair {
     }
 
     /// Returns whether this node has every row that the working replicas stored during its outages.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_recovered(&self) -> bool {
         let Ok(layout) = self.coordinator.layout() else { return false };

@@ -35,7 +35,6 @@ type Merge<'a> = dyn Fn(NodeId) -> BoxFuture<'static, Result<bool, ReplicationEr
 
 impl Repair {
     /// Returns whether a merge that is no longer needed may still deliver rows.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_late_merges(&self) -> bool {
         Arc::strong_count(&self.late_merges) > 1
@@ -45,7 +44,6 @@ impl Repair {
     ///
     /// # Errors
     /// Returns an error if local storage fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn merge_sources(
         &self,

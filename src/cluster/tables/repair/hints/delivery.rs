@@ -155,7 +155,6 @@ impl Hints {
     /// Returns approximate statistics per target replica. The result is never empty while a hint
     /// exists.
     #[must_use]
-    #[doc(hidden)]
     pub fn stats(&self) -> BTreeMap<NodeId, HintStats> {
         self.ledger.stats()
     }

@@ -25,7 +25,6 @@ pub trait ExtentPusher: Send + Sync {
     }
 
     /// Writes the missing rows of the local extents in a partition whose writes began by `until`.
-    #[doc(hidden)]
     fn register_until(
         &self,
         _partition: Partition,

@@ -134,14 +134,12 @@ impl VoterState {
     }
 
     /// Makes votes and reads depend on `witness`. Reads wait until [`VoterState::end_inquiry`].
-    #[doc(hidden)]
     pub fn begin_inquiry(&self, witness: Arc<Witness>) {
         self.witness.get_or_init(|| witness);
         self.is_inquiring.store(!has_bug("read-precedes-rollback-check"), Ordering::SeqCst);
     }
 
     /// Records that every member has responded to the question about a rollback, or has timed out.
-    #[doc(hidden)]
     pub fn end_inquiry(&self) {
         self.is_inquiring.store(false, Ordering::SeqCst);
         self.inquiry_signal.notify_waiters();
@@ -155,7 +153,6 @@ impl VoterState {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Busy`] if the data directory is about to be discarded.
-    #[doc(hidden)]
     pub fn check_copies_count(&self) -> Result<(), ReplicationError> {
         if self.witness().is_some_and(Witness::is_disputed) {
             let reason = "the data directory was rolled back or cloned".to_owned();

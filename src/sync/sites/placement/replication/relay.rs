@@ -55,7 +55,6 @@ async fn key_backlog(
 
 impl Placements {
     /// Registers the route that [`Placements::deliver_after_sender`] calls at other sites.
-    #[doc(hidden)]
     pub fn serve_relays(&self) {
         self.sites.add_route(ROUTE, |sites, site: String, query| async move {
             Ok(key_backlog(&sites, &site, query).await.ok())
@@ -67,7 +66,6 @@ impl Placements {
     ///
     /// # Errors
     /// Returns the error of `delivery`, or [`DeliveryError::Retry`] if the sender must go first.
-    #[doc(hidden)]
     #[boxed]
     pub async fn deliver_after_sender(
         &self,
