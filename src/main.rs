@@ -65,5 +65,5 @@ fn main() -> ExitCode {
     #[cfg(target_env = "gnu")]
     limit_arenas();
     quorate_base::env::build_info::set_commit(option_env!("BUILT_FROM_COMMIT").unwrap_or_default());
-    quorate::cli::run()
+    quorate_cli::run()
 }

@@ -57,7 +57,6 @@ const LAYERS: &[(&str, u32)] = &[
     ("supervisor", 13),
     ("cli", 14),
     ("main.rs", 15),
-    ("sync/compat", 15),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -66,7 +65,7 @@ const LAYERS: &[(&str, u32)] = &[
 /// may not use any sublayer. The rule covers imports and method calls. The directory's `mod.rs` is
 /// exempt, because it re-exports the sublayers.
 const SUBLAYERS: &[(&str, &[&str])] = &[
-    ("cluster/tables", &["replica", "quorum", "paxos", "repair", "compat"]),
+    ("cluster/tables", &["replica", "quorum", "paxos", "repair"]),
     (
         "catalog",
         &[
@@ -82,7 +81,6 @@ const SUBLAYERS: &[(&str, &[&str])] = &[
             "reencode",
             "start",
             "write_hook",
-            "compat",
         ],
     ),
 ];
@@ -412,9 +410,8 @@ fn mark_tests(sources: &mut [Source]) {
 }
 
 fn violations(sources: &[Source]) -> Vec<String> {
-    let rules: [fn(&Source) -> Vec<String>; 11] = [
+    let rules: [fn(&Source) -> Vec<String>; 10] = [
         imports,
-        compat_imports,
         purity,
         direct_io,
         placement_lookups,
@@ -557,7 +554,7 @@ fn names_after(code: &str, name: &str) -> Vec<(usize, String)> {
 
 /// Requires that a file imports only from its own directory and from lower layers.
 fn imports(source: &Source) -> Vec<String> {
-    if source.path.ends_with("lib.rs") || ["aliases.rs", "facade.rs"].contains(&&*source.path) {
+    if source.path.ends_with("lib.rs") {
         return Vec::new();
     }
     let directory = source.directory();
@@ -575,7 +572,7 @@ fn imports(source: &Source) -> Vec<String> {
                 at,
                 &format!("{directory} (layer {own}) imports {target} (layer {layer_number}); only lower layers are allowed"),
             )),
-            // The target is in the same component or in the facade, or is a test crate.
+            // The target is in the same component, or is a test crate.
             None => {}
         }
     }
@@ -684,15 +681,8 @@ const DELETING_MODULES: &[&str] = &[
 /// The calls that return a time that may not be confirmed.
 const UNCONFIRMED_TIMES: &[&str] = &[".wall()", ".time_of_day()", "self.now()", ".kv().now()"];
 /// The modules that may name the system clock, because they store no date from it.
-const SYSTEM_CLOCK_MODULES: &[&str] = &[
-    "base/env/",
-    "cli/",
-    "facade.rs",
-    "node/serve.rs",
-    "salvage/",
-    "store/page_cache.rs",
-    "supervisor/",
-];
+const SYSTEM_CLOCK_MODULES: &[&str] =
+    &["base/env/", "cli/", "node/serve.rs", "salvage/", "store/page_cache.rs", "supervisor/"];
 
 /// Requires cluster time inside a node, and confirmed time for deletions.
 fn time_sources(source: &Source) -> Vec<String> {
@@ -720,20 +710,6 @@ fn module_comments(source: &Source) -> Vec<String> {
 fn ancestors(source: &Source) -> Vec<String> {
     let at = words(&source.code, "super::super").into_iter();
     at.map(|at| source.violation(at, "super::super: write the path from crate::")).collect()
-}
-
-/// Keeps the released definitions at the boundary: only the facade may import a `compat` module.
-fn compat_imports(source: &Source) -> Vec<String> {
-    if source.path == "facade.rs" || source.path.contains("/compat") {
-        return Vec::new();
-    }
-    let is_import = |at: &usize| {
-        let (before, rest) = source.code.split_at(*at);
-        let statement = before.rsplit(';').next().unwrap_or_default();
-        rest.starts_with("compat::") || !words(statement, "use").is_empty()
-    };
-    let found = words(&source.code, "compat").into_iter().filter(is_import);
-    found.map(|at| source.violation(at, "imports compat: use the complete type")).collect()
 }
 
 /// Rejects generic file names.
@@ -916,7 +892,7 @@ mod checker {
     fn imports_from_lower_layers_and_the_same_directory_are_allowed() {
         check("cluster/tables/a.rs", "use quorate_base::{codec::Crc32c, env::Clock};", &[]);
         check("cluster/tables/a/b.rs", "use crate::tables::Level;", &[]);
-        check("main.rs", "fn main() { quorate::cli::run() }", &[]);
+        check("main.rs", "fn main() { quorate_cli::run() }", &[]);
         check("base/ring/a.rs", "pub(crate) fn crate_name() {}", &[]);
     }
 
@@ -969,13 +945,6 @@ mod checker {
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].contains("Level belongs to the layer quorum"), "{found:?}");
         assert!(found[1].contains("calls restore in the layer repair"), "{found:?}");
-    }
-
-    #[test]
-    fn only_the_facade_may_import_released_definitions() {
-        check("node/a.rs", "fn f(a: crate::compat::Config) {}", &["imports compat"]);
-        check("cli/a.rs", "use quorate_node::{compat as old};", &["imports compat"]);
-        check("node/a.rs", "mod compat; struct A { compat: bool }", &[]);
     }
 
     #[test]

@@ -374,10 +374,6 @@ impl Cluster {
         self.take_fallen().into_iter().map(|(_, message)| message).collect()
     }
 
-    pub fn fallen(&mut self) -> Vec<String> {
-        self.unexpected_exits()
-    }
-
     /// Returns the nodes that exited unexpectedly since the last call, each with a message. These
     /// nodes can then be restarted.
     pub fn take_fallen(&mut self) -> Vec<(usize, String)> {

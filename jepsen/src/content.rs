@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 
-
 /// An attempted write, which determines a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriteSpec {

@@ -16,7 +16,6 @@ use crate::report::page::page;
 use crate::report::text::text;
 use crate::report::{Report, write};
 
-
 /// Assumed clock skew under clock faults. A node stops assigning timestamps once it detects a large
 /// offset, and this bound includes the detection delay.
 const SKEW_UNDER_CLOCK_FAULTS: Duration = Duration::from_secs(10);

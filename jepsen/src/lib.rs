@@ -34,4 +34,3 @@ pub mod split_sides;
 pub mod testbed;
 pub mod webhook;
 pub mod workload;
-

@@ -19,7 +19,6 @@ use crate::content::{WriteSpec, mix};
 use crate::expectation::{Expectations, Value};
 use crate::history::{History, Kind, Operation};
 
-
 /// The bucket that all clients share.
 pub const BUCKET: &str = "jepsen";
 

@@ -16,7 +16,6 @@ use crate::run::{RunConfig, RunResult, run};
 use crate::testbed::{DiskProxy, faketime_library};
 use crate::workload::Workload;
 
-
 /// The reasons for skipping a fault.
 const SINGLE_COPY: &str =
     "a write acknowledged by a single node cannot survive the loss of that node's data";

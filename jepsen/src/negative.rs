@@ -14,7 +14,6 @@ use crate::history::parse;
 use crate::run::{RunConfig, RunResult, run};
 use crate::workload::Workload;
 
-
 /// The results of the negative control.
 pub struct NegativeResult {
     /// The `eventual` run, checked against the guarantees of `eventual`.

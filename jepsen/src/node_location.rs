@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-
 /// The region that every node is configured with.
 pub const REGION: &str = "us-east-1";
 

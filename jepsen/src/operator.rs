@@ -18,7 +18,6 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::client::Client;
 use crate::node_location::{NodeLocation, PARTITIONS};
 
-
 /// Timeout for a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -25,7 +25,6 @@ use crate::testbed::{ClockSource, Testbed, TestbedConfig, faketime_library};
 use crate::webhook::Webhook;
 use crate::workload::{BUCKET, REGISTER_PREFIX, Workload, WorkloadContext};
 
-
 /// Maximum time after healing for the cluster to become fully available.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 

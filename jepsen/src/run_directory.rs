@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 
-
 /// Name prefix of all run directories.
 const PREFIX: &str = "quorate-jepsen-";
 

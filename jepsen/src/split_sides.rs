@@ -26,7 +26,6 @@ use crate::scenario::{Options, Verdict};
 use crate::testbed::{ClockSource, Testbed, TestbedConfig, between};
 use crate::workload::{Completion, Target, Worker, WorkloadContext};
 
-
 /// The nodes of each side.
 const SIDES: [&[usize]; 2] = [&[1, 2], &[3, 4, 5]];
 

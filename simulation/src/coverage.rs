@@ -7,7 +7,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_base::types::NodeId;
 
-
 /// All crash points in production code. A test checks this list against the sources.
 pub const POINTS: &[&str] = &[
     "Paxos round decided, response not sent",

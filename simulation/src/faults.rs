@@ -16,7 +16,6 @@ use crate::entropy::Seed;
 use crate::trace::Event;
 use crate::world::World;
 
-
 /// A kind of fault. Each variant documents how it uses the `other` and `amount` fields of
 /// [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -20,7 +20,6 @@ use crate::network::SimNetwork;
 use crate::tasks::SimTasks;
 use crate::trace::{Digest, Event};
 
-
 /// The interval between gossip rounds. Each round adds up to 25% of jitter.
 const INTERVAL: Duration = Duration::from_millis(200);
 

@@ -4,7 +4,6 @@
 
 use std::cell::Cell;
 
-
 /// Operation counts, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IoCounters {

@@ -39,4 +39,3 @@ pub mod tasks;
 pub mod trace;
 pub mod work_counters;
 pub mod world;
-

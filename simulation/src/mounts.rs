@@ -10,7 +10,6 @@ use quorate_store::{Disk, Mounts, StoreError};
 use crate::disk::SimDisk;
 use crate::power::Power;
 
-
 /// The additional disks of one machine during one boot, by mount path. Clones share the same disks.
 #[derive(Clone, Default)]
 pub struct SimMounts(Arc<Mutex<BTreeMap<String, SimDisk>>>);

@@ -6,13 +6,11 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorate_base::env::mutation::Mutation;
 
 use crate::bugs::{self, Bug};
 use crate::entropy::Seed;
 use crate::scenario::{self, Plan, Report, RunOptions, Scenario};
 use crate::trace::TextLog;
-
 
 /// The check that detects a planted bug.
 #[derive(Clone, Copy, Debug)]
@@ -70,49 +68,12 @@ pub struct Trial {
     pub seconds: u64,
 }
 
-/// A planted bug and the check that detects it.
-#[derive(Clone, Copy, Debug)]
-pub struct Entry {
-    /// The planted bug.
-    pub mutation: Mutation,
-    /// The check that detects the bug.
-    pub finder: Detector,
-    /// The approximate time to detection on one core, in seconds. The fastest entries run first.
-    pub seconds: u32,
-    /// A summary of the reported failure.
-    pub says: &'static str,
-}
-
-impl Entry {
-    /// Looks up `mutation` in [`bugs::ALL`]. A missing bug fails the build of [`TABLE`].
-    const fn of(mutation: Mutation) -> Self {
-        let name = mutation.name().as_bytes();
-        let mut index = 0;
-        while !bugs::ALL[index].name.as_bytes().eq_ignore_ascii_case(name) {
-            index += 1;
-        }
-        let Bug { detector, seconds, symptom, .. } = bugs::ALL[index];
-        Self { mutation, finder: detector, seconds, says: symptom }
-    }
-}
-
-/// The bugs of [`bugs::ALL`] that have a variant in the released enum [`Mutation`].
-pub const TABLE: &[Entry] = &{
-    let mut table = [Entry::of(Mutation::SkipRowSync); Mutation::ALL.len()];
-    let mut index = 0;
-    while index < table.len() {
-        table[index] = Entry::of(Mutation::ALL[index]);
-        index += 1;
-    }
-    table
-};
-
 /// Formats the list of planted bugs: the effect of each bug, the check that detects it, and the
 /// reported violation.
 #[must_use]
 pub fn list() -> String {
     let mut text = String::new();
-    for Bug { name, about, detector, symptom, .. } in bugs::all() {
+    for Bug { name, about, detector, symptom, .. } in bugs::ALL {
         let by = match detector {
             Detector::Seeds(SeedRange { scenario, first, last, seconds }) => {
                 format!("scenario {scenario}, seeds {first} to {last}, {seconds} s")
@@ -137,37 +98,11 @@ pub enum Verdict {
     Unclean(String),
 }
 
-/// Runs one seed, with the bug `mutation` planted if it is set.
+/// Runs a plan, with `bug` planted if it is set.
 ///
 /// # Errors
 /// Returns an error if the binary was built without planted bugs or the run cannot complete.
-pub fn run_with(
-    mutation: Option<Mutation>,
-    scenario: Scenario,
-    seed: Seed,
-    options: RunOptions,
-) -> anyhow::Result<Report> {
-    run_plan(mutation, scenario, (seed, &(scenario.draw)(seed, options.span)), options)
-}
-
-/// Runs a plan, with the bug `mutation` planted if it is set.
-///
-/// # Errors
-/// Returns the same errors as [`run_with`].
 pub fn run_plan(
-    mutation: Option<Mutation>,
-    scenario: Scenario,
-    (seed, plan): (Seed, &Plan),
-    options: RunOptions,
-) -> anyhow::Result<Report> {
-    run_plan_with_bug(mutation.map(Mutation::name), scenario, (seed, plan), options)
-}
-
-/// Works like [`run_plan`] for any bug of [`bugs::ALL`].
-///
-/// # Errors
-/// Returns the same errors as [`run_with`].
-pub fn run_plan_with_bug(
     bug: Option<&'static str>,
     scenario: Scenario,
     (seed, plan): (Seed, &Plan),
@@ -202,21 +137,15 @@ fn plant(mutation: Option<&'static str>) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Returns an error if the binary was built without planted bugs or the scenario does not exist.
-pub fn evaluate(mutation: Mutation, trial: Trial) -> anyhow::Result<Verdict> {
-    evaluate_bug(mutation.name(), trial)
-}
-
-/// Works like [`evaluate`] for any bug of [`bugs::ALL`].
-///
-/// # Errors
-/// Returns the errors of [`evaluate`].
-pub fn evaluate_bug(name: &'static str, trial: Trial) -> anyhow::Result<Verdict> {
+pub fn evaluate(name: &'static str, trial: Trial) -> anyhow::Result<Verdict> {
     let scenario = scenario_of(trial.scenario)?;
     let span = Duration::from_secs(trial.seconds);
     let options = RunOptions { span, text: TextLog::Off };
     let run = |bug| {
         plant(bug)?;
-        let failure = first_failure(run_with(None, scenario, Seed(trial.seed), options));
+        let seed = Seed(trial.seed);
+        let plan = (scenario.draw)(seed, span);
+        let failure = first_failure(run_plan(None, scenario, (seed, &plan), options));
         plant(None).map(|()| failure)
     };
     let Some(failure) = run(Some(name))? else { return Ok(Verdict::Survived) };
@@ -230,17 +159,6 @@ fn first_failure(result: anyhow::Result<Report>) -> Option<String> {
         Err(error) => error.to_string(),
     };
     Some(failure.lines().next().unwrap_or_default().to_owned())
-}
-
-/// Looks up a variant of the released enum by name.
-///
-/// # Errors
-/// Returns an error if no bug has this name.
-pub fn find(name: &str) -> anyhow::Result<Mutation> {
-    let found = Mutation::ALL.iter().find(|mutation| mutation.name() == name);
-    found.copied().with_context(|| {
-        format!("unknown mutation '{name}'; run 'mutations --list' to list the mutations")
-    })
 }
 
 /// Looks up a scenario by name.

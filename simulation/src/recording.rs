@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_base::env::mutation::Mutation;
 use serde::{Deserialize, Serialize};
 
 use crate::entropy::Seed;
@@ -32,14 +31,14 @@ impl Recording {
         scenario: Scenario,
         seed: Seed,
         span: Duration,
-        mutation: Option<Mutation>,
+        mutation: Option<&str>,
         plan: Plan,
     ) -> Self {
         Self {
             scenario: scenario.name.to_owned(),
             seed: seed.0,
             seconds: span.as_secs(),
-            mutation: mutation.map(|mutation| mutation.name().to_owned()),
+            mutation: mutation.map(str::to_owned),
             plan,
         }
     }
@@ -52,6 +51,6 @@ impl Recording {
         let scenario = mutations::scenario_of(&self.scenario)?;
         let mutation = self.mutation.as_deref().map(bugs::known_name).transpose()?;
         let options = RunOptions { span: Duration::from_secs(self.seconds), text };
-        mutations::run_plan_with_bug(mutation, scenario, (Seed(self.seed), &self.plan), options)
+        mutations::run_plan(mutation, scenario, (Seed(self.seed), &self.plan), options)
     }
 }

@@ -67,7 +67,7 @@ fn every_planted_bug_is_listed_once() {
 
 #[test]
 fn every_test_named_in_the_mutation_table_exists() {
-    for entry in bugs::all() {
+    for entry in bugs::ALL {
         let Detector::Test(test) = entry.detector else { continue };
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let roots = match test.target {

@@ -18,7 +18,6 @@ use futures_util::future::join_all;
 use prometheus::IntCounter;
 
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{
     Monotonic, NextStep, PerNode, Step, Worker, deadline_in, log, metrics, probe,
 };
@@ -215,9 +214,7 @@ impl DiskRecovery {
         };
         if source == Source::Offline {
             probe::sometimes("an extent on an offline disk is flagged as missing");
-            if !has_bug("lost-disk-unflagged") {
-                self.registrar.recheck_row(extent, record.routing.into()).await?;
-            }
+            self.registrar.recheck_row(extent, record.routing.into()).await?;
             return Ok(0);
         }
         if self.context.hook.is_suspect(extent) {

@@ -12,7 +12,6 @@ use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
 use quorate_cluster::tables::ReplicaPlan;
@@ -202,9 +201,6 @@ pub(super) async fn exclude_other_writers(
 /// Fails on a clone or a rolled-back node, whose copy must neither count toward a quorum nor replace
 /// the copy of a fallback node. Such a node can still fetch extents, because no sender relies on that.
 pub(super) fn check_may_acknowledge(context: &BlobContext) -> Result<(), LaneError> {
-    if has_bug("rolled-back-node-acknowledges-extents") {
-        return Ok(());
-    }
     let checked = context.coordinator.replica().voter_state().check_copies_count();
     checked.map_err(|error| LaneError::Failed(error.to_string()))
 }

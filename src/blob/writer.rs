@@ -29,7 +29,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::StreamExt;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::SortedMap;
 use quorate_base::types::{ExtentId, Regrouper};
 use quorate_cluster::tables::ReplicationError;
@@ -203,8 +202,7 @@ impl BlobWriter {
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first_chunks = std::mem::take(&mut self.first_chunks);
         let fills_stripe = StripeEncoder::has_enough_chunks(&self.params, first_chunks.len());
-        let codes_short = self.codes_short_extents && !has_bug("short-extent-replicated");
-        let code = self.params.code.filter(|_| fills_stripe || codes_short);
+        let code = self.params.code.filter(|_| fills_stripe || self.codes_short_extents);
         // The last extent of a long body must survive as many failures as the others.
         self.codes_short_extents = true;
         let write = self.current.insert(ExtentWrite::open(&self.context, &self.params, code)?);

@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::Partition;
 use quorate_base::types::ByteCount;
@@ -163,8 +162,7 @@ impl Catalog {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
                 let fresh = self.registry.refresh_bucket(bucket).await?;
-                let is_subscribed =
-                    fresh.settings.records_changes() && !has_bug("blind-write-when-subscribed");
+                let is_subscribed = fresh.settings.records_changes();
                 if row.table == TableId::Objects
                     && (fresh.versioning != bucket.versioning || is_subscribed)
                 {

@@ -3,7 +3,6 @@
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::{BucketView, SloppyBuckets, TableId};
@@ -34,14 +33,14 @@ impl BucketView for Registry {
         partition: Partition,
         known_until: HybridTime,
     ) -> SloppyBuckets {
-        if !self.knows_buckets_until(known_until).await && !has_bug("purge-with-stale-buckets") {
+        if !self.knows_buckets_until(known_until).await {
             return SloppyBuckets::InPartition;
         }
         // Replicas discard the hints of a deleted bucket.
         let may_have_hints =
             |row: &BucketRow| row.state != BucketState::Deleted && row.may_be_under_replicated();
         let names = self.cache.unsettled_buckets_where(may_have_hints);
-        if names.is_empty() || has_bug("purge-past-object-hints") {
+        if names.is_empty() {
             return SloppyBuckets::None;
         }
         let mut buckets = names.iter().filter_map(|name| self.cache.bucket(name.as_str()));
@@ -61,9 +60,6 @@ impl BucketView for Registry {
     }
 
     async fn merge_buckets(&self, peer: NodeId) -> bool {
-        if has_bug("join-without-buckets") {
-            return true;
-        }
         self.exchange(peer, TableId::Buckets).await.unwrap_or_else(|error| {
             log::debug!(%peer, %error, "failed to merge the buckets of a previous replica");
             false

@@ -24,7 +24,6 @@ use futures_util::future::join_all;
 
 use quorate_base::consensus::majority;
 use quorate_base::env::deadline_in;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, LayoutVersion};
 use quorate_base::types::{NodeId, SortedMap};
@@ -58,13 +57,13 @@ fn missing_majority(
         return Some("a majority of the metadata voters".to_owned());
     }
     let n = usize::from(bucket.n);
-    let partition = partitions_of_bucket(layout, &bucket.record()).into_iter().find(|partition| {
-        let before = ReplicaAssignments::of(layout, *partition, n).before;
-        let previous: Vec<NodeId> = before.iter().map(|assignment| assignment.node).collect();
-        lacks_majority(ReplicaSet::of(layout, *partition).owners(n))
-            || (lacks_majority(&previous) && !has_bug("fence-new-replicas-only"))
-    });
-    let partition = partition.filter(|_| !has_bug("fence-voters-only"))?;
+    let partition =
+        partitions_of_bucket(layout, &bucket.record()).into_iter().find(|partition| {
+            let before = ReplicaAssignments::of(layout, *partition, n).before;
+            let previous: Vec<NodeId> = before.iter().map(|assignment| assignment.node).collect();
+            lacks_majority(ReplicaSet::of(layout, *partition).owners(n))
+                || lacks_majority(&previous)
+        })?;
     Some(format!("a majority of the replicas of partition {}", partition.as_u32()))
 }
 
@@ -91,7 +90,7 @@ impl Registry {
         reached: &BTreeSet<NodeId>,
     ) -> Result<Option<String>, RegistryError> {
         let shortfall = self.fence_shortfall(&*self.coordinator.layout()?, bucket, reached)?;
-        if shortfall.is_some() || has_bug("fence-with-stale-layout") {
+        if shortfall.is_some() {
             return Ok(shortfall);
         }
         let versions = join_all(reached.iter().map(|node| self.layout_version_of(*node))).await;

@@ -18,7 +18,6 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::consensus::majority;
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{BucketId, NodeId};
@@ -223,7 +222,7 @@ impl Registry {
                 lost.push(shard);
             }
         }
-        if lost.is_empty() || has_bug("loss-unrecorded") {
+        if lost.is_empty() {
             return Ok(());
         }
         let now = self.coordinator.context().now();
@@ -244,7 +243,7 @@ impl Registry {
         destroyed: &[NodeId],
     ) -> Result<(), ReplicationError> {
         // A single replica is either a minority or the only replica.
-        if destroyed.len() < 2 || has_bug("lost-majority-unreported") {
+        if destroyed.len() < 2 {
             return Ok(());
         }
         let mut suspects = Vec::new();

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
@@ -39,7 +38,7 @@ impl Registry {
     }
 
     pub(super) async fn sync_after_restart(&self) {
-        let layout = self.coordinator.layout().ok().filter(|_| !has_bug("restart-trusts-registry"));
+        let layout = self.coordinator.layout().ok();
         let Some(layout) = layout else { return self.freshness.finish_restart() };
         let voters = established_voters(&layout);
         self.coordinator.set_registry_voters(&voters);

@@ -19,7 +19,6 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::Layout;
 use quorate_base::types::{BucketId, NodeId};
@@ -131,10 +130,7 @@ impl Registry {
         row: &BucketRow,
     ) -> Result<(), RegistryError> {
         let bucket = &row.record();
-        if row.has_sloppy_values == Some(false)
-            || bucket.settings.kv == KvMode::Strong
-            || has_bug("deletion-ignores-hinted-values")
-        {
+        if row.has_sloppy_values == Some(false) || bucket.settings.kv == KvMode::Strong {
             return Ok(());
         }
         let unavailable =

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_base::reconfiguration::{
     MoveProgress, StepInput, StepLimits, VoterCandidates, advance_within,
@@ -46,7 +45,6 @@ fn must_delay_join(layout: &Layout, partition: Partition, responding: &BTreeSet<
         && down().any(stays)
         && !down().any(|node| rebalance.lost.contains(node) || rebalance.is_out(*node))
         && layout.absences().sole_holders_of(partition).next().is_none()
-        && !has_bug("join-costs-majority")
 }
 
 impl Topology {

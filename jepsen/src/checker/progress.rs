@@ -8,7 +8,6 @@ use super::call::calls;
 use super::{Verdict, Violation};
 use crate::history::{Entry, FINAL_READS, NEMESIS};
 
-
 /// The interval of one fault in a history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FaultInterval {

@@ -9,7 +9,6 @@ use super::Violation;
 use super::call::Call;
 use crate::history::Kind;
 
-
 /// The value of a register: a write number, or `None` if the key is absent.
 pub type Content = Option<u64>;
 

@@ -14,7 +14,6 @@ use super::register::{Access, FUNCTIONS, RegisterHistory, describe};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-
 /// The policy for stale reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StalePolicy {

@@ -24,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::register::{Action, Content};
 use crate::content::mix;
 
-
 /// An operation on one register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {

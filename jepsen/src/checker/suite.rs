@@ -11,7 +11,6 @@ use super::{
 };
 use crate::history::Entry;
 
-
 /// The classes of workloads that need different checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {

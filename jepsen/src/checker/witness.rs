@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use super::register::{Action, Content};
 use super::search::{Operation, SearchOutcome, search};
 
-
 /// Work limit for all searches of one minimization, in operations examined.
 const WORK_MAX: usize = 20_000_000;
 

@@ -14,7 +14,6 @@ use serde::Deserialize;
 use super::{Client, Outcome, classify_write, classify_write_with_prefix, describe};
 use crate::history::{CONDITION, RACE};
 
-
 /// The request and response header that carries a causal context.
 const CONTEXT: &str = "x-quorate-context";
 

@@ -41,7 +41,6 @@ use crate::workload::{Workload, WorkloadContext};
 pub use measure::{Stage, Table};
 pub use preload::Preload;
 
-
 /// Total number of machines.
 const MACHINES: usize = 7;
 

@@ -26,4 +26,3 @@ pub use executor::{Nemesis, NemesisResult};
 pub use fault::{Fault, Kind};
 pub use mix::Mix;
 pub use schedule::{Event, Schedule};
-

@@ -11,7 +11,6 @@ use super::{Report, finding_badge, write};
 use crate::checker::{Finding, Verdict};
 use crate::history::Entry;
 
-
 /// A directory of reports.
 #[derive(Clone, Debug)]
 pub struct ReportDirectory {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::checker::call::Call;
 use crate::history::Kind;
 
-
 /// Maximum number of groups. The least frequent errors are merged into one group.
 const GROUPS_MAX: usize = 16;
 

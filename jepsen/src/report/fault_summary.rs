@@ -9,7 +9,6 @@ use super::series::Counts;
 use crate::checker::call::Call;
 use crate::checker::progress::FaultInterval;
 
-
 /// Whether a fault had an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EffectStatus {

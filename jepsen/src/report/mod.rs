@@ -34,7 +34,6 @@ use fault_summary::FaultSummary;
 use quantiles::Quantiles;
 use series::{Counts, Series};
 
-
 /// The data of a report.
 #[derive(Clone, Debug)]
 pub struct Report {

@@ -1,6 +1,5 @@
 //! Latency percentiles.
 
-
 /// Latency percentiles in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quantiles {

@@ -6,7 +6,6 @@ use super::quantiles::Quantiles;
 use crate::checker::call::Call;
 use crate::history::Kind;
 
-
 /// Maximum number of time steps. A longer history uses longer steps.
 const STEPS_MAX: u64 = 180;
 

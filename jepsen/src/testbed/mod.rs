@@ -40,7 +40,6 @@ use crate::node_location::{NodeLocation, Tuning};
 use crate::run_directory::RunDirectory;
 use network::Network;
 
-
 /// Client request timeout. It is longer than a node's timeout for peer requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -15,7 +15,6 @@ use rustix::process::geteuid;
 
 use super::command::{exists, run};
 
-
 /// Environment variable that is set inside the sandbox.
 const INSIDE_VARIABLE: &str = "QUORATE_JEPSEN_INSIDE";
 

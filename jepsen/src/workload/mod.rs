@@ -30,7 +30,6 @@ pub(crate) use cas_registers::KEY_PREFIX as REGISTER_PREFIX;
 pub use context::{RequestCounts, WorkloadContext};
 pub use worker::{Completion, KvRead, Target, Worker};
 
-
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {

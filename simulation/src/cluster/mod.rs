@@ -45,7 +45,6 @@ pub use {
     gray_failures::{Snapshot, Volume},
 };
 
-
 /// The interval at which wait loops check their condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -41,7 +41,7 @@ pub(super) fn report_failure(
     let plan = (scenario.draw)(seed, options.span);
     let quiet = RunOptions { text: TextLog::Off, ..options };
     let small = shrink(&plan, SHRINK_RUNS_MAX, |plan| {
-        let result = mutations::run_plan_with_bug(mutation, scenario, (seed, plan), quiet);
+        let result = mutations::run_plan(mutation, scenario, (seed, plan), quiet);
         result.map_or(true, |report| !report.violations.is_empty())
     });
     println!("faults remaining after shrinking: {} of {}", small.faults.len(), plan.faults.len());
@@ -58,8 +58,7 @@ pub(super) fn report_failure(
         );
     }
     let file = format!("simulation-{name}-{number}.json");
-    let mut recording = Recording::of(scenario, seed, options.span, None, small);
-    recording.mutation = mutation.map(str::to_owned);
+    let recording = Recording::of(scenario, seed, options.span, mutation, small);
     fs::write(&file, serde_json::to_vec_pretty(&recording)?)?;
     println!("to replay: quorate-simulation replay {file} --verbose");
     Ok(())

@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         print!("{}", mutations::list());
         return Ok(true);
     }
-    let mut selected = bugs::all();
+    let mut selected = bugs::ALL.to_vec();
     let is_known = |name: &str| selected.iter().any(|bug| bug.name == name);
     if let Some(name) = arguments.always.iter().find(|name| !is_known(name)) {
         bail!("no planted bug is named {name:?}; run 'mutations --list' to list them");
@@ -119,7 +119,7 @@ fn verify_all(mut entries: Vec<Bug>, arguments: &Arguments) -> anyhow::Result<bo
         }
     }
     let elapsed = started.elapsed().as_secs();
-    println!("\n{found} of {} planted bugs detected in {elapsed} s", bugs::all().len());
+    println!("\n{found} of {} planted bugs detected in {elapsed} s", bugs::ALL.len());
     if !not_run.is_empty() {
         println!("skipped because of the time limit: {}", not_run.join(", "));
     }
@@ -141,7 +141,7 @@ fn verify_seeds(name: &'static str, range: SeedRange) -> anyhow::Result<Detectio
     let SeedRange { scenario, first, last, seconds } = range;
     let started = Instant::now();
     for seed in first..=last {
-        let verdict = mutations::evaluate_bug(name, Trial { scenario, seed, seconds })?;
+        let verdict = mutations::evaluate(name, Trial { scenario, seed, seconds })?;
         let elapsed = started.elapsed().as_secs_f64();
         let label = format!("{scenario:<8} {seed:>3}  {elapsed:>6.1} s ");
         match verdict {
@@ -244,7 +244,7 @@ fn search(name: &'static str, seeds: u64, arguments: &Arguments) -> anyhow::Resu
         let started = Instant::now();
         let label = scenario.name;
         for seed in arguments.first..arguments.first + seeds {
-            let verdict = mutations::evaluate_bug(name, Trial { scenario: label, seed, seconds })?;
+            let verdict = mutations::evaluate(name, Trial { scenario: label, seed, seconds })?;
             let elapsed = started.elapsed().as_secs_f64();
             match verdict {
                 Verdict::Caught(violation) => {

@@ -101,7 +101,7 @@ fn run_seeds(
     let run_one = |number: u64| {
         let seed = Seed(if listed.is_empty() { number } else { listed[usize::try_from(number)?] });
         let plan = (scenario.draw)(seed, options.span);
-        let report = mutations::run_plan_with_bug(mutation, scenario, (seed, &plan), options)?;
+        let report = mutations::run_plan(mutation, scenario, (seed, &plan), options)?;
         if arguments.twice {
             check_determinism(mutation, scenario, options, &report)?;
         }
@@ -142,7 +142,7 @@ fn check_determinism(
 ) -> anyhow::Result<()> {
     let quiet = RunOptions { text: TextLog::Off, ..options };
     let plan = (scenario.draw)(first.seed, quiet.span);
-    let second = mutations::run_plan_with_bug(mutation, scenario, (first.seed, &plan), quiet)?;
+    let second = mutations::run_plan(mutation, scenario, (first.seed, &plan), quiet)?;
     if second.trace != first.trace {
         let checkpoints = first.trace.checkpoints.iter().zip(&second.trace.checkpoints);
         let matching = checkpoints.take_while(|(one, other)| one == other).count();

@@ -31,7 +31,6 @@ use crate::entropy::Seed;
 use crate::faults::{DISKS, MACHINES, NETWORK, pick};
 use crate::world::{SimNode, simulate};
 
-
 /// The names of the buckets that clients create and delete.
 const NAMES: [&str; 2] = ["coming", "going"];
 

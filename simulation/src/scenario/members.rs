@@ -12,7 +12,6 @@ use crate::coverage::POINTS;
 use crate::entropy::Seed;
 use crate::faults::{self, DESTRUCTIVE, DISKS, FaultMix, Kind, MACHINES, MEMBERS, NETWORK, pick};
 
-
 /// The scenarios that can provide the workload.
 const WORKLOADS: &[&str] =
     &["objects", "strong", "strong", "values", "graves", "set", "sloppy", "buckets"];

@@ -34,7 +34,6 @@ use crate::trace::{TextLog, TraceSummary};
 
 pub use plan::{Plan, key_in_first_shards};
 
-
 /// Options that apply to every scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {

@@ -26,7 +26,6 @@ use crate::entropy::Seed;
 use crate::faults::{self, FaultTarget};
 use crate::world::{World, WorldOptions};
 
-
 /// The time after healing within which a membership change must complete.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -27,7 +27,6 @@ use crate::faults::{self, CLOCKS, Fault, FaultTarget, Kind, NETWORK};
 use crate::trace::{Digest, Event};
 use crate::world::{SimNode, World, WorldOptions, simulate};
 
-
 /// The service that sets a register.
 pub const WRITE: ServiceId = ServiceId(1);
 /// The service that returns the request unchanged.

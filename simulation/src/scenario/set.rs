@@ -33,7 +33,6 @@ use crate::faults::{
 };
 use crate::world::{SimNode, simulate};
 
-
 /// The bucket that the scenario uses.
 const BUCKET: &str = "set";
 

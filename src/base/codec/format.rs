@@ -10,7 +10,7 @@ use super::message::{DecodeError, EncodeError, decode_message, encode_with_prefi
 ///
 /// The first two bytes are [`Format::NUMBER`] in little-endian order, followed by a MessagePack map
 /// with named fields. Adding a field with `#[serde(default)]` does not change the number. Any other
-/// change needs a new number and a case in [`Format::decode_older`]. `tests/compatibility/formats.rs` checks a
+/// change needs a new number and a case in [`Format::decode_older`]. `tests/formats.rs` checks a
 /// fixture for each format.
 pub trait Format: Serialize + DeserializeOwned {
     /// Name of the type in error messages.

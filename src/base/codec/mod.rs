@@ -3,7 +3,7 @@
 //!
 //! # Invariants
 //! 1. Every stored value starts with its format number. A value with an unknown, newer number is
-//!    never decoded. Reading it returns an error that names the type (`tests/compatibility/formats.rs`).
+//!    never decoded. Reading it returns an error that names the type (`tests/formats.rs`).
 //! 2. Trailing bytes are an error, so a decoded value always spans the entire input.
 //! 3. Integers are little-endian, except in keys whose byte order must match their numeric order.
 

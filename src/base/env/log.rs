@@ -9,8 +9,7 @@ use prometheus::IntCounter;
 use super::metrics;
 use super::node_slot::PerNode;
 
-pub use tracing;
-pub use tracing::Instrument;
+pub use tracing::{self, Instrument};
 
 pub use crate::{
     log_debug as debug, log_debug_span as debug_span, log_error as error, log_info as info,
@@ -115,6 +114,7 @@ const fn below<'a>(module: &'a [u8], parent: &[u8]) -> Option<&'a [u8]> {
     }
 }
 
+/// Calls a macro of `tracing` with the stable log target of the calling module.
 #[macro_export]
 macro_rules! log_with_target {
     ($kind:ident, $level:ident, $($argument:tt)+) => {{

@@ -4,7 +4,6 @@
 //! replicas does not matter. Each step replaces, adds or removes one replica. Adding replicas one at
 //! a time keeps the majorities of consecutive epochs intersecting.
 
-use crate::env::mutation::has_bug;
 use crate::ring::{Epoch, LIST_LENGTH_MAX, LayoutAssignment, Partition, Reassignment, ShardRange};
 use crate::types::{DiskId, NodeId};
 
@@ -64,10 +63,7 @@ impl NextLayoutBuilder<'_> {
             return None;
         }
         let change = self.next_change(range, target)?;
-        let next = match has_bug("widen-at-once") {
-            true => target.clone(),
-            false => change.applied_to(range),
-        };
+        let next = change.applied_to(range);
         self.reassign_range(partition, next.replica_nodes(), change)?;
         Some(next)
     }

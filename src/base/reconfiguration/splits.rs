@@ -18,7 +18,6 @@
 
 use bytes::Bytes;
 
-use crate::env::mutation::has_bug;
 use crate::ring::{
     Epoch, Layout, LayoutDraft, LayoutError, LayoutVersion, Partition, RANGES_MAX, Reassignment,
     ShardRange, SharedInterval, SharedPool, SplitShard, is_valid_boundary,
@@ -50,8 +49,7 @@ impl ReplicaAssignments {
     /// # Errors
     /// Returns [`SplitError::Joining`] until the previous reassignment is recorded as complete.
     pub fn after_split(&self, epoch: Epoch) -> Result<Self, SplitError> {
-        let epoch = if has_bug("split-keeps-epoch") { self.epoch } else { epoch };
-        match self.before.is_empty() || has_bug("split-while-joining") {
+        match self.before.is_empty() {
             true => Ok(Self { epoch, ..self.clone() }),
             false => Err(SplitError::Joining),
         }
@@ -73,7 +71,7 @@ impl<'a> SplitBuilder<'a> {
     /// # Errors
     /// Returns [`SplitError::PlanInProgress`] if `layout` has a target.
     pub fn new(layout: &'a Layout, nonce: u32) -> Result<Self, SplitError> {
-        if layout.rebalance().goal.is_some() && !has_bug("split-during-plan") {
+        if layout.rebalance().goal.is_some() {
             return Err(SplitError::PlanInProgress);
         }
         Ok(Self::for_widening(layout, nonce))

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::majority;
-use crate::env::mutation::has_bug;
 use crate::ring::{
     Epoch, LIST_LENGTH_MAX, Layout, LayoutAssignment, LayoutDraft, LayoutVersion, Member,
     Partition, Reassignment, VoterSet,
@@ -235,7 +234,7 @@ impl<'a> NextLayoutBuilder<'a> {
             epoch: Epoch::of(version, input.word),
             max_replication_factor: input.copies.last().copied().unwrap_or(1),
             limits: StepLimits::default(),
-            lost: if has_bug("out-is-forgotten") { absent.clone() } else { lost },
+            lost,
             absent,
             next,
             has_changed: false,

@@ -10,7 +10,6 @@
 //!    servers of its zone, so the set is stable.
 
 use crate::consensus::majority;
-use crate::env::mutation::has_bug;
 use crate::ring::{
     DomainLevel, FailureDomain, Layout, METADATA_VOTERS_MAX, Member, domains_survived,
 };
@@ -67,7 +66,6 @@ impl<'a> VoterCandidates<'a> {
     #[must_use]
     pub fn can_spread(&self, voters: &[NodeId]) -> bool {
         self.domains_survived(voters) < self.domains_survived_at_best(self.wanted_count())
-            && !has_bug("voters-ignore-zones")
     }
 
     /// Returns the voters after one step toward the wanted number and spread, or `None` if no step

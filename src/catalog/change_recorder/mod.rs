@@ -329,9 +329,7 @@ impl ChangeRecorder {
         {
             return Ok(());
         }
-        if let Some(reason) = self.settings.write_refusal(&self.context.source)
-            && !has_bug("site-access-ignored")
-        {
+        if let Some(reason) = self.settings.write_refusal(&self.context.source) {
             return Err(CatalogError::SlowDown { reason });
         }
         let subscribers = self.subscribers(draft)?;

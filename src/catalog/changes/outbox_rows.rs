@@ -14,7 +14,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_blob::ObjectName;
@@ -161,10 +160,8 @@ impl Catalog {
             }
             is_new
         };
-        if !has_bug("overflow-not-stored") {
-            let overflow = overflow_row(&object_name(&row), sequencer);
-            self.edit_outbox::<VersionRow>(bucket, &overflow, Arc::new(store)).await?;
-        }
+        let overflow = overflow_row(&object_name(&row), sequencer);
+        self.edit_outbox::<VersionRow>(bucket, &overflow, Arc::new(store)).await?;
         probe::crash_point("overflow row stored, object record not trimmed");
         let mark = move |outbox: &mut Outbox| outbox.mark_overflow(sequencer);
         self.edit_outbox::<ObjectRow>(bucket, &row, Arc::new(mark)).await

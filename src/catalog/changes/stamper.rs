@@ -2,7 +2,6 @@
 //! inside Paxos rounds and performs no I/O.
 
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, Purpose};
 
@@ -21,7 +20,7 @@ pub(crate) fn is_replicated(bucket: &BucketRecord) -> bool {
 /// Returns the term in which the local cluster writes to a bucket.
 pub(crate) fn term_of(bucket: &BucketRecord) -> u64 {
     let placement = bucket.settings.placement.as_deref();
-    placement.filter(|_| !has_bug("stamp-without-term")).map_or(0, |it| it.term)
+    placement.map_or(0, |it| it.term)
 }
 
 /// Returns the local term if `change` is a repair by a home that awaits no failed site. A
@@ -123,9 +122,6 @@ impl ChangeStamper {
         let mut fields = stamps.fields();
         stamps.metadata = self.floor.above(stamps.latest());
         fields.record(kind, stamps.metadata, self.writer);
-        if has_bug("metadata-stamps-data") {
-            stamps.data = stamps.metadata;
-        }
         object.stamps =
             Some(Box::new(Stamps { fields: Some(Box::new(fields)), source: None, ..stamps }));
     }

@@ -7,7 +7,6 @@
 //! A state records the last stamp of an earlier term that it replaced, so a duplicate is not a
 //! conflict. A `null` version conflicts with a later `null` version of any other term.
 
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::EventKind;
 
 use super::change::ReplicaOutcome;
@@ -68,7 +67,6 @@ impl Incoming {
     fn has_undelivered(&self, record: Option<&ObjectRow>) -> bool {
         let outbox = record.and_then(OutboxRow::outbox);
         outbox.zip(self.to_sender).is_some_and(|(outbox, id)| outbox.is_pending(id, None))
-            && !has_bug("failed-home-receives")
     }
 
     /// Checks that the change may replace the unversioned state with the stamp `replaced`.

@@ -10,7 +10,6 @@ use crate::object_record::RecordUpdate;
 use crate::rows::{ObjectRow, OutboxRow, VersionContents, VersionName, VersionRow, VersionState};
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::VersionOrder;
 
 use super::change::ReplicaOutcome;
@@ -161,9 +160,6 @@ fn tombstone(
     };
     let decision = match local {
         Some(local) => incoming.against_contents(local)?,
-        None if has_bug("unknown-version-deletion-ignored") => {
-            Decision::Keep(ReplicaOutcome::Ignored)
-        }
         None => incoming.against_row(row)?,
     };
     let replaced = match decision {

@@ -15,7 +15,6 @@ use crate::rows::{
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::object_checksum::split_by_compatibility;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Version;
 use quorate_registry::LockRule;
 use quorate_registry::backup::Arrival;
@@ -166,7 +165,7 @@ impl Incoming {
         if self.change.name == VersionName::FIRST {
             let order = self.compare(&stamps)?;
             let is_repair = self.overrides && !is_deletion && !stamps.is_replica;
-            if order.is_gt() || is_repair || has_bug("replica-ignores-stamps") {
+            if order.is_gt() || is_repair {
                 return Ok(self
                     .against_locks(object, &stamps)?
                     .unwrap_or(Decision::Replace(stamps.data)));
@@ -226,8 +225,7 @@ impl Incoming {
         let deleted = outbox.and_then(|outbox| outbox.deleted.as_deref());
         null > Some(name)
             || (floor >= Some(name)
-                && !(floor == Some(name) && self.change.stamps.survived.is_some())
-                && !has_bug("null-floor-ignored"))
+                && !(floor == Some(name) && self.change.stamps.survived.is_some()))
             || (name == VersionName::FIRST
                 && matches!(self.against_deletion(deleted), Ok(Decision::Keep(_)) | Err(_)))
     }

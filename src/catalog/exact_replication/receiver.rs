@@ -14,7 +14,6 @@ use crate::service::Catalog;
 use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
@@ -121,7 +120,7 @@ impl ReplicaReceiver<'_> {
         data: ReplicaData<'_>,
     ) -> Result<ReplicaOutcome, ReplicaError> {
         let now = self.catalog.coordinator.context().now();
-        let begun = if has_bug("replica-ticket-ignored") { now } else { ticket.min(now) };
+        let begun = ticket.min(now);
         let mut incoming = self.admitted(change)?;
         let (key, staged) = (incoming.change.key.clone(), data.staging_upload());
         let mut reservation = None;

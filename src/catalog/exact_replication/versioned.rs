@@ -16,7 +16,6 @@ use crate::rows::{
 use crate::service::{ReplicationParams, RowRead};
 use crate::versions::{OutgoingVersion, VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_cluster::tables::{NewRow, ReadDetail, RowToChange, VersionOrder, era_of};
 use quorate_registry::settings::EventKind;
@@ -174,11 +173,6 @@ impl ReplicaReceiver<'_> {
         let stays_below = withdrawal.is_some() && !contents.is_null;
         let before = record.as_ref().and_then(VersionState::of);
         let update = match (&record, before) {
-            (Some(_), Some(before))
-                if before.name > name && has_bug("older-replica-not-linked") =>
-            {
-                return Ok(row);
-            }
             (Some(_), Some(before)) if before.name > name || stays_below => {
                 let null = if contents.is_null { Some(name) } else { before.noncurrent_null };
                 Link::Below(VersionState { noncurrent_null: null, has_others: true, ..before })

@@ -106,7 +106,7 @@ impl GarbageCollector {
     pub(super) fn may_be_unlinked(&self, object: &ObjectName) -> bool {
         let bucket =
             bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
-        bucket.is_some_and(|it| it.is_versioned()) && !has_bug("unlinked-replica-freed")
+        bucket.is_some_and(|it| it.is_versioned())
     }
 
     /// Adds the extents referenced by the selected versions. Returns `false` if a quorum does not

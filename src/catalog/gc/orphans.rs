@@ -391,10 +391,7 @@ impl GarbageCollector {
     /// Returns all versions that may reference an extent. A replica keeps the name of its original,
     /// so it can be much older than its data.
     fn all_referrers(&self, object: &ObjectName, started_at: HybridTime) -> Referrers {
-        match has_bug("old-replica-freed") {
-            true => self.referrers(object, started_at),
-            false => Referrers::Since(HybridTime::default()),
-        }
+        Referrers::Since(HybridTime::default())
     }
 
     /// Returns the local versions that may reference an extent whose write started at `started_at`.

@@ -168,8 +168,9 @@ impl GarbageCollector {
                 return self.compact((&bucket, at(Level::All)), (live, total), note, delays).await;
             }
         }
-        let level = if has_bug("pack-freed-by-majority") { Level::Strict } else { Level::All };
-        if !is_closed || !self.catalog.live_members(at(level), &index.entries).await?.is_empty() {
+        if !is_closed
+            || !self.catalog.live_members(at(Level::All), &index.entries).await?.is_empty()
+        {
             return Ok(Verdict::Noted(NoteState::Dropped, note.pack.length));
         }
         self.retire(note, &name).await
@@ -248,9 +249,7 @@ impl GarbageCollector {
     async fn retire(&self, note: &PackNote, name: &ObjectName) -> Result<Verdict, CatalogError> {
         if note.state != NoteState::Unreferenced {
             probe::sometimes("a pack is found unreferenced");
-            if !has_bug("pack-freed-without-grace") {
-                return Ok(Verdict::Noted(NoteState::Unreferenced, note.pack.length));
-            }
+            return Ok(Verdict::Noted(NoteState::Unreferenced, note.pack.length));
         }
         let candidate = Candidate { extent: note.pack, role: ExtentRole::Standalone };
         self.free(name, usize::from(note.n).max(1), &candidate).await?;

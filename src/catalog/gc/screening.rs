@@ -67,8 +67,7 @@ impl GarbageCollector {
         for ((key, are_empty), screening) in
             due.iter().zip(are_empty.chunks(2)).zip(&mut screened.keys)
         {
-            let has_no_uploads =
-                !are_empty.contains(&false) || has_bug("screening-ignores-uploads");
+            let has_no_uploads = !are_empty.contains(&false);
             // Processing another kind of entry changes the rows of the key.
             if has_no_uploads && key.extents().count() == key.rows.len() {
                 *screening = Screening::NoUploads;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::error::CatalogError;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, probe};
 use quorate_blob::{ObjectName, Reference, StrandedExtent};
 
@@ -85,14 +84,13 @@ impl GarbageCollector {
         let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
         let referenced = self.referenced_extents(object, n, &suspects).await?;
         for (stranded, _) in extents {
-            let reference =
-                match referenced.contains(&stranded.extent.id) || has_bug("garbage-counts") {
-                    true => Reference::Referenced,
-                    false => {
-                        probe::sometimes("a stranded extent is unreferenced");
-                        Reference::Unreferenced
-                    }
-                };
+            let reference = match referenced.contains(&stranded.extent.id) {
+                true => Reference::Referenced,
+                false => {
+                    probe::sometimes("a stranded extent is unreferenced");
+                    Reference::Unreferenced
+                }
+            };
             self.catalog.blobs.record_reference(stranded.extent.id, reference);
         }
         Ok(())

@@ -13,7 +13,6 @@ use crate::rows::VersionName;
 use crate::service::ReplicationParams;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{PerNode, log, metrics, probe};
 use quorate_base::types::ExtentId;
 use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
@@ -234,7 +233,7 @@ impl GarbageCollector {
         let needs_manifests = due
             .extents()
             .any(|it| it.role == ExtentRole::Manifest || !referenced.contains(&it.extent.id));
-        if needs_manifests && !has_bug("free-shared-extents") {
+        if needs_manifests {
             for manifest in &references.manifests {
                 let extents = load_manifest(&self.catalog.blobs, manifest, due.n).await?;
                 referenced.extend(extents.iter().map(|extent| extent.id));

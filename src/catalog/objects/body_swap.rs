@@ -12,7 +12,6 @@ use crate::model::row_keys::object_row;
 use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Level, ReadDetail, Record, RowKey};
 use quorate_registry::BucketRecord;
@@ -44,11 +43,10 @@ impl Catalog {
             return self.revise_body(bucket, &object_row(bucket, key), body_of_object, swap).await;
         }
         let BodySwap { before, after, started_at, .. } = swap;
-        let change =
-            move |object: &StoredObject| match object.body == before || has_bug("swap-any-body") {
-                true => Ok(StoredObject { body: after.clone(), ..object.clone() }),
-                false => Err(CatalogError::ConditionFailed),
-            };
+        let change = move |object: &StoredObject| match object.body == before {
+            true => Ok(StoredObject { body: after.clone(), ..object.clone() }),
+            false => Err(CatalogError::ConditionFailed),
+        };
         let target = VersionTarget { bucket, key, version: bucket.is_versioned().then_some(id) };
         match Box::pin(self.update_body_reference(target, Arc::new(change), started_at)).await {
             Ok(()) => Ok(true),

@@ -25,7 +25,6 @@ use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::compression::Compression;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{Key, SortSmall};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -149,8 +148,7 @@ impl Catalog {
         let (catalog, import) = (self.with_context(WriteContext::of(source)), import.id);
         let record = Arc::clone(&new);
         let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
-            let is_empty = current.is_none_or(|row| row.object.is_none());
-            match is_vacant(current, import) || (is_empty && has_bug("import-over-deletion")) {
+            match is_vacant(current, import) {
                 true => Ok(RecordUpdate::clone(&record)),
                 false => Err(CatalogError::ConditionFailed),
             }
@@ -158,7 +156,7 @@ impl Catalog {
         let (mut bucket, deadline) = (bucket.clone(), self.retry_deadline());
         loop {
             let is_running = import_of(&bucket).is_some_and(|it| it.id == import);
-            if !is_running && !has_bug("import-after-end") {
+            if !is_running {
                 return Ok(false);
             }
             let result = match place {

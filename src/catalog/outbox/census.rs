@@ -18,7 +18,6 @@ use crate::error::CatalogError;
 use crate::jobs::Assignment;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::service::Catalog;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, BacklogReport, NextStep, Step, UnixMillis, Worker};
 use quorate_base::ring::Partition;
 use quorate_base::types::{NodeId, SortSmall, SortedMap, SortedSet};
@@ -61,7 +60,7 @@ fn may_process(bucket: &BucketRecord, id: SubscriptionId) -> bool {
     let is_known = match bucket.settings.subscriptions.get(id) {
         Some(subscription) => subscription.purpose() != Purpose::Import,
         // The subscription was removed, unless this node has yet to learn of it.
-        None => id.epoch() <= bucket.epoch || has_bug("discard-unknown-subscription"),
+        None => id.epoch() <= bucket.epoch,
     };
     is_known && bucket.level == Level::Strong
 }

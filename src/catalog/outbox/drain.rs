@@ -147,11 +147,6 @@ impl KeyDrain {
         row: &RowKey,
     ) -> Result<Outbox, CatalogError> {
         let replication = ReplicationParams::of(&self.bucket);
-        if has_bug("deliver-undecided") {
-            let local = self.catalog.coordinator.own_copy(row, replication.n).await;
-            let outbox = local.and_then(|it| outbox_in(row.table, &it.record?));
-            return Ok(outbox.map(|outbox| *outbox).unwrap_or_default());
-        }
         let read = self.catalog.read::<R>(row, replication, ReadDetail::Record).await?;
         Ok(read.row.as_ref().and_then(R::outbox).cloned().unwrap_or_default())
     }

@@ -2,7 +2,6 @@
 
 use crate::error::CatalogError;
 use crate::rows::{Entry, PendingChange, VersionName, VersionRow, parse_version_key};
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::RowKey;
 use quorate_registry::backup::TargetRole;
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
@@ -47,9 +46,6 @@ impl KeyDrain {
     /// Returns whether the deletion in a version's row took effect. A concurrent change of the
     /// current version, such as a legal hold, makes the deletion void.
     async fn is_version_deleted(&self, name: VersionName) -> Result<bool, CatalogError> {
-        if has_bug("deliver-void-deletion") {
-            return Ok(true);
-        }
         Box::pin(self.catalog.finish_current_deletion(&self.bucket, &self.key)).await?;
         Ok(!Box::pin(self.catalog.still_exists(&self.bucket, &self.key, name)).await?)
     }

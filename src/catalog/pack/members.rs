@@ -15,7 +15,6 @@ use crate::rows::{
 };
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
@@ -148,9 +147,8 @@ impl Catalog {
         pack: PackRef<'_>,
         entries: &[IndexEntry],
     ) -> Result<Vec<PackMember>, CatalogError> {
-        let asked = if has_bug("pack-asks-one-member") { 1 } else { entries.len() };
         let mut live = Vec::new();
-        for entries in entries[..asked.min(entries.len())].chunks(CONCURRENT_MEMBERS) {
+        for entries in entries.chunks(CONCURRENT_MEMBERS) {
             let reads: Vec<_> = entries.iter().map(|entry| self.live_member(pack, entry)).collect();
             live.extend(try_join_all(reads).await?.into_iter().flatten());
         }
@@ -244,7 +242,7 @@ impl Catalog {
             Some(it) if it == state.name && state.location == VersionLocation::ObjectRecord => {
                 row.object
             }
-            Some(it) if !has_bug("pack-ignores-versions") => {
+            Some(it) => {
                 let row = version_row_of(&name, it);
                 let row = self.read_settled::<VersionRow>(&row, replication).await?;
                 row.and_then(|row| row.stored?.object)

@@ -12,7 +12,6 @@ use crate::objects::BodySwap;
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, probe};
 use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, Code, Medium, SortedMap, invariant};
@@ -43,16 +42,14 @@ fn unavailable(reason: String) -> CatalogError {
 impl Catalog {
     /// Returns the reason why this node must not pack or repack now, if there is one.
     pub(crate) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
-        if let Ok(Some(node)) = self.coordinator.member_without(Feature::Packs)
-            && !has_bug("pack-for-old-members")
-        {
+        if let Ok(Some(node)) = self.coordinator.member_without(Feature::Packs) {
             return Some(format!("node {node} runs an earlier release: upgrade it"));
         }
         if repair.progress().paused {
             return Some("repair is paused: run 'quorate repair resume'".to_owned());
         }
         let is_short = self.blobs.used_percent().await.is_ok_and(|used| used >= USED_PERCENT_MAX);
-        (is_short && !has_bug("pack-on-full-disks")).then(|| {
+        is_short.then(|| {
             let node = self.coordinator.peers().name_of(self.coordinator.context().node);
             format!("the disks of node {node} are nearly full: delete objects or add capacity")
         })
@@ -75,7 +72,7 @@ impl Catalog {
         layout: &Layout,
         bucket: &BucketRecord,
     ) -> SortedMap<StorageClass, Code> {
-        if bucket.level != Level::Strong && !has_bug("pack-any-level") {
+        if bucket.level != Level::Strong {
             return SortedMap::new();
         }
         let policy = self.encoding_policy(layout, &self.classes.placements(layout).target, bucket);
@@ -262,15 +259,11 @@ impl Catalog {
             if let Some(code) = next.pack.code.filter(|code| !placements.target.fits(*code)) {
                 return Err(unavailable(format!("a plan leaves too few nodes for {code}")));
             }
-            let started_at = match has_bug("pack-swaps-late") {
-                true => self.coordinator.context().now(),
-                false => begun,
-            };
             let mut swaps = Vec::with_capacity(members.len());
             for member in members {
                 next.length = member.length();
                 let (before, after) = (member.body.clone(), BodyLocation::Packed(next));
-                let swap = BodySwap { before, after, started_at, level: Level::All };
+                let swap = BodySwap { before, after, started_at: begun, level: Level::All };
                 swaps.push(self.swap_object_body(bucket, (&member.key, member.version), swap));
                 next.offset += next.length;
                 invariant!(next.offset <= next.pack.length, "a member ends beyond its pack");
@@ -344,7 +337,6 @@ impl Catalog {
                 let reason = "the copy of a body has a different length than its record".into();
                 Err(CatalogError::Internal { reason })
             }
-            [extent] if has_bug("pack-before-fragments") => Ok(extent),
             [extent] if extent.code == params.code => {
                 self.await_all_shares(extent, params.n).await.map(|()| extent)
             }

@@ -14,7 +14,6 @@ use quorate_base::codec::{
 };
 use quorate_base::compression::Compression;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_blob::ExtentRef;
 use quorate_cluster::tables::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
 use quorate_registry::BucketRecord;
@@ -320,9 +319,7 @@ impl Record for ObjectRow {
     }
 
     fn is_tombstone(&self) -> bool {
-        self.object.is_none()
-            && self.version_state.is_none()
-            && (!Outbox::has_entries(self.outbox()) || has_bug("purge-pending-deletion"))
+        self.object.is_none() && self.version_state.is_none() && !Outbox::has_entries(self.outbox())
     }
 
     fn emptied(&self) -> Option<Self> {

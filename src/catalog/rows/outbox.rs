@@ -16,7 +16,6 @@ use crate::changes::write_context::Requester;
 use crate::model::version_name::VersionId;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{SortSmall, invariant};
 use quorate_cluster::tables::Record;
 use quorate_registry::BucketRecord;
@@ -216,10 +215,7 @@ impl Outbox {
         summary: ChangeSummary,
     ) {
         invariant!(!pending.is_empty(), "an outbox entry has no pending subscription");
-        self.sequencer = match has_bug("sequencer-from-clock") {
-            true => floor.0,
-            false => self.sequencer.saturating_add(1).max(floor.0),
-        };
+        self.sequencer = self.sequencer.saturating_add(1).max(floor.0);
         self.failures.retain(|failure| {
             failure.version != summary.version || !pending.contains(&failure.subscription)
         });
@@ -243,7 +239,6 @@ impl Outbox {
     /// Removes `subscription` from the entries up to the sequencer `through`. Returns whether
     /// anything changed.
     pub(crate) fn acknowledge(&mut self, subscription: SubscriptionId, through: u64) -> bool {
-        let through = if has_bug("acknowledge-all-entries") { u64::MAX } else { through };
         let is_pending = self.pending(subscription).any(|entry| entry.sequencer <= through);
         for entry in self.entries.iter_mut().filter(|entry| entry.sequencer <= through) {
             entry.pending.retain(|id| *id != subscription);

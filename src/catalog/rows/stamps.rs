@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::Crc32c;
-use quorate_base::env::mutation::has_bug;
 
 use super::field_stamps::FieldStamps;
 use super::object::StoredObject;
@@ -33,9 +32,6 @@ pub(crate) struct ChangeStamp {
 impl ChangeStamp {
     /// Returns this stamp, raised so that it exceeds `previous`.
     pub(crate) fn above(self, previous: Self) -> Self {
-        if has_bug("stamp-from-clock") {
-            return self;
-        }
         let time = self.time.max(HybridTime(previous.time.0.saturating_add(1)));
         Self { term: self.term.max(previous.term), time, salt: self.salt }
     }

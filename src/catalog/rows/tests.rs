@@ -278,7 +278,7 @@ macro_rules! kept {
     };
 }
 
-/// The fixtures that `tests/compatibility/formats.rs` retains permanently.
+/// The fixtures that `tests/formats.rs` retains permanently.
 const FIXTURES: [(&str, &str); 11] = [
     kept!("object-tombstone"),
     kept!("object-inline"),

@@ -44,7 +44,6 @@ use crate::object_record::{PutReceipt, RecordUpdate};
 use crate::rows::{ObjectRow, StoredObject, UploadKind, UploadState};
 use crate::versions::earliest_version_time;
 use quorate_base::causality::{HybridTime, Stamp};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
@@ -322,7 +321,7 @@ impl<'a> Uploads<'a> {
             _ if bucket.level == Level::Strong => {
                 self.create_with_paxos(bucket, key, &pending).await?
             }
-            Some(record) if is_created(bucket, &record, &pending) && !has_bug("complete-again") => {
+            Some(record) if is_created(bucket, &record, &pending) => {
                 let modified = if record.upload == Some(pending.upload) {
                     record.modified
                 } else {
@@ -437,11 +436,12 @@ impl<'a> Uploads<'a> {
         let new = RecordUpdate { object: Some(pending.object.clone()), ..RecordUpdate::default() };
         let update = move |current: Option<&ObjectRow>, _: &Bytes| {
             let current_write = current.map(ObjectRow::original_write);
-            match has_bug("complete-again") {
-                true => Ok(new.clone()),
-                false if is_same_completion(current, &object) => Err(CatalogError::Superseded),
-                false if current_write != base && needs_base => Err(CatalogError::ConditionFailed),
-                false => Ok(new.clone()),
+            if is_same_completion(current, &object) {
+                Err(CatalogError::Superseded)
+            } else if current_write != base && needs_base {
+                Err(CatalogError::ConditionFailed)
+            } else {
+                Ok(new.clone())
             }
         };
         let since = match base {

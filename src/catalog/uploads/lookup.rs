@@ -21,7 +21,6 @@ use crate::rows::{UploadKind, UploadRow};
 use crate::service::ReplicationParams;
 use quorate_base::codec::decode_format;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
@@ -104,7 +103,7 @@ impl Uploads<'_> {
         is_wanted: &(dyn Fn(&Bytes) -> bool + Sync),
     ) -> Result<Option<Bytes>, CatalogError> {
         let (n, weakest) = (usize::from(bucket.n), self.sloppy_level(bucket));
-        let Some(level) = weakest.filter(|_| !has_bug("upload-trusts-sloppy-read")) else {
+        let Some(level) = weakest else {
             return Ok(None);
         };
         let found = self.catalog.coordinator.search(row, (n, level), is_wanted).await?;
@@ -189,7 +188,7 @@ impl Uploads<'_> {
             let until = deadline_in(clock, coordinator.timeouts().answer / WIDE_SCAN_DIVISOR);
             let search = Box::pin(self.search(bucket, &row, &is_later));
             let is_found = matches!(timeout_at(clock, until, search).await, Some(Ok(Some(_))));
-            if is_found || has_bug("silence-confirms-part") {
+            if is_found {
                 return Ok(is_found);
             }
         }

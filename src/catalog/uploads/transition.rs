@@ -14,7 +14,6 @@ use crate::error::CatalogError;
 use crate::rows::{UploadKind, UploadRow};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::has_bug;
 use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{HeldBy, NewWrite, ReplicationError, RowKey, ServiceLevel};
 use quorate_registry::BucketRecord;
@@ -59,7 +58,7 @@ impl Uploads<'_> {
     /// Returns whether the write of an `intent` proves that no abort can succeed. The aborts of older
     /// releases do not keep the invariant.
     pub(super) fn excludes_abort(&self, bucket: &BucketRecord, intent: &ObservedUpload) -> bool {
-        (intent.held_by == HeldBy::Quorum || has_bug("completion-ignores-merged-abort"))
+        intent.held_by == HeldBy::Quorum
             && self.sloppy_level(bucket).is_none()
             && self.catalog.coordinator.supports(Feature::OrderedAborts)
     }
@@ -68,6 +67,5 @@ impl Uploads<'_> {
     pub(super) fn excludes_intent(&self, bucket: &BucketRecord, abort: &ObservedUpload) -> bool {
         (abort.held_by == HeldBy::Quorum && !abort.row.is_open())
             || self.sloppy_level(bucket).is_some()
-            || has_bug("abort-trusts-merged-read")
     }
 }

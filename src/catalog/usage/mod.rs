@@ -27,7 +27,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, log, timeout_at};
 use quorate_base::ring::{Layout, ScanRange};
 use quorate_base::types::UploadId;
@@ -107,8 +106,7 @@ impl CountedKeys {
             let ScanRange { partition, end, .. } = layout.scan_range_of_key(&self.routing, &key);
             let replica_set = ReplicaSet::of(&layout, partition);
             if !replica_set.is_owner(coordinator.context().node, usize::from(self.n))
-                || (coordinator.is_rebuilding(partition)
-                    && !has_bug("usage-from-incomplete-replica"))
+                || coordinator.is_rebuilding(partition)
             {
                 return false;
             }

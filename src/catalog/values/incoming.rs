@@ -16,7 +16,6 @@ use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::{CausalContext, HybridTime, Siblings, VersionVector};
 use quorate_base::codec::{decode_message, encode_format};
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{Key, SortedMap};
 use quorate_cluster::tables::{ChangeOutcome, Level, NewRow};
 use quorate_macros::boxed;
@@ -176,7 +175,7 @@ impl<'a> KvStore<'a> {
                 self.encrypt_value(name, secret.as_ref(), value.bytes.take().unwrap_or_default())?;
             *value = KvValue { attributes: value.attributes.take(), ..stored };
         }
-        let begun = if has_bug("entry-ticket-ignored") { now } else { entry.ticket.min(now) };
+        let begun = entry.ticket.min(now);
         let outcome = match state {
             EntryState::Register(state) => {
                 Box::pin(self.merge_register(name, state, (source, begun))).await?

@@ -94,7 +94,7 @@ impl KvSibling {
 
     /// Returns the time with which purge watermarks are compared.
     fn stored_at(&self) -> HybridTime {
-        self.arrived.filter(|_| !has_bug("old-sibling-counts-as-purged")).unwrap_or(self.stamp.time)
+        self.arrived.unwrap_or(self.stamp.time)
     }
 }
 
@@ -429,7 +429,7 @@ impl Record for KvRow {
     /// A deletion that a subscription still needs is not a tombstone, so that it is not purged.
     fn is_tombstone(&self) -> bool {
         let is_pending = |(id, _)| self.marks.is_pending(id, self.state_digest());
-        self.is_hidden() && (!self.marks.times().any(is_pending) || has_bug("pending-entry-purged"))
+        self.is_hidden() && !self.marks.times().any(is_pending)
     }
 
     fn is_hidden(&self) -> bool {

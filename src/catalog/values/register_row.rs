@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{Actor, CausalContext, Dot, Stamp, VersionVector};
 use quorate_base::codec::Format;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Record, TableId, Version};
 use quorate_registry::BucketRecord;
@@ -149,8 +148,7 @@ impl Record for RegisterRow {
 
     /// A deletion that a subscription still needs is not a tombstone, so that it is not purged.
     fn is_tombstone(&self) -> bool {
-        self.is_hidden()
-            && (!Outbox::has_entries(self.outbox.as_deref()) || has_bug("pending-entry-purged"))
+        self.is_hidden() && !Outbox::has_entries(self.outbox.as_deref())
     }
 
     fn brings_bytes(&self) -> bool {

@@ -130,7 +130,7 @@ impl<'a> KvStore<'a> {
         }
         let clock = &*self.coordinator.context().clock;
         let read = async {
-            if !has_bug("expiry-ignores-hints") && !self.are_hints_delivered(name).await {
+            if !self.are_hints_delivered(name).await {
                 return None;
             }
             self.read_sibling_row(name, Level::All).await.ok()

@@ -119,8 +119,7 @@ impl SiblingUpdate {
 impl CounterSum {
     /// Returns whether the actor that has assigned the version of `row` may use this sum.
     fn is_applicable(&self, row: &KvRow, live: &BTreeSet<Dot>) -> bool {
-        let is_own =
-            |dot: &Dot| dot.actor == row.version.dot.actor || has_bug("sum-foreign-increments");
+        let is_own = |dot: &Dot| dot.actor == row.version.dot.actor;
         self.dots.iter().all(|dot| is_own(dot) && live.contains(dot))
     }
 }

@@ -16,7 +16,6 @@ use crate::model::row_keys::object_row;
 use crate::rows::{ObjectRow, VersionState};
 use crate::service::Catalog;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Level, NewRow, ReplicationError, RowKey, ScanEntry, era_of};
 use quorate_registry::BucketRecord;
@@ -34,7 +33,6 @@ impl Catalog {
             && era < era_of(bucket.epoch)
             && VersionState::of(record).is_some_and(|state| state.null().is_some())
             && era < era_of(self.registry.versioned_since(bucket))
-            && !has_bug("null-version-not-fenced")
     }
 
     /// Rewrites an object record in the current epoch, whose ballots outrank every earlier write.

@@ -165,7 +165,6 @@ impl Snapshot {
         match basis {
             Basis::Unknown => origin.max(self.system),
             _ if self.system_error().abs() <= PRECISION_MS => self.system,
-            _ if has_bug("time-from-system-clock") => self.system,
             _ => origin,
         }
     }

@@ -13,7 +13,6 @@
 //! 5. A system clock that started long before the last known time has been reset, and has no vote.
 
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::SortSmall;
 
 use super::clocks::CLOCK_OFFSET_MAX;
@@ -117,7 +116,6 @@ impl Estimate {
     /// Returns the estimate at startup. `stored` holds the last known time, and the error that the
     /// system clock had at that time.
     pub(super) fn at_start(system: i64, stored: Option<(i64, i64)>, machines: usize) -> Self {
-        let stored = stored.filter(|_| !has_bug("boot-trusts-system-clock"));
         let ((origin, error), is_sole) = (stored.unwrap_or((system, 0)), machines == 1);
         let longest = if is_sole { SOLE_DOWNTIME_MAX_MS } else { MEMBER_DOWNTIME_MAX_MS };
         // A restart must not make a clock that is known to be ahead look like downtime.

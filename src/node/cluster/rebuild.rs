@@ -13,7 +13,6 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
 use quorate_base::consensus::{VoterConfigNumber, tolerated_failures};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log};
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, Partition};
@@ -97,7 +96,6 @@ fn needs_out_member(
     let replica_set = ReplicaSet::of(layout, partition);
     before.any(|assignment| layout.rebalance().is_out(assignment.node))
         && !has_enough_sources(replica_set.all(), node, replication_factors, &counted)
-        && !has_bug("rebuild-ignores-out")
 }
 
 /// Returns the nodes that may hold writes that the rebuilding `node` has not seen, if too few of
@@ -305,7 +303,7 @@ impl Node {
     ) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let node = self.coordinator.context().node;
-        if !ReplicaSet::of(&layout, partition).may_hold(node) || has_bug("vote-ignores-leaver") {
+        if !ReplicaSet::of(&layout, partition).may_hold(node) {
             return Ok(true);
         }
         let unread = Box::pin(self.read_remaining_sources(&layout, partition, factors, exchanged));

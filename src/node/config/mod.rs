@@ -10,8 +10,7 @@
 //! Each component receives only the section that it needs.
 //!
 //! To add a key, add a field to its section, list it in `normalized.rs`, and document it in
-//! `config/quorate.toml`. If the facade exports that section from this module, first copy its
-//! released definition to `compat/sections.rs`.
+//! `config/quorate.toml`.
 
 mod audit;
 mod budget;

@@ -7,7 +7,6 @@ use crate::records::{Credential, OwnerId};
 use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_network::signature::{AuthCode, AuthError, KeyLookup};
 
 use super::account::{Account, Identity};
@@ -22,7 +21,7 @@ fn check_revision(account: &Account, issued: u64, floors: &[u64]) -> Result<(), 
         issued < account.all_sessions_from() || floors.iter().any(|floor| issued < *floor);
     match () {
         () if issued > account.revision => Err(PrincipalError::Behind),
-        () if is_revoked && !has_bug("ignore-revocation") => Err(PrincipalError::InvalidToken),
+        () if is_revoked => Err(PrincipalError::InvalidToken),
         () => Ok(()),
     }
 }

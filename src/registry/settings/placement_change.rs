@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 
 use super::placement::{Freeze, Placement, PlacementMode, Verification};
 
@@ -172,7 +171,7 @@ impl Placement {
 
     /// Changes the home under `freeze`, and returns the former home unless the change was repeated.
     fn switch(&mut self, freeze: &Freeze) -> Result<Option<String>, PlacementConflict> {
-        match self.frozen.as_ref() == Some(freeze) || has_bug("switch-after-thaw") {
+        match self.frozen.as_ref() == Some(freeze) {
             _ if self.home == freeze.to => Ok(None),
             true => Ok(Some(self.replace_home(&freeze.to))),
             false => Err(PlacementConflict::Thawed),
@@ -224,9 +223,6 @@ impl Placement {
     /// grows by this number, so the two sides of a network partition do not give the same term to
     /// different homes. Writes of the same term would replace each other without a conflict.
     fn distance_to(&self, to: &str) -> u64 {
-        if has_bug("rival-homes-share-term") {
-            return 1;
-        }
         let rank = |site: &str| self.sites().filter(|other| *other < site).count();
         let count = self.sites().count();
         ((rank(to) + count - rank(&self.home)) % count).max(1) as u64

@@ -11,7 +11,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::SortSmall;
 
 use super::event_kind::EventKind;
@@ -185,7 +184,6 @@ impl Subscription {
             // its tombstone while a third site still has the object and is about to send it.
             (SubscriptionRules::Site, ChangeSource::Site(sender)) => {
                 *sender != self.target
-                    && !has_bug("deletion-not-passed-on")
                     && matches!(change.kind, EventKind::Delete | EventKind::Expire)
             }
             (SubscriptionRules::Site, _) => change.kind != EventKind::Transition,

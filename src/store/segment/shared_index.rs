@@ -29,7 +29,6 @@ use super::{FragmentKey, saturating_u64, stored_totals};
 use crate::driver::ActivityLink;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{DiskId, SortedMap};
 
 /// The state that a log shares with the other logs of its node.
@@ -189,7 +188,7 @@ impl SharedIndex {
                 continue;
             }
             let before = here.map_or_else(Runs::default, Location::runs);
-            if let Some(deletion) = deletion.filter(|_| !has_bug("deletion-misses-new-disk")) {
+            if let Some(deletion) = deletion {
                 let pin = usage.announce_change(key, &before, &mut batch);
                 deletion.pins.lock().push(pin);
                 batch.attach_guard(deletion);

@@ -14,7 +14,6 @@ use crate::driver::ActivityLink;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::DiskId;
 
 /// The key in [`Family::Local`] that exists while any segment is suspect.
@@ -74,9 +73,6 @@ impl SuspectSet {
     }
 
     pub(super) fn insert(&self, disk: DiskId, number: SegmentNumber) {
-        if has_bug("damaged-segment-only-logged") {
-            return;
-        }
         let state = &mut *self.state.lock();
         state.changes += 1;
         state.suspects.0.insert((disk, number), state.changes);

@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -183,7 +182,7 @@ impl Sites {
         if current.digest == wanted.map(Entry::digest) {
             return Ok(());
         }
-        if current.digest != base && !has_bug("site-commits-stale-value") {
+        if current.digest != base {
             return Err(SiteError::Conflict);
         }
         self.commit_entry(own, key, current.version, wanted.cloned()).await
@@ -284,7 +283,7 @@ impl Sites {
     async fn prepare_deletion(&self, bucket: &BucketRecord) -> Result<DeletingSite, SiteError> {
         let (own, identity) = (self.membership()?, (&bucket.name, bucket.created));
         let Some(placement) = &bucket.settings.placement else { return Ok(DeletingSite::Local) };
-        if placement.home != own.local && !has_bug("deletion-without-home") {
+        if placement.home != own.local {
             self.call::<_, ()>(&placement.home, DELETE_ROUTE, &identity, CHANGE_TIMEOUT).await?;
             if let Err(error) = self.refresh(&EntryKey::Bucket(bucket.name.clone())).await {
                 log::debug!(bucket = %bucket.name, %error, "failed to apply a bucket deletion");

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::invariant;
 use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, Placement, PlacementChange, Purpose};
@@ -330,7 +329,7 @@ impl Sites {
         self.change_list(|list| {
             list.require(to)?;
             let former = std::mem::replace(&mut list.principal, to.to_owned());
-            list.handover_from = Some(former).filter(|_| !has_bug("promotion-without-handover"));
+            list.handover_from = Some(former);
             list.term += 1;
             Ok(())
         })

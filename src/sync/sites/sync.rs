@@ -17,7 +17,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
 use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
@@ -298,8 +297,7 @@ impl Sites {
     /// Stores `list` if it is newer than this site's list, or starts to leave if it says so.
     pub(super) async fn adopt(&self, list: Arc<SiteList>) -> Result<(), SiteError> {
         let own = self.membership()?;
-        let is_stubborn = has_bug("principal-ignores-term") && own.list.principal == own.local;
-        if !list.is_newer_than(&own.list) || is_stubborn {
+        if !list.is_newer_than(&own.list) {
             return Ok(());
         }
         let is_leaving = match list.site(&own.local) {

@@ -7,7 +7,6 @@ use std::time::Duration;
 use crate::catch_up::is_rebalancing;
 use crate::range_planner::is_placement_plan;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Capacity, Layout, Member};
 use quorate_base::types::{NodeId, SortSmall, SortedMap, invariant};
 
@@ -155,10 +154,10 @@ impl Situation<'_> {
     /// Applies the guards that marking out and taking in have in common.
     fn hold_on_any_change(&self, node: NodeId) -> Option<Hold> {
         let rebalance = self.layout.rebalance();
-        let older = self.older_member.clone().filter(|_| !has_bug("out-before-upgrade"));
+        let older = self.older_member.clone();
         let maintenance = rebalance.healing.maintenance.get(&node);
         let maintenance = maintenance
-            .filter(|until| **until > self.now && !has_bug("out-in-maintenance"))
+            .filter(|until| **until > self.now)
             .map(|until| Duration::from_millis(until - self.now));
         let operator = match rebalance.goal.is_some() && !rebalance.automatic {
             true => Some(Hold::OperatorPlan),
@@ -169,17 +168,14 @@ impl Situation<'_> {
             .map(Hold::Maintenance)
             .or_else(|| older.map(Hold::OlderRelease))
             .or_else(|| guards::widespread_outage(self.layout, &self.down))
-            .or_else(|| operator.filter(|_| !has_bug("out-over-operator")))
+            .or(operator)
             .or_else(|| self.is_repair_paused.then_some(Hold::RepairPaused))
     }
 
     /// Holds a change until a majority of the metadata voters agrees. `time_left` returns the time
     /// until one voter agrees, or `None` if that voter's timer is not running.
     fn hold_by_voters(&self, time_left: impl Fn(&VoterView) -> Option<Duration>) -> Option<Hold> {
-        let needed = match has_bug("out-by-one-voter") {
-            true => 1,
-            false => majority(self.layout.voters().nodes.len()),
-        };
+        let needed = majority(self.layout.voters().nodes.len());
         let mut times: Vec<Duration> = self.views.values().filter_map(time_left).collect();
         times.sort_small();
         match times.get(needed.saturating_sub(1)) {

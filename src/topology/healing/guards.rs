@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use crate::service::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::consensus::tolerated_failures;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{DomainLevel, FailureDomain, Layout, Member, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap, SortedSet, Zone};
@@ -58,7 +57,7 @@ pub(super) fn on_stopped_servers(layout: &Layout, down: &BTreeSet<NodeId>) -> BT
 
 /// Detects a zone outage or a network partition. Members that are out or leaving are ignored.
 pub(super) fn widespread_outage(layout: &Layout, down: &BTreeSet<NodeId>) -> Option<Hold> {
-    if down.len() < 2 || has_bug("out-during-outage") {
+    if down.len() < 2 {
         return None;
     }
     let mut zones: SortedMap<&Zone, (usize, usize)> = SortedMap::new();
@@ -92,9 +91,6 @@ pub(super) fn lacks_spare_server(layout: &Layout, members: &[Member]) -> Option<
 /// Checks that `remaining` storage nodes can hold three replicas and every fragment. A bucket with
 /// more replicas than nodes keeps one replica on each node, which is all that it has now.
 pub(super) fn lacks_spare_node(schemes: &Schemes, remaining: usize) -> Option<Hold> {
-    if has_bug("out-without-spare") {
-        return None;
-    }
     let replicas = DEFAULT_REPLICATION_FACTOR;
     // Reserved slots make up for missing nodes. A node that moves up in a list joins again, so the
     // other remaining nodes must intersect every majority of the code's nodes.
@@ -116,9 +112,6 @@ pub(super) fn lacks_sources(
     node: NodeId,
     unavailable: &BTreeSet<NodeId>,
 ) -> Option<Hold> {
-    if has_bug("out-without-sources") {
-        return None;
-    }
     let live = |nodes: &[NodeId]| nodes.iter().filter(|it| !unavailable.contains(it)).count();
     // The live replicas must intersect every majority.
     let is_short = |nodes: &[NodeId]| {
@@ -194,9 +187,6 @@ pub(super) fn overfills_disk(
     disks: &SortedMap<NodeId, DiskUsage>,
     down: &BTreeSet<NodeId>,
 ) -> Option<Hold> {
-    if has_bug("out-onto-full-disks") {
-        return None;
-    }
     // Nodes do not report their usage for each scheme, so every scheme is assumed to hold all data.
     let widths = schemes.codes.iter().map(|code| code.fragments());
     let widths: BTreeSet<usize> =

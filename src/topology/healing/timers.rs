@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Layout;
 use quorate_base::types::{NodeId, SortedMap};
 
@@ -82,8 +81,7 @@ impl Timers {
     pub(super) fn observe(&mut self, now: Monotonic, layout: &Layout, down: &BTreeSet<NodeId>) {
         let gap = self.observed_at.replace(now).map_or(Duration::ZERO, |last| now.since(last));
         let gap = gap.min(GAP_MAX);
-        let is_isolated =
-            widespread_outage(layout, down).is_none() || has_bug("outage-time-counts");
+        let is_isolated = widespread_outage(layout, down).is_none();
         let stopped = on_stopped_servers(layout, down);
         for node in self.starting(layout, &stopped) {
             self.down.entry(node).or_default().isolated = Duration::ZERO;

@@ -36,7 +36,6 @@ use crate::world::simulate;
 use client::Client;
 use history::History;
 
-
 /// The bucket that the scenario uses.
 const BUCKET: &str = "objects";
 

@@ -33,7 +33,6 @@ use crate::world::simulate;
 use siblings::{SiblingLedger, SiblingWriter};
 use writer::{Ledger, Writer};
 
-
 /// The bucket that the scenario uses.
 const BUCKET: &str = "sloppy";
 

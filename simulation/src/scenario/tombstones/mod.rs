@@ -38,7 +38,6 @@ use crate::world::simulate;
 
 use writer::{ExpectedKey, KeyWriter};
 
-
 /// The bucket that the scenario uses.
 const BUCKET: &str = "graves";
 

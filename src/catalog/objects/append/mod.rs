@@ -46,7 +46,6 @@ use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Salt;
 use quorate_base::codec::encode_format;
 use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, invariant};
 use quorate_cluster::membership::Feature;
@@ -320,10 +319,9 @@ impl Catalog {
             let (write, before) = (base.row.original_write(), base.object.body.clone());
             let part = part.clone();
             let update = move |current: Option<&ObjectRow>, _: &Bytes| {
-                let is_any_base = has_bug("append-any-base");
-                let row = current.filter(|row| row.original_write() == write || is_any_base);
+                let row = current.filter(|row| row.original_write() == write);
                 let object = row.and_then(|row| row.object.as_ref());
-                let object = object.filter(|object| object.body == before || is_any_base);
+                let object = object.filter(|object| object.body == before);
                 let object =
                     part.add_to(object.ok_or(CatalogError::ConditionFailed)?, body.clone());
                 let (object, inline) = (Some(object), inline.clone());

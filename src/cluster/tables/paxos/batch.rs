@@ -23,7 +23,6 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::Schema;
 use crate::tables::replica::version::Version;
 use quorate_base::consensus::{Ballot, Lineage};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, PerNode, metrics, probe};
 use quorate_base::types::invariant;
 
@@ -106,7 +105,6 @@ impl RowChange for BatchChange {
         let (mut state, mut results) = (current.clone(), Vec::new());
         let mut decision = RowDecision::Mismatch;
         for (kind, ballot) in &self.operations {
-            let seen = if has_bug("batch-ignores-earlier-writes") { current } else { &state };
             let own = match kind {
                 OperationKind::Read | OperationKind::Renewed => {
                     results.push(Resolution::Read(state.clone()));
@@ -115,7 +113,7 @@ impl RowChange for BatchChange {
                 OperationKind::Write(record, inline) => {
                     RowDecision::Write(record.clone(), inline.clone())
                 }
-                OperationKind::Change(change) => change.apply(seen),
+                OperationKind::Change(change) => change.apply(&state),
             };
             let Some(written) = self.versioned(&own, *ballot) else {
                 results.push(Resolution::Mismatch(state.clone()));

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use crate::tables::{Coordinator, Record, ReplicationError, RowContents, RowKey, ServiceLevel};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::has_bug;
 
 use super::operation::{
     OperationKind, PaxosOperation, PaxosReceipt, Resolution, RowChange, RowDecision,
@@ -149,8 +148,8 @@ impl Coordinator {
         target: RowToChange<'_, R>,
         update: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
     ) -> Result<ChangeOutcome<E>, ReplicationError> {
-        let keeps_origin = !has_bug("acknowledgement-is-write");
-        self.run_change(target, TypedChange { keeps_origin, ..TypedChange::new(update) }).await
+        self.run_change(target, TypedChange { keeps_origin: true, ..TypedChange::new(update) })
+            .await
     }
 
     async fn run_change<R: Record, E: Send + 'static, F>(

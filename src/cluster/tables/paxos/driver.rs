@@ -23,7 +23,7 @@ use crate::tables::replica::votes::message::{Objection, PaxosRequest};
 use crate::tables::replica::votes::value::Value;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::FormatError;
-use quorate_base::consensus::rules::{ProductionRules, Rules};
+use quorate_base::consensus::rules::ProductionRules;
 use quorate_base::consensus::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
@@ -56,16 +56,6 @@ static ROUND_RETRIES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
 /// The ratio of the request timeout to the timeout of one Paxos phase.
 const PHASE_TIMEOUT_DIVISOR: u32 = 4;
 
-/// The protocol's safety rules, with a hook for a planted bug.
-pub(super) struct SafetyRules;
-
-impl Rules for SafetyRules {
-    fn may_tell_mismatch(&self, voter_config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
-        ProductionRules.may_tell_mismatch(voter_config, holders)
-            || has_bug("mismatch-from-minority")
-    }
-}
-
 /// The state of one Paxos operation in progress.
 pub(super) struct ProposerDriver {
     pub(super) coordinator: Coordinator,
@@ -73,7 +63,7 @@ pub(super) struct ProposerDriver {
     pub(super) plan: ReplicaPlan,
     pub(super) row: RowKey,
     pub(super) operation: PaxosOperation,
-    pub(super) proposer: Proposer<Value, ChangeAdapter, SafetyRules>,
+    pub(super) proposer: Proposer<Value, ChangeAdapter, ProductionRules>,
     pub(super) responses: FutureSet<BoxFuture<'static, VoteResponse>>,
     /// The sequence number of the current request. Transport failures count only for the current
     /// request.

@@ -26,11 +26,12 @@ use crate::membership::Feature;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::votes::message::PaxosRequest;
 use crate::tables::replica::votes::value::Value;
+use quorate_base::consensus::rules::ProductionRules;
 use quorate_base::consensus::{AcceptorRequest, Offer, Outcome, Step};
 use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::types::NodeId;
 
-use super::driver::{ProposerDriver, SafetyRules};
+use super::driver::ProposerDriver;
 use super::operation::OperationKind;
 use super::response::{VoteResponse, VoteResult};
 
@@ -126,7 +127,7 @@ impl ProposerDriver {
             }
             VoteResult::NotDelivered(_) | VoteResult::OtherEpoch(_) | VoteResult::Unknown(_) => {}
         }
-        for replica in sent.offer.release(&SafetyRules) {
+        for replica in sent.offer.release(&ProductionRules) {
             let accept = PaxosRequest::Accept { record: sent.record.clone(), next: None };
             let mut vote = self.vote_of(replica, accept, sent.inline.clone());
             // The other peer's response may end the operation before this vote is polled. The vote

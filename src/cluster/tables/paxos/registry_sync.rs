@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 use super::Coordinator;
 use quorate_base::consensus::tolerated_failures;
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{NodeId, SortedMap};
 
 /// The interval between registry synchronizations. Each synchronization is with the next peer in
@@ -74,7 +73,7 @@ impl RegistrySync {
         let (voters, needed) = &*self.voters.lock();
         let voters = voters.iter().filter_map(|voter| last_synced.get(voter));
         let voters = voters.filter(|started| now.since(**started) <= VOTER_SYNC_AGE_MAX);
-        let has_voters = voters.count() >= *needed || has_bug("trust-any-peer");
+        let has_voters = voters.count() >= *needed;
         // If no replica may miss a change, no replica stores a write from before that change.
         missed == 0 || (peers.count() >= missed && has_voters)
     }

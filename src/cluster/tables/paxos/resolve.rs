@@ -12,15 +12,15 @@ use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
+use quorate_base::consensus::rules::ProductionRules;
 use quorate_base::consensus::{Proposer, VoterConfig, labelled};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, timeout_at};
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::Coordinator;
 use super::batch::is_batchable;
-use super::driver::{OPERATIONS, ProposerDriver, SafetyRules};
+use super::driver::{OPERATIONS, ProposerDriver};
 use super::offers::OfferUse;
 use super::operation::{PaxosOperation, PaxosReceipt, Resolution};
 use super::turns::Turn;
@@ -194,7 +194,7 @@ impl Coordinator {
         let has_never_counted = status.tenures.joining(plan.partition)
             == Some(plan.keepers.epoch())
             && status.rebuilt.has(plan.partition);
-        if !has_never_counted || !row.table.is_index() || has_bug("rewrite-needs-joiner") {
+        if !has_never_counted || !row.table.is_index() {
             return None;
         }
         let assignments = ReplicaAssignments::of(&layout, plan.partition, n);
@@ -222,7 +222,6 @@ impl Coordinator {
         let mut nodes: BTreeSet<NodeId> = plan.owners.iter().copied().collect();
         if voters == Voters::WithoutSpare
             && row.table.is_index()
-            && !has_bug("rewrite-needs-joiner")
             && let Some(layout) = self.layout.for_requests()
         {
             let assignments = ReplicaAssignments::of(&layout, plan.partition, plan.n.into());
@@ -249,7 +248,7 @@ impl Coordinator {
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
         let intent = request.wanted.intent(&schema);
         let operation_id = labelled(operation_id, intent.kind(), request.era);
-        let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
+        let proposer = Proposer::new(ProductionRules, operation_id, intent, Arc::new(electorate));
         let mut driver = ProposerDriver {
             coordinator: self.clone(),
             schema,

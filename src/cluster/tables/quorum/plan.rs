@@ -40,10 +40,7 @@ pub(super) fn check_sole_holders(
     partition: Partition,
     n: usize,
 ) -> Result<(), ReplicationError> {
-    if n != 1
-        || !table.is_index()
-        || layout.absences().sole_holders_of(partition).next().is_none()
-        || has_bug("sole-holder-ignored")
+    if n != 1 || !table.is_index() || layout.absences().sole_holders_of(partition).next().is_none()
     {
         return Ok(());
     }
@@ -106,7 +103,7 @@ impl ReplicaPlan {
         if owners.is_empty() {
             return Err(ReplicationError::NoLayout);
         }
-        let sloppy = level.is_sloppy() || has_bug("fallback-in-quorum");
+        let sloppy = level.is_sloppy();
         let fallbacks = if sloppy { keepers.fallbacks(n).to_vec() } else { Vec::new() };
         let level = if partition.is_range() { level.widened(n, owners.len()) } else { level };
         invariant!(

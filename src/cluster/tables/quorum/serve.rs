@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Epoch, Layout, Partition};
@@ -243,8 +242,7 @@ impl QuorumCoordinator {
                 }
                 // A replica that is being rebuilt, or is about to be discarded, must not confirm the
                 // row, because the sender may hold the only other copy.
-                let is_kept = self.replica.voter_state().check_copies_count().is_ok()
-                    || has_bug("rolled-back-node-confirms-hints");
+                let is_kept = self.replica.voter_state().check_copies_count().is_ok();
                 written.is_ok() && counted && is_kept
             });
         }

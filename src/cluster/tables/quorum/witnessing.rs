@@ -2,7 +2,6 @@
 //! each other's witnesses (see `membership/witness.rs`).
 
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, PeerError};
@@ -18,8 +17,7 @@ impl QuorumCoordinator {
 
     /// Adds a testimony to the encoded request `body` if `peer` understands it, and returns it.
     pub(super) fn testify(&self, peer: NodeId, body: &mut Vec<u8>) -> Option<Testimony> {
-        let is_supported = self.peer_supports(peer, Feature::Witnesses)
-            && !has_bug("acknowledgement-not-witnessed");
+        let is_supported = self.peer_supports(peer, Feature::Witnesses);
         let witness = self.witness().filter(|it| is_supported && it.reporter().is_none())?;
         let testimony = witness.testimony_for(peer);
         testimony.prepend_to(body);

@@ -21,7 +21,6 @@ use crate::tables::replica::table::TableId;
 use crate::tables::replica::version::Version;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::majority;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{PerNode, deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::Epoch;
 use quorate_base::types::{FailureCause, NodeId};
@@ -175,7 +174,7 @@ impl QuorumCoordinator {
             candidates.sort_by_key(|candidate| *candidate == me);
         }
         while let Some(&first) = candidates.first() {
-            if first != me && self.can_reserve(plan, first) && !has_bug("write-needs-one-replica") {
+            if first != me && self.can_reserve(plan, first) {
                 let source = VersionSource::Reserved(&candidates);
                 return Box::pin(self.coordinate_write(plan, row, write, source)).await;
             }
@@ -237,7 +236,7 @@ impl QuorumCoordinator {
                 Err(error) => return Err(plan.write_error(0, Outcome::Unknown, &error)),
             };
             match newer {
-                Some(mut newer) if first && !has_bug("not-minted-again") => {
+                Some(mut newer) if first => {
                     REVERSIONED_WRITES.inc();
                     probe::sometimes("a write is versioned again above a newer write");
                     // The node that assigns the next version may not have stored this attempt.

@@ -12,7 +12,6 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::mode::ReplicationMode;
 use crate::tables::replica::repair_queue::ContestedRow;
 use crate::tables::replica::row_key::RowKey;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_base::ring::Partition;
 
@@ -75,9 +74,6 @@ impl Coordinator {
         details: ContestedRow,
         voters: Voters,
     ) -> Result<(), ReplicationError> {
-        if has_bug("never-settled") {
-            return Ok(());
-        }
         // If the bucket no longer uses Paxos, the next exchange repairs the row like any other.
         let mode = self.replica.replication_mode(row.table, &row.routing);
         if matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_)) {

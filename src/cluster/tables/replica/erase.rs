@@ -4,7 +4,6 @@
 use bytes::Bytes;
 
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows};
 
@@ -56,7 +55,6 @@ impl Replica {
 
     fn is_split_off(&self, row: &RowKey, partition: Partition) -> bool {
         self.local_status().partition_now(row, partition) != partition
-            && !has_bug("erase-split-off-row")
     }
 
     /// Erases a row if it is at or below the purge watermark of `partition`, and the row or its
@@ -69,9 +67,8 @@ impl Replica {
     ) -> Result<bool, ReplicationError> {
         let erased = self.update_for_removal(row, partition, |stored| {
             let mut batch = Batch::new();
-            let is_deleted = stored.is_tombstone()
-                || self.is_bucket_deleted(row.table, &row.routing)
-                || has_bug("tombstone-index-trusted");
+            let is_deleted =
+                stored.is_tombstone() || self.is_bucket_deleted(row.table, &row.routing);
             if let Some(record) = stored.record().filter(|_| is_deleted)
                 && self.stamp_of(row.table, record)?.time <= watermark
                 && !self.is_split_off(row, partition)

@@ -26,7 +26,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::membership::{ActivationGuard, LayoutPreparer};
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::ring::{Layout, LayoutVersion, Partition};
 use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
@@ -59,9 +58,6 @@ impl StaleLeaves {
             marks.extend(partition.map(|partition| (partition, version)));
             Visit::Next
         })?;
-        if has_bug("stale-leaves-forgotten") {
-            marks.clear();
-        }
         Ok(Self { rows, marks: Mutex::new(marks), marked: Arc::default() })
     }
 
@@ -111,15 +107,9 @@ impl LocalStatus {
         // The state in memory may precede the commit, because nothing uses a new partition before
         // its layout is active.
         for &descent in &changes.created {
-            if !has_bug("split-forgets-watermark") {
-                self.floors.inherit(descent, &mut batch)?;
-            }
-            if !has_bug("split-forgets-catch-up") {
-                self.tenures.inherit(descent, &mut batch);
-            }
-            if !has_bug("split-forgets-rebuild") {
-                self.rebuilt.inherit(descent, &mut batch);
-            }
+            self.floors.inherit(descent, &mut batch)?;
+            self.tenures.inherit(descent, &mut batch);
+            self.rebuilt.inherit(descent, &mut batch);
         }
         for &partition in &changes.changed {
             batch.put(Family::Local, key(partition), version.0.to_le_bytes().to_vec());

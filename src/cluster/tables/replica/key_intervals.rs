@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Layout, Partition, PartitionBounds, ScanRange};
 use quorate_base::types::SortSmall;
 use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
@@ -32,10 +31,7 @@ pub(in crate::tables) fn end_of_scan_range(
     routing: &Bytes,
     from: &[u8],
 ) -> Option<Bytes> {
-    if !table.is_index()
-        || layout.splits().shard(routing)?.ranges.len() == 1
-        || has_bug("scan-past-range")
-    {
+    if !table.is_index() || layout.splits().shard(routing)?.ranges.len() == 1 {
         return None;
     }
     let (kind, key) = split_sort_key(table, from);

@@ -138,7 +138,7 @@ impl Replica {
             return Ok(());
         };
         let paxos_epoch = self.latest_paxos_epoch(write.row, key, value.map(record_in))?;
-        if paxos_epoch <= Some(era_of(epoch)) || has_bug("plain-on-strong") {
+        if paxos_epoch <= Some(era_of(epoch)) {
             return Ok(());
         }
         probe::sometimes("a last-write-wins write meets a ballot from a later bucket epoch");

@@ -96,7 +96,7 @@ impl NodeContext {
     ) -> Arc<Self> {
         let clock = Arc::clone(&time) as Arc<dyn Clock>;
         // A restore from a cold copy repeats a boot counter whose dots other clusters remember.
-        let first_epoch = if has_bug("restore-reuses-dots") { 0 } else { clock.wall().0 << 12 };
+        let first_epoch = clock.wall().0 << 12;
         Arc::new(Self {
             node,
             boot,
@@ -136,10 +136,7 @@ impl NodeContext {
         let lower_bound = above.map_or(HybridTime::default(), time_of);
         let (time, clock) = {
             let mut hybrid = self.lock_hybrid(wall);
-            let seen = match has_bug("stamp-below-seen") {
-                true => HybridTime::default(),
-                false => seen.max(lower_bound),
-            };
+            let seen = seen.max(lower_bound);
             (hybrid.tick_above(wall, seen), hybrid.last())
         };
         let stamp = Stamp { time, node: self.node };
@@ -167,7 +164,6 @@ impl NodeContext {
     /// Returns the actor for the next write to a row whose local record has the vector `seen`.
     fn actor_for(&self, (table, row): (TableId, u64), seen: Option<&VersionVector>) -> Actor {
         let usable = seen.and_then(|seen| self.reservations.usable_actors((table, row), seen));
-        let usable = usable.filter(|_| !has_bug("reserved-dot-reused"));
         self.actors_for(table).actor(row, usable.as_ref().or(seen))
     }
 
@@ -184,7 +180,7 @@ impl NodeContext {
             // The caller may have been stopped since it read the time.
             let now = HybridTime::from_millis(self.clock.wall().0);
             let is_above_fences = self.highest_fence.lock().is_some_and(|fence| fence < now);
-            if is_far_ahead(now.millis()) && (is_above_fences || has_bug("hlc-falls-below-fence")) {
+            if is_far_ahead(now.millis()) && is_above_fences {
                 *hybrid = HybridClock::new(now, CLOCK_DRIFT_MAX);
             }
         }
@@ -414,7 +410,7 @@ impl NodeContext {
         // Do not use a wall clock that is known to be wrong, because it may be behind.
         let is_hlc_ahead =
             u128::from(ahead) > CLOCK_DRIFT_MAX.as_millis() && self.check_clock().is_ok();
-        if is_hlc_ahead && !has_bug("date-by-stamps") { wall } else { now }
+        if is_hlc_ahead { wall } else { now }
     }
 
     /// Returns the start time for an operation whose data other nodes may reference. This is
@@ -442,12 +438,11 @@ impl FrameMetadata for NodeContext {
 
     fn incoming(&self, peer: NodeId, _layout_version: u64, hybrid_time: u64) {
         let now = self.clock.wall().0;
-        let wall = if has_bug("follow-any-clock") { u64::MAX } else { now };
         // The response of an idle node must carry the current time, by which a resumed peer notices
         // its suspension.
         let latest = HybridTime(hybrid_time).max(HybridTime::from_millis(now));
         self.peer_time.store(hybrid_time, Ordering::Relaxed);
-        let observed = self.hybrid.lock().observe(wall, latest);
+        let observed = self.hybrid.lock().observe(now, latest);
         if let Err(error) = observed {
             self.time.note_future_timestamp(peer);
             log::debug!(%peer, %error, "ignored a peer's clock");

@@ -133,9 +133,6 @@ impl Replica {
                 return Ok(RowContents { record: Some(record), inline });
             }
         }
-        if has_bug("damage-is-absence") {
-            return Ok(RowContents::default());
-        }
         Err(ReplicationError::Damaged(format!(
             "the inline bytes of a row in {} do not match their checksum",
             family.name()

@@ -328,7 +328,7 @@ impl Guard for Watermarks {
             return Ok(Verdict::Take);
         }
         let watermark = self.of(incoming.partition);
-        let is_fenced = |begun: HybridTime| begun <= watermark.fence && !has_bug("ignore-fence");
+        let is_fenced = |begun: HybridTime| begun <= watermark.fence;
         // If the write is also behind the fence, report that error below instead. It is permanent,
         // so the caller can stop retrying.
         if incoming
@@ -352,7 +352,7 @@ impl Guard for Watermarks {
         if let Some(begun) = incoming.purpose.begun() {
             let timestamp = incoming.stamp.map_or_else(|| self.context.now(), |stamp| stamp.time);
             let late = begun <= watermark.fence || timestamp <= watermark.fence;
-            if late && !has_bug("ignore-fence") {
+            if late {
                 probe::sometimes("a fence rejects a late write");
                 let reason = "it started before the partition's write fence";
                 return Err(ReplicationError::TooLate(reason.to_owned()));

@@ -10,7 +10,6 @@ use crate::identities::sessions::StoredSubject;
 use crate::settings::policy::{
     ConditionContext, ConditionKey, IdentityPolicy, PolicyDecision, PolicyQuery, minio_action,
 };
-use quorate_base::env::mutation::has_bug;
 
 use super::minio_facts::MinioFacts;
 use super::{Principal, PrincipalKind};
@@ -46,18 +45,15 @@ impl Principal {
     /// Works like [`Principal::decide`] for a request for which MinIO checks the action `name`.
     #[must_use]
     pub fn decide_as(&self, query: &PolicyQuery<'_>, name: &str) -> PolicyDecision {
-        if self.has_too_many_policies()
-            || (!self.is_within_boundaries(query, name) && !has_bug("ignore-session-policy"))
-        {
+        if self.has_too_many_policies() || !self.is_within_boundaries(query, name) {
             return PolicyDecision::Denied;
         }
-        if self.kind() == PrincipalKind::Root || has_bug("user-acts-as-account") {
+        if self.kind() == PrincipalKind::Root {
             return PolicyDecision::Allowed;
         }
         let mut decision = PolicyDecision::Silent;
         for policy in &self.policies {
             match self.evaluate(policy, query, name) {
-                PolicyDecision::Denied if has_bug("ignore-identity-deny") => {}
                 PolicyDecision::Denied => return PolicyDecision::Denied,
                 PolicyDecision::Allowed => decision = PolicyDecision::Allowed,
                 PolicyDecision::Silent => {}

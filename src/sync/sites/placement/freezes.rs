@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 
 use crate::sites::envelope::CLOCK_SKEW_MAX;
 use quorate_base::env::Monotonic;
-use quorate_base::env::mutation::has_bug;
 use quorate_registry::Registry;
 use quorate_registry::settings::Freeze;
 
@@ -30,9 +29,6 @@ impl Placements {
     /// Returns a lower bound on the time for which the bucket `name` has been frozen.
     pub(super) fn freeze_age(&self, name: &str, freeze: &Freeze) -> Duration {
         let (now, by_date) = (self.clock().monotonic(), self.age_of(freeze.since));
-        if has_bug("freeze-timed-by-wall-clock") {
-            return by_date;
-        }
         let mut seen = self.freezes.0.lock();
         let first = seen.get(name).filter(|(known, _)| known == freeze).map_or(now, |(_, at)| *at);
         seen.insert(name.to_owned(), (freeze.clone(), first));

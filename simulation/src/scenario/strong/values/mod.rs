@@ -33,7 +33,6 @@ use crate::world::simulate;
 use client::Client;
 use versions::VersionLedger;
 
-
 /// The bucket that the scenario uses.
 const BUCKET: &str = "values";
 

@@ -14,7 +14,6 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
 use crate::tables::replica::votes::promise_transfer::PromiseUse;
 use quorate_base::env::deadline_in;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
 use quorate_base::ring::{Layout, LayoutAssignment, Partition};
@@ -52,8 +51,7 @@ impl Repair {
         // A replica that is being rebuilt has lost the data for which it counted. An abandoned
         // replica that returns may have kept an assignment for which it never counted.
         let status = self.local_status();
-        let is_joining =
-            status.tenures.joining(partition).is_some() && !has_bug("joiner-is-own-source");
+        let is_joining = status.tenures.joining(partition).is_some();
         let local = (status.rebuilt.has(partition) && !is_joining).then_some(me);
         let Some(this) = self.this.upgrade() else { return Ok(false) };
         let merge = |source| {

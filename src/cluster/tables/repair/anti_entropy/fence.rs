@@ -59,7 +59,6 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::node_context::CLOCK_DRIFT_MAX;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::{NodeId, SortSmall, SortedMap, invariant};
@@ -147,8 +146,7 @@ fn watermarks_for(
         SloppyBuckets::Elsewhere => (fence, horizon),
         SloppyBuckets::InPartition => (horizon, horizon),
     };
-    let siblings = if has_bug("purge-past-kv-hints") { records } else { horizon };
-    PurgeWatermarks { records, extents, siblings }
+    PurgeWatermarks { records, extents, siblings: horizon }
 }
 
 /// Returns the latest time that a clock with the maximum drift shows at `time`.
@@ -246,9 +244,6 @@ impl Repair {
             return Err(unavailable(format!("node {name} is down and is a replica")));
         }
         let mut members: Vec<NodeId> = scope.layout.members().iter().map(|it| it.node).collect();
-        if has_bug("write-off-passes-horizon") {
-            members.retain(|node| !scope.layout.absences().written_off.contains(node));
-        }
         let FenceResponses { confirming, obstacle } =
             self.fence_members(scope, (&members, replicas), fence).await?;
         let key = (partition, scope.epoch());

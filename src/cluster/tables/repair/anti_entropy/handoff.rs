@@ -29,7 +29,6 @@ use crate::tables::replica::message::{HandoffRow, ReadDetail, WireRowKey};
 use crate::tables::replica::non_owned::NonOwnedRow;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::merkle::LeafSet;
 use quorate_base::reconfiguration::{ReplicaAssignments, may_drop_replica};
@@ -81,7 +80,7 @@ impl Repair {
         let assignments = ReplicaAssignments::of(&scope.layout, partition, usize::from(tree.n));
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
-            let (first, keys) = (start.clone(), keys_to_hand_off(scope, tree.table));
+            let (first, keys) = (start.clone(), scope.keys(tree.table));
             let page = self.rows().scan_with(move |meta| {
                 local::read_page(meta, &keys, tree, &LeafSet::all(), &first)
             });
@@ -249,16 +248,6 @@ impl Repair {
         self.pause_for(Duration::from_millis(u64::from(pause_millis))).await;
         Ok(lacking)
     }
-}
-
-/// Returns the keys of the partition. The node may still be a replica of the keys beyond them.
-fn keys_to_hand_off(scope: &PartitionScope, table: TableId) -> KeyIntervals {
-    if has_bug("handoff-past-range")
-        && let Some(PartitionBounds::Range(scan_range)) = scope.layout.bounds(scope.partition)
-    {
-        return KeyIntervals::of_scan_range(&ScanRange { end: None, ..scan_range }, table);
-    }
-    scope.keys(table)
 }
 
 /// Returns whether `node` may delete a row that it has sent to all replicas. `lacking` are the

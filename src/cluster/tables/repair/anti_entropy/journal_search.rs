@@ -26,7 +26,6 @@ use serde_bytes::ByteBuf;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::journal;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::merkle::{Leaf, LeafSet, LeafSums};
 
 use super::diff::{Differences, RowPage};
@@ -110,7 +109,7 @@ impl ExchangeSession<'_> {
                 break;
             }
         }
-        Ok(if has_bug("journal-trusted") { LeafSet::default() } else { gaps.open() })
+        Ok(gaps.open())
     }
 
     /// Makes one pass over the journal entries of the open leaves.

@@ -17,7 +17,6 @@ use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::log;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::merkle::LeafSet;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
@@ -212,7 +211,7 @@ impl Repair {
                 // If this node has restarted since it raised the fence, the exchanges may have
                 // compared a different disk.
                 let fenced = self.fenced.lock().get(&scope.partition).copied();
-                if fenced < Some(purge.records) && !has_bug("purge-unseen") {
+                if fenced < Some(purge.records) {
                     let reason = "this node has restarted since the repair round raised its fence"
                         .to_owned();
                     return without_attachment(RepairReply::Refused { reason });
@@ -436,9 +435,7 @@ impl Repair {
         // Ignore an exchange that started before this node restarted, because the disk may have
         // been rolled back since.
         let start_watermark = self.open_exchanges.lock().end((partition, peer), exchange);
-        let planted_watermark = has_bug("purge-unseen").then_some(current_watermark);
-        if let (Completion::Yes, Some(watermark)) =
-            (complete, start_watermark.or(planted_watermark))
+        if let (Completion::Yes, Some(watermark)) = (complete, start_watermark)
             && self.purge_watermarks(partition).is_behind(watermark)
             && self.shares_all(scope, self.me(), peer)
         {

@@ -197,7 +197,7 @@ impl Repair {
             if *replica == self.me() {
                 // The other replicas make the same check when they receive the request.
                 let is_reassigned = self.scope(scope.partition)?.epoch() != scope.epoch();
-                if is_reassigned && !has_bug("purge-after-reassignment") {
+                if is_reassigned {
                     return Err(ReplicationError::Moved);
                 }
                 return self.purge(scope.partition, watermarks).await.map(drop);

@@ -8,7 +8,6 @@ use futures_util::FutureExt;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, probe};
 use quorate_base::ring::{LayoutVersion, Partition};
 use quorate_base::types::SortSmall;
@@ -87,9 +86,7 @@ impl Repair {
         scope: &PartitionScope,
         read: impl Future<Output = Result<T, ReplicationError>>,
     ) -> Result<T, ReplicationError> {
-        if self.local_status().stale_leaves.contains(scope.partition)
-            && !has_bug("stale-leaves-used")
-        {
+        if self.local_status().stale_leaves.contains(scope.partition) {
             let reason = "the replica is recomputing its Merkle trees after a split".to_owned();
             return Err(unavailable(reason));
         }

@@ -208,9 +208,6 @@ impl Replica {
                     self.observers.record_replacement(vote_request.row, ballot);
                 }
                 probe::crash_point("vote durable, response not sent");
-                if has_bug("act-on-votes") {
-                    self.notify(vote_request.row, vote.stored_record.clone()).await?;
-                }
                 Ok(vote)
             }
         }
@@ -305,7 +302,6 @@ impl Replica {
         };
         let admits = |acceptor: &Acceptor<Value>| {
             acceptor.admits_offer(&ProductionRules, &locked.vote_state, info.ballot, *base)
-                || has_bug("offer-ignores-base")
         };
         !acceptor.is_some_and(admits)
             || self.newer_bucket_epoch(row, purpose, info.ballot.era).is_some()
@@ -380,11 +376,6 @@ impl Replica {
         let (promised, history) = votes.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
             (votes.promised, votes.history)
         });
-        let is_replay = locked.vote_request.purpose.begun().is_none();
-        let promised = match is_replay && has_bug("replay-ignores-promise") {
-            true => Ballot::NONE,
-            false => promised,
-        };
         Ok(Acceptor::from_parts(promised, held, history))
     }
 

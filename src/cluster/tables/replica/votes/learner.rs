@@ -16,7 +16,6 @@ use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::{RecordInfo, TableId};
 use quorate_base::codec::decode_format;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, KeyRange, RowUpdate, Rows, Visit};
 
@@ -116,11 +115,7 @@ impl Replica {
         local: Option<&[u8]>,
         recorded: Option<Bytes>,
     ) -> Result<Option<Bytes>, ReplicationError> {
-        let acts_on_votes = has_bug("act-on-votes");
-        if !vote_request.row.table.is_full_copy()
-            || is_decided(vote_request.purpose)
-            || acts_on_votes
-        {
+        if !vote_request.row.table.is_full_copy() || is_decided(vote_request.purpose) {
             return Ok(None);
         }
         let schema = self.schema(vote_request.row.table)?;

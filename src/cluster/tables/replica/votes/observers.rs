@@ -15,7 +15,6 @@ use crate::tables::replica::message::ScanRequest;
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::codec::Crc32c;
 use quorate_base::consensus::Ballot;
-use quorate_base::env::mutation::has_bug;
 
 use super::message::{PaxosRequest, PaxosResponse};
 
@@ -130,7 +129,6 @@ impl Observers {
         first_attempt(request).filter(|ballot| {
             let acceptance = *self.slot(*ballot).lock();
             acceptance.is_some_and(|it| it.ballot == *ballot && it.is_replaced_unobserved)
-                || has_bug("observed-write-repeated")
         })
     }
 }

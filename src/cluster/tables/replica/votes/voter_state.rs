@@ -136,7 +136,7 @@ impl VoterState {
     /// Makes votes and reads depend on `witness`. Reads wait until [`VoterState::end_inquiry`].
     pub fn begin_inquiry(&self, witness: Arc<Witness>) {
         self.witness.get_or_init(|| witness);
-        self.is_inquiring.store(!has_bug("read-precedes-rollback-check"), Ordering::SeqCst);
+        self.is_inquiring.store(true, Ordering::SeqCst);
     }
 
     /// Records that every member has responded to the question about a rollback, or has timed out.
