@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use quorate_cluster::membership::Feature;
-use quorate_cluster::membership::facts::{CURRENT_REVISION, ROLLBACK_REVISION_MIN};
+use quorate_cluster::membership::facts::{CURRENT_REVISION, PREVIOUS_REVISION};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 
@@ -71,7 +71,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] with the remedy.
     pub fn require(&self, feature: Feature, usage: &str) -> Result<(), RegistryError> {
-        if feature.revision() > ROLLBACK_REVISION_MIN {
+        if feature.revision() > PREVIOUS_REVISION {
             self.require_no_hold(feature.revision(), usage)?;
         }
         let Some(older) = self.coordinator.member_without(feature)? else { return Ok(()) };

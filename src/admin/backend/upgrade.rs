@@ -11,7 +11,7 @@ use crate::backend::published::SUPPORTED_FACT;
 use quorate_base::env::log;
 use quorate_base::ring::{Layout, Member};
 use quorate_base::types::{SortSmall, name_of};
-use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
+use quorate_cluster::membership::facts::{self, CURRENT_REVISION, PREVIOUS_REVISION};
 use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_registry::UpgradeHold;
 
@@ -27,7 +27,7 @@ const HOLD_POLLS_MAX: u32 = 50;
 /// Returns the summary and the next step for a stage with or without a hold.
 const fn describe(state: (UpgradeStage, bool), revision: u32) -> (&'static str, &'static str) {
     match state {
-        _ if revision < ROLLBACK_REVISION_MIN => (
+        _ if revision < PREVIOUS_REVISION => (
             "A member runs a release that is too old to roll back to.",
             "upgrade the remaining members",
         ),
@@ -145,7 +145,7 @@ impl AdminBackend {
     }
 
     pub(super) async fn hold_upgrade(&self) -> ApiResult<UpgradeReport> {
-        let floor = self.stored_hold()?.finalized.max(ROLLBACK_REVISION_MIN);
+        let floor = self.stored_hold()?.finalized.max(PREVIOUS_REVISION);
         let report = self.upgrade_status()?;
         let revision = report.revision.max(floor);
         // A member that is down may already have been upgraded, and have started the new formats.

@@ -44,16 +44,9 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. `features.rs` lists the features of each revision.
 pub const CURRENT_REVISION: u32 = 15;
-/// The revision of version 0.2.2, the earliest release to which a cluster can roll back.
-pub const ROLLBACK_REVISION_MIN: u32 = OUTBOX_REVISION;
-/// The feature revision that introduced the outbox, targets, sites, and the expiry and data types of
-/// the key-value API.
-pub const OUTBOX_REVISION: u32 = 4;
-/// The feature revision that introduced users, roles, sessions, rate limits, access logging,
-/// websites and appends.
-pub const IDENTITY_REVISION: u32 = 3;
-/// The feature revision that introduced self-healing, range splits, wider metadata and packs.
-pub const SCALING_REVISION: u32 = 2;
+/// The feature revision of the previous release, 0.4.0. A hold keeps a cluster at this revision, and
+/// a peer or site that announces less is refused.
+pub const PREVIOUS_REVISION: u32 = 15;
 
 /// Returns the feature revision in a node's facts.
 #[must_use]

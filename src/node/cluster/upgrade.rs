@@ -20,7 +20,7 @@ use quorate_admin::backend::published::SUPPORTED_FACT;
 use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::types::invariant;
 use quorate_cluster::membership::Liveness;
-use quorate_cluster::membership::facts::{self, CURRENT_REVISION, ROLLBACK_REVISION_MIN};
+use quorate_cluster::membership::facts::{self, CURRENT_REVISION, PREVIOUS_REVISION};
 use quorate_registry::UpgradeHold;
 use quorate_store::{Batch, Family};
 
@@ -53,7 +53,7 @@ impl LocalRevision {
     fn next(&self, own: u32, hold: UpgradeHold, lowest_live: impl FnOnce() -> u32) -> u32 {
         let is_requested = self.is_hold_requested && hold.finalized < CURRENT_REVISION;
         let limit = match is_requested {
-            true => hold.finalized.max(ROLLBACK_REVISION_MIN),
+            true => hold.finalized.max(PREVIOUS_REVISION),
             false => hold.limit.unwrap_or(CURRENT_REVISION).min(CURRENT_REVISION),
         };
         if own <= limit { limit } else { lowest_live().clamp(limit, own) }
@@ -83,7 +83,7 @@ impl Node {
         let Some(layout) = self.membership.holder().current() else { return CURRENT_REVISION };
         let book = &self.membership.memory().book;
         let peers = layout.members().iter().filter_map(|it| Some(book.get(it.node)?.revision));
-        peers.filter(|it| *it < CURRENT_REVISION).min().unwrap_or(0).max(ROLLBACK_REVISION_MIN)
+        peers.filter(|it| *it < CURRENT_REVISION).min().unwrap_or(0).max(PREVIOUS_REVISION)
     }
 
     fn lowest_live_revision(&self) -> u32 {
@@ -146,7 +146,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::{
-        CURRENT_REVISION as NEW, LocalRevision, ROLLBACK_REVISION_MIN as OLD, UpgradeHold,
+        CURRENT_REVISION as NEW, LocalRevision, PREVIOUS_REVISION as OLD, UpgradeHold,
     };
 
     #[test]
