@@ -11,8 +11,10 @@ import contextlib
 import io
 import json
 import pathlib
+import shutil
 import sys
 import tarfile
+from collections.abc import Iterator
 from types import ModuleType
 from typing import Any
 
@@ -216,8 +218,11 @@ def start_fixture_cluster(cluster: Cluster) -> None:
     cluster.start()
 
 
-def write_archive(path: pathlib.Path, sites: dict[str, Cluster], facts: Facts) -> None:
+def write_archive(path: pathlib.Path, sites: dict[str, Cluster], facts: Facts, *more: pathlib.Path) -> None:
+    """Archives the data of stopped clusters under their names, and further files or directories under theirs."""
     with tarfile.open(path, "w:xz", preset=9) as archive:
+        for item in more:
+            archive.add(item, item.name, filter=former.needed)
         for name, cluster in sites.items():
             for node in cluster.nodes:
                 for directory in filter(pathlib.Path.exists, (node.data_dir, node.folder / FAST_DISK)):
@@ -230,6 +235,28 @@ def add_facts(archive: tarfile.TarFile, facts: Facts) -> None:
     entry = tarfile.TarInfo("facts.json")
     entry.size = len(encoded)
     archive.addfile(entry, io.BytesIO(encoded))
+
+
+def unpack(path: pathlib.Path, directory: pathlib.Path) -> Facts:
+    with tarfile.open(path) as archive:
+        archive.extractall(directory, filter="data")
+    return dict(json.loads((directory / "facts.json").read_text()))
+
+
+@contextlib.contextmanager
+def stopped_cluster(directory: pathlib.Path, facts: Facts, config: str = "") -> Iterator[Cluster]:
+    """Yields a cluster of this release with the data that `write_archive` stored under the name of `directory`."""
+    with contextlib.closing(Cluster(len(list(directory.iterdir())), more_config=config)) as cluster:
+        cluster.secret, cluster.key = facts["secrets"][directory.name], tuple(facts["key"])
+        for node in cluster.nodes:
+            for disk in (directory / node.folder.name).iterdir():
+                shutil.move(disk, node.folder)
+            node.write_config()
+        try:
+            yield cluster
+        finally:
+            # Pytest shows this output only if the test has failed.
+            print(cluster.tails())
 
 
 def make_fixture(binary: str, data: ModuleType) -> None:

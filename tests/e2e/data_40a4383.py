@@ -89,7 +89,14 @@ def check_server(server: Server, facts: oldest.Facts) -> None:
     check_compressed(node)
 
 
-def make_server_fixture(binary: str) -> None:
+def write_server_archive(path: pathlib.Path, server: Server, facts: oldest.Facts) -> None:
+    with tarfile.open(path, "w:xz", preset=9) as archive:
+        for disk in server.disks:
+            archive.add(disk, f"{server.name}/{disk.name}", filter=former.needed)
+        oldest.add_facts(archive, facts)
+
+
+def make_server_fixture(binary: str, path: pathlib.Path) -> None:
     with tempfile.TemporaryDirectory() as directory:
         with new_server(pathlib.Path(directory), binary) as server:
             facts = fill_server(server)
@@ -97,12 +104,9 @@ def make_server_fixture(binary: str) -> None:
             # A restart writes the logs into table files. The repair then leaves new logs to replay.
             server.stop()
             server.start().cli("repair", "start", "--wait")
-        with tarfile.open(SERVER_FIXTURE, "w:xz", preset=9) as archive:
-            for disk in server.disks:
-                archive.add(disk, str(disk.relative_to(directory)), filter=former.needed)
-            oldest.add_facts(archive, facts)
+        write_server_archive(path, server, facts)
 
 
 if __name__ == "__main__":
     oldest.make_fixture(sys.argv[1], sys.modules[__name__])
-    make_server_fixture(sys.argv[1])
+    make_server_fixture(sys.argv[1], SERVER_FIXTURE)

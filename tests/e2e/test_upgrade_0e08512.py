@@ -1,10 +1,7 @@
 """The data directories of commit 0e08512 open completely, and its sites can be upgraded one node at a time."""
 
 import contextlib
-import json
 import pathlib
-import shutil
-import tarfile
 from collections.abc import Callable, Iterator
 from types import ModuleType
 
@@ -43,28 +40,18 @@ def new_webhook() -> Iterator[Callable[[], Webhook]]:
 @contextlib.contextmanager
 def open_fixture(data: ModuleType, tmp_path: pathlib.Path, configure: Callable[[Node], None]) -> Iterator[Unpacked]:
     """Yields both sites of a fixture on this release and still disconnected, and the facts that it records."""
-    with tarfile.open(data.FIXTURE) as archive:
-        archive.extractall(tmp_path)
-    facts = json.loads((tmp_path / "facts.json").read_text())
+    facts = stored.unpack(data.FIXTURE, tmp_path)
     # Without packing and with the default split size, every pack and range is one that the old release wrote.
     config = data.CLASSES + "[packing]\nenabled = false\n"
-    sites = {name: Cluster(count, more_config=config) for name, count in stored.NODES.items()}
-    with contextlib.closing(sites["east"]) as east, contextlib.closing(sites["west"]) as west:
-        for name, cluster in sites.items():
-            cluster.secret, cluster.key = facts["secrets"][name], tuple(facts["key"])
+    with contextlib.ExitStack() as stack:
+        east, west = (stack.enter_context(stored.stopped_cluster(tmp_path / it, facts, config)) for it in stored.NODES)
+        for cluster in (east, west):
             for node in cluster.nodes:
-                for directory in (tmp_path / name / node.folder.name).iterdir():
-                    shutil.move(directory, node.folder)
                 configure(node)
-                node.write_config()
             cluster.restart()
             for node in cluster.nodes:
                 node.wait("cluster")
-        try:
-            yield east, west, facts
-        finally:
-            # Pytest shows this output only if the test has failed.
-            print(east.tails(), west.tails(), sep="\n\n")
+        yield east, west, facts
 
 
 @pytest.fixture

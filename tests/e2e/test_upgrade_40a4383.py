@@ -2,21 +2,21 @@
 
 import json
 import pathlib
-import tarfile
 from collections.abc import Callable
 from typing import Any
 
-import pytest
-
 import data_40a4383 as stored
 import former
-from cluster import BINARY, Cluster, until
+import pytest
 from content import KIB, MIB, data
+from data_0e08512 import unpack
 from load import Load
 from prerequisites import former_binary
 from servers import Server
 from test_upgrade_e010cb8 import Release, check_fixture, upgrade_and_roll_back
 from test_upgrade_e5f7cb7 import wait_for_requests
+
+from cluster import BINARY, Cluster, until
 
 RELEASE = Release(stored, former_binary("40a4383"), revision=12, held_stage="awaiting_finalization")
 
@@ -26,9 +26,11 @@ def test_the_fixture_opens_completely_replicates_and_survives_the_loss_of_a_node
 
 
 def test_the_server_fixture_opens_completely_and_survives_the_loss_of_a_disk(tmp_path: pathlib.Path) -> None:
-    with tarfile.open(stored.SERVER_FIXTURE) as archive:
-        archive.extractall(tmp_path, filter="data")
-    facts = json.loads((tmp_path / "facts.json").read_text())
+    check_server_fixture(stored.SERVER_FIXTURE, tmp_path)
+
+
+def check_server_fixture(path: pathlib.Path, tmp_path: pathlib.Path) -> None:
+    facts = unpack(path, tmp_path)
     with stored.new_server(tmp_path, BINARY) as server:
         stored.check_server(server, facts)
         server.s3().complete_multipart_upload(**facts["names"]["open"])

@@ -49,6 +49,7 @@ def check_fixture(data: ModuleType, tmp_path: pathlib.Path) -> None:
         assert held(east, "fast") >= 3 * len(stored.FAST_BODY)
         eventually(lambda: "in 96 objects" in first.cli("bucket", "info", "split").stdout, "the usage is counted")
         earlier.check_copies(first, remote, "pending", facts["pending_versions"])
+        earlier.check_copies(first, remote, "new", earlier.write_at_homes(first, remote, "new"))
         second.s3().complete_multipart_upload(**facts["names"]["open"])
 
         second.kill()
