@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_base::types::BucketId;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, TableId};
 use quorate_macros::boxed;
 
@@ -11,18 +10,12 @@ use super::changes::RegistryRequest;
 use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::lock_rule::LockRule;
+use super::rate_limits::check_rate_limits;
 use super::records::{BucketName, BucketRecord, Versioning};
 use super::replicated_tables::Propagation;
 use super::rows::BucketRow;
 use super::service::Registry;
 use super::settings::SettingsChange;
-
-/// The words for [`Feature::PolicyActions`] in an error.
-pub(crate) const NEWER_ACTIONS: &str =
-    "policy actions for annotations or the default storage class";
-/// The words for the condition keys of [`Feature::PolicyDialects`] in an error.
-pub(crate) const NEWER_KEYS: &str =
-    "the condition keys s3:TlsVersion, s3:LocationConstraint and aws:groups";
 
 impl Registry {
     /// Applies a change to `bucket` and returns the updated bucket.
@@ -50,61 +43,15 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket does not exist. Returns
-    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a member's
-    /// release does not support the setting.
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn change_settings(
         &self,
         bucket: &BucketRecord,
         change: SettingsChange,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        if let SettingsChange::Website(website) = &change
-            && let Err(error) = self.require(Feature::Identities, "websites")
-        {
-            // An older member cannot decode this change, but here there is nothing to remove.
-            if website.is_none() && bucket.settings.website.is_none() {
-                return Ok(Arc::new(bucket.clone()));
-            }
-            return Err(error);
-        }
-        if change.is_unknown_to_old_releases() {
-            self.require(Feature::StorageClasses, "this setting")?;
-        }
-        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
-            &change
-            && policy.needs_identities()
-        {
-            self.require(
-                Feature::Identities,
-                "policies that name users, roles or account numbers",
-            )?;
-        }
-        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
-            &change
-            && policy.text().to_ascii_lowercase().contains("s3:listen")
-        {
-            self.require(Feature::Outbox, "policies that name s3:ListenBucketNotification")?;
-        }
-        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
-            &change
-            && policy.has_revision_5_actions()
-        {
-            self.require(Feature::PolicyActions, NEWER_ACTIONS)?;
-        }
-        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
-            &change
-            && policy.has_revision_6_keys()
-        {
-            self.require(Feature::PolicyDialects, NEWER_KEYS)?;
-        }
         if let SettingsChange::RateLimits(limits) = &change {
-            self.check_rate_limits(*limits)?;
-        }
-        if matches!(change, SettingsChange::Logging(_)) {
-            self.require(Feature::Identities, "server access logging")?;
-        }
-        if let Some(feature) = change.needs_upgraded_members() {
-            self.require(Feature::EncryptionChanges, feature)?;
+            check_rate_limits(*limits)?;
         }
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change_bucket(RegistryRequest::ChangeSettings { name, id, change }, bucket).await
@@ -160,9 +107,7 @@ impl Registry {
 
     /// Returns `row` with this versioning state. The caller starts the next epoch if it differs.
     pub(super) fn with_versioning(&self, row: &BucketRow, versioning: Versioning) -> BucketRow {
-        let enables = versioning == Versioning::Enabled
-            && row.versioning != versioning
-            && self.coordinator.supports(Feature::VersioningEpochs);
+        let enables = versioning == Versioning::Enabled && row.versioning != versioning;
         let versioned_since = enables.then(|| row.epoch.saturating_add(1)).or(row.versioned_since);
         BucketRow { versioning, versioned_since, ..row.clone() }
     }

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::deadline_in;
 use quorate_base::types::{BucketId, invariant};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Coordinator, Level, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
@@ -111,7 +110,7 @@ impl CreateBucket {
             lock: locked.then(LockRule::default),
             settings: Arc::clone(&self.settings),
             sloppy_until: None,
-            has_sloppy_values: coordinator.supports(Feature::SloppyValueMarks).then_some(false),
+            has_sloppy_values: Some(false),
             entry_changed: None,
             plain_since: None,
             versioned_since: None,

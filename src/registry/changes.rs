@@ -109,7 +109,7 @@ pub(super) enum RegistryRequest {
     Rows {
         table: TableId,
         after: Bytes,
-        /// The rows that the caller has, which are omitted. Earlier releases ignore this field.
+        /// The rows that the caller has, which are omitted.
         #[serde(default)]
         known: KnownRows,
     },
@@ -565,7 +565,7 @@ mod tests {
     use crate::{ObjectLocking, OwnerId};
     use quorate_base::codec::encode_message;
 
-    /// The request format that earlier releases understand.
+    /// The request format of the previous release.
     #[derive(Serialize)]
     enum LegacyRequest {
         CreateBucket {

@@ -1,12 +1,10 @@
 //! The compression setting of a bucket.
 //!
-//! The setting is a [document](super::documents), because a site with an earlier release replicates a
-//! document unchanged, but would drop a new field of the bucket's row. A change needs no fence: each
-//! record describes its own body.
+//! The setting is a [document](super::documents). A change needs no fence: each record describes its
+//! own body.
 
 use serde::{Deserialize, Serialize};
 
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
 use super::error::RegistryError;
@@ -42,7 +40,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, if an upgrade is
-    /// held, or if a member's release does not support compression.
+    /// held.
     #[boxed]
     pub async fn set_compression(
         &self,
@@ -51,9 +49,7 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let (name, wanted) =
             (document_name(bucket), (mode != CompressionMode::Off).then_some(mode));
-        if wanted.is_some() {
-            self.require(Feature::Compression, "compression")?;
-        } else {
+        if wanted.is_none() {
             // The deletion of a document that this replica has missed would do nothing.
             Box::pin(self.refresh_document(&name)).await?;
         }

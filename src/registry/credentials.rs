@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_base::env::{Entropy, UnixMillis};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{TableId, Version};
 use quorate_macros::boxed;
 
@@ -156,14 +155,9 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist. Returns
-    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a member's
-    /// release does not support quotas.
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn set_quota(&self, access_key_id: &str, quota: Quota) -> Result<(), RegistryError> {
-        // Removing a quota is safe with members of any release.
-        if !quota.is_none() {
-            self.require(Feature::StorageClasses, "this setting")?;
-        }
         let access_key_id = access_key_id.to_owned();
         self.change(RegistryRequest::SetQuota { access_key_id, quota }).await.map(drop)
     }

@@ -26,7 +26,6 @@ use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, TableId};
 use quorate_macros::boxed;
 
@@ -94,7 +93,10 @@ pub(super) fn is_setup_row(id: &str) -> bool {
 }
 
 /// Decodes the plaintext of a row. An error never quotes the text, which may contain secrets.
-fn decode<T: DeserializeOwned>(name: &str, text: Option<&str>) -> Result<T, RegistryError> {
+pub(super) fn decode<T: DeserializeOwned>(
+    name: &str,
+    text: Option<&str>,
+) -> Result<T, RegistryError> {
     let cause = match text.map(serde_json::from_str::<Envelope<T>>) {
         Some(Ok(envelope)) if envelope.format == FORMAT => return Ok(envelope.document),
         Some(Ok(envelope)) => format!("it has the unknown format {}", envelope.format),
@@ -156,8 +158,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the error of `change`. Returns [`RegistryError::Refused`] if the document would exceed
-    /// 1 MiB, and [`RegistryError::Unavailable`] if the metadata voters have no quorum or a member
-    /// must be upgraded first.
+    /// 1 MiB, and [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn change_document<T, R, E>(
         &self,
         name: &str,
@@ -189,7 +190,6 @@ impl Registry {
         name: &str,
         edit: &mut (dyn FnMut(Option<&CredentialRow>) -> Option<CredentialRow> + Send),
     ) -> Result<(), RegistryError> {
-        self.require(Feature::Outbox, "targets and sites")?;
         let (id, context) = (format!("{ROW_PREFIX}{name}"), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Record};
 use quorate_macros::boxed;
 
@@ -370,9 +369,7 @@ impl Registry {
     /// Returns the row to store for `next`. A local change, such as a fence, keeps the time of the
     /// entry, because sites compare these times to find the newer value.
     pub(super) fn dated<R: PortableRow>(&self, expected: Option<&R>, next: &R) -> R {
-        let is_dated = self.has_sites()
-            && next.entry_key().is_global()
-            && self.coordinator.supports(Feature::DatedEntries);
+        let is_dated = self.has_sites() && next.entry_key().is_global();
         let digest = |row: &R| StoredEntry::of(Some(row), &self.cache).digest;
         let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));
         next.with_entry_changed(unchanged.map(R::entry_changed))

@@ -14,8 +14,6 @@
 //! - *The coordinator's layout is outdated.* A replica may then have joined before its sources had
 //!   the change. Each member therefore reports its layout version after it has stored the change,
 //!   and counts only if the coordinator's layout is at least as new.
-//! - *A member runs a release that does not follow these rules.* The change then needs nearly all
-//!   members, so that it has a majority of any possible replica set.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +25,6 @@ use quorate_base::env::deadline_in;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, LayoutVersion};
 use quorate_base::types::{NodeId, SortedMap};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
@@ -42,7 +39,7 @@ const LAYOUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Describes a group of nodes in which `reached` has no majority, or returns `None` if `reached` is
 /// enough to fence the writes to `bucket`.
-fn missing_majority(
+pub(super) fn missing_majority(
     layout: &Layout,
     bucket: &BucketRow,
     reached: &BTreeSet<NodeId>,
@@ -68,28 +65,14 @@ fn missing_majority(
 }
 
 impl Registry {
-    /// Describes the members that a change to `bucket` needs in addition to `reached`, or returns
-    /// `None` if it needs no others.
-    pub(super) fn fence_shortfall(
-        &self,
-        layout: &Layout,
-        bucket: &BucketRow,
-        reached: &BTreeSet<NodeId>,
-    ) -> Result<Option<String>, RegistryError> {
-        Ok(match self.coordinator.member_without(Feature::MajorityFences)? {
-            Some(name) => Some(format!("nearly all members until node {name} is upgraded")),
-            None => missing_majority(layout, bucket, reached),
-        })
-    }
-
-    /// Works like [`Registry::fence_shortfall`] for the members that have stored the change, but
+    /// Works like [`missing_majority`] for the members that have stored the change, but
     /// uses a layout that is at least as new as theirs.
     pub(super) async fn confirmed_fence_shortfall(
         &self,
         bucket: &BucketRow,
         reached: &BTreeSet<NodeId>,
     ) -> Result<Option<String>, RegistryError> {
-        let shortfall = self.fence_shortfall(&*self.coordinator.layout()?, bucket, reached)?;
+        let shortfall = missing_majority(&*self.coordinator.layout()?, bucket, reached);
         if shortfall.is_some() {
             return Ok(shortfall);
         }
@@ -102,7 +85,7 @@ impl Registry {
             let layout = self.coordinator.layout()?;
             let not_ahead = versions.iter().filter(|(_, version)| **version <= layout.version());
             let counted: BTreeSet<NodeId> = not_ahead.map(|(node, _)| *node).collect();
-            let shortfall = self.fence_shortfall(&layout, bucket, &counted)?;
+            let shortfall = missing_majority(&layout, bucket, &counted);
             if shortfall.is_none() || counted.len() == versions.len() {
                 return Ok(shortfall);
             }

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{NodeId, SortSmall};
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
@@ -41,7 +40,7 @@ const MAX_NAME_LEN: usize = 128;
 ///
 /// A slash between two segments is read as a dot, so the AWS alias `hr/data` is the key `hr.data`.
 /// AWS aliases cannot contain dots, so distinct aliases stay distinct. The dotted name is also
-/// valid for Vault and for older releases.
+/// valid for Vault.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct KeyName(String);
@@ -163,11 +162,9 @@ impl Registry {
     /// Turns on encryption for all new data.
     ///
     /// # Errors
-    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a
-    /// member's release does not support encryption.
+    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn encrypt_all(&self) -> Result<(), RegistryError> {
-        self.require(Feature::StorageClasses, "encryption")?;
         let supplied = Some((ENCRYPT_ALL_MARKER.to_owned(), self.generate_secret()));
         let name = "everything is encrypted".to_owned();
         match self.change(RegistryRequest::CreateCredential { name, given: supplied }).await {
@@ -190,7 +187,7 @@ impl Registry {
     }
 
     /// Generates a random secret. The secret is never revealed, so it cannot be used to sign
-    /// requests, even on a node of an earlier release.
+    /// requests.
     fn generate_secret(&self) -> String {
         let entropy = &self.coordinator.context().entropy;
         hex::encode([entropy.next_id(), entropy.next_id()].concat())
@@ -270,7 +267,6 @@ impl Registry {
     }
 
     async fn create_generation(&self, name: &KeyName) -> Result<NamedKey, RegistryError> {
-        self.require(Feature::StorageClasses, "encryption")?;
         // Generation numbers are never reused. Otherwise, data that was wrapped with a retired
         // generation would be mistaken for corrupt data.
         let ids = self.cache.ids_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));

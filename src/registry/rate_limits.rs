@@ -1,7 +1,6 @@
 //! Storage of rate limits. An account's limits are on the row of its root credential, and a bucket's
 //! limits are in its settings.
 
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::TableId;
 use quorate_macros::boxed;
 
@@ -15,6 +14,10 @@ use super::rows::CredentialRow;
 use super::service::Registry;
 use super::settings::{RateLimits, RateLimitsChange};
 
+pub(super) fn check_rate_limits(change: RateLimitsChange) -> Result<(), RegistryError> {
+    change.validate().map_err(|error| RegistryError::Refused { reason: error.to_string() })
+}
+
 impl Registry {
     /// Returns the rate limits of the account `owner`.
     #[must_use]
@@ -27,28 +30,18 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if the account has no root credential, and
     /// [`RegistryError::Refused`] if a limit is invalid. Returns [`RegistryError::Unavailable`] if
-    /// the metadata voters have no quorum, or if a member's release does not support rate limits.
+    /// the metadata voters have no quorum.
     #[boxed]
     pub async fn change_rate_limits(
         &self,
         owner: &OwnerId,
         change: RateLimitsChange,
     ) -> Result<(), RegistryError> {
-        self.check_rate_limits(change)?;
+        check_rate_limits(change)?;
         let credential = self.credential_of(owner).ok_or(RegistryError::NoSuchCredential)?;
         let access_key_id = credential.access_key_id.clone();
         self.refresh_entry(&EntryKey::Credential(access_key_id.clone())).await?;
         self.change(RegistryRequest::ChangeRateLimits { access_key_id, change }).await.map(drop)
-    }
-
-    /// Validates `change`, and checks that every member supports the limits that it sets. An older
-    /// member would not enforce the limits, and would drop them when it rewrote their row.
-    pub(super) fn check_rate_limits(&self, change: RateLimitsChange) -> Result<(), RegistryError> {
-        change.validate().map_err(|error| RegistryError::Refused { reason: error.to_string() })?;
-        if change.new_limits().is_none() {
-            return Ok(());
-        }
-        self.require(Feature::Identities, "rate limits")
     }
 
     pub(super) async fn apply_rate_limits(

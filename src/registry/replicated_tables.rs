@@ -23,6 +23,7 @@ use quorate_cluster::tables::{
 
 use super::entries::PortableRow;
 use super::error::RegistryError;
+use super::fencing::missing_majority;
 use super::rows::BucketRow;
 use super::service::Registry;
 
@@ -254,7 +255,7 @@ impl Registry {
         let members = layout.members().len();
         match propagation {
             _ if members.saturating_sub(reached.len()) <= propagation.may_miss(members) => Ok(None),
-            Propagation::ReplicaQuorums(bucket) => self.fence_shortfall(layout, bucket, reached),
+            Propagation::ReplicaQuorums(bucket) => Ok(missing_majority(layout, bucket, reached)),
             Propagation::Quorum | Propagation::AllMembers => {
                 Ok(Some("all members, because the bucket may accept sloppy writes".to_owned()))
             }

@@ -13,7 +13,6 @@
 use serde::{Deserialize, Serialize};
 
 use quorate_base::types::SortSmall;
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
 use super::credentials::generate_credential;
@@ -288,7 +287,6 @@ impl Registry {
             let reason = format!("{entry} differs from the export");
             return Err(RegistryError::Refused { reason });
         }
-        self.require(Feature::Outbox, "the import of an export")?;
         let has_root_keys = |(_, entry): &(RowVersion, Entry)| {
             let is_of_root = |id: &str| account_of_row(id) == Some(Self::root_account());
             entry.is_root_credential()

@@ -68,7 +68,7 @@ pub struct BucketRow {
     /// Epoch at which the bucket last stopped being `strong`, if it ever did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) plain_since: Option<u64>,
-    /// Epoch at which versioning was last enabled, unless an older release could read the row then.
+    /// Epoch at which versioning was last enabled, if that was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) versioned_since: Option<u64>,
     /// IDs of deleted buckets that had the same name, oldest first. No other record shows that they
@@ -204,7 +204,7 @@ pub struct CredentialRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) entry_changed: Option<UnixMillis>,
     /// Whether this is a root credential of a cluster whose administrators have been operators
-    /// from the start. Sites and exports do not carry the mark, and earlier releases drop it.
+    /// from the start. Sites and exports do not carry the mark.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) administers: bool,
 }

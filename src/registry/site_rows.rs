@@ -10,7 +10,6 @@ use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, Record};
 use quorate_macros::boxed;
 
@@ -242,7 +241,6 @@ impl Registry {
     /// Replaces the secret of a row by the result of `edit`, where `None` means that it is absent.
     #[boxed]
     async fn change_text(&self, id: &str, edit: &TextEdit<'_>) -> Result<(), RegistryError> {
-        self.require(Feature::Outbox, "sites")?;
         let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
             let existing = self.cache.credential_row(id);

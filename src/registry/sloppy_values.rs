@@ -10,7 +10,6 @@
 //!   value. An unmarked bucket from an earlier release tolerates fewer than a write quorum.
 //! - *A hint is delivered during the check.* Its replica may have responded before the delivery, and
 //!   its fallback node after it. All members are therefore asked twice.
-//! - *A member runs an earlier release.* Any hint on any member then fails the check.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +21,6 @@ use quorate_base::consensus::majority;
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::Layout;
 use quorate_base::types::{BucketId, NodeId};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, ReplicaSet, StoredValues, TableId};
 use quorate_macros::boxed;
 
@@ -78,9 +76,7 @@ impl Registry {
             if row.level.is_sloppy() { Some(true) } else { row.has_sloppy_values }
         });
         let mark = mark.flatten();
-        if mark == Some(false)
-            || (mark.is_none() && self.coordinator.supports(Feature::SloppyValueMarks))
-        {
+        if mark != Some(true) {
             let (registry, name, id) = (self.clone(), bucket.name.clone(), bucket.id);
             let work = async move {
                 if let Err(error) = Box::pin(registry.mark_sloppy_values(&name, id)).await {
@@ -170,10 +166,6 @@ impl Registry {
             self.local_values(id, epoch).await?
         } else if !coordinator.is_live(node) {
             return None;
-        } else if coordinator.member_without(Feature::SloppyValueMarks).ok()?.is_some() {
-            return Some(
-                coordinator.hint_stats_of(node).await?.values().any(|hints| hints.rows > 0),
-            );
         } else {
             match call_peer(coordinator, node, &RegistryRequest::StoredValues { id, epoch }).await {
                 Ok(RegistryReply::StoredValues { values }) => values?,

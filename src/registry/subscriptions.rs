@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_macros::boxed;
 
@@ -31,7 +30,7 @@ impl Registry {
     /// # Errors
     /// Returns the error of `edit`, or [`RegistryError::Refused`] if the bucket would have
     /// subscriptions without being `strong`. Returns [`RegistryError::Unavailable`] if too many
-    /// members are down or a member must be upgraded first.
+    /// members are down.
     pub async fn change_settings_fenced(
         &self,
         bucket: &BucketRecord,
@@ -48,7 +47,6 @@ impl Registry {
         bucket: &BucketRecord,
         edit: &(dyn Fn(&mut BucketSettings, Versioning) -> Result<(), RegistryError> + Sync),
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        self.require(Feature::Outbox, "notifications, replication, imports and sites")?;
         let context = self.coordinator.context();
         let change = |row: BucketRow| {
             let mut settings = BucketSettings::clone(&row.settings);

@@ -1,7 +1,6 @@
 //! The hold on an upgrade, which keeps the cluster at the formats of the previous release.
 //!
-//! All sites share the hold, because they also share policies, identities and targets. The previous
-//! release stores and replicates the document without reading it, so it survives a rollback.
+//! All sites share the hold, because they also share policies, identities and targets.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +9,8 @@ use quorate_cluster::membership::facts::{CURRENT_REVISION, PREVIOUS_REVISION};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 
+use super::documents::decode;
+use super::entries::{Entry, EntryKey};
 use super::error::RegistryError;
 use super::service::Registry;
 
@@ -24,6 +25,25 @@ pub struct UpgradeHold {
     pub limit: Option<u32>,
     /// The highest revision that an operator has finalized.
     pub finalized: u32,
+}
+
+impl UpgradeHold {
+    /// Returns the name of the entry that stores the hold.
+    #[must_use]
+    pub fn key() -> EntryKey {
+        EntryKey::Credential(UPGRADE_ROW_ID.to_owned())
+    }
+
+    /// Returns the hold in `entry`, or `None` for any other entry.
+    #[must_use]
+    pub fn of(entry: &Entry) -> Option<Self> {
+        match entry {
+            Entry::Credential(it) if it.id == UPGRADE_ROW_ID => {
+                decode(DOCUMENT, Some(&it.secret)).ok()
+            }
+            _ => None,
+        }
+    }
 }
 
 impl Registry {

@@ -2,6 +2,7 @@
 //! the sites reach each other through a network that loses and replays calls.
 
 mod control_plane;
+mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -41,6 +42,8 @@ struct Network {
     blocked_routes: Mutex<BTreeSet<&'static str>>,
     /// Whether some requests are lost or sent twice, and some responses are lost.
     is_unreliable: AtomicBool,
+    /// The body of the S3 error with which every site rejects `PATCH /`.
+    method_error: Mutex<&'static str>,
     workers: Mutex<Vec<Workers>>,
 }
 
@@ -66,6 +69,10 @@ impl Outbound for Port {
             "refusing" => return Err(TransportError::Unreached("the port is closed".to_owned())),
             "silent" => return std::future::pending().await,
             _ => {}
+        }
+        if head.method == http::Method::PATCH {
+            let body = full_body(network.method_error.lock().to_string());
+            return Ok(Response::builder().status(405).body(body).unwrap());
         }
         let (site, node) = network.sites.lock()[to].clone();
         let is_unreliable = network.is_unreliable.load(Ordering::Relaxed);

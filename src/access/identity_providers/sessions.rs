@@ -31,8 +31,7 @@ use super::session_tags::SessionTags;
 
 const ASSUME_ACTION: &str = "sts:AssumeRoleWithWebIdentity";
 const TAG_ACTION: &str = "sts:TagSession";
-/// The claims that a role's session also stores under the name of the issuer, where a node of an
-/// earlier release looks for them.
+/// The claims that a role's session also stores under the name of the issuer.
 const ROLE_CLAIMS: [&str; 4] = ["sub", "aud", "email", "preferred_username"];
 
 static SIGN_INS: PerNode<IntCounterVec> = PerNode::new(|| {

@@ -164,7 +164,7 @@ pub struct UsageReport {
     pub raw: ByteCount,
     /// The part of `raw` that the metadata stores use. It includes values and inline objects.
     pub metadata: ByteCount,
-    /// The members that the raw amounts omit, because they are down or run an earlier release.
+    /// The members that the raw amounts omit, because they are down or starting.
     pub unreported: Vec<String>,
     /// The usage of each medium.
     pub media: Vec<MediumUsage>,

@@ -47,7 +47,7 @@ pub struct ReloadState {
     pub needs_restart: Vec<String>,
 }
 
-/// A node that is down, did not respond, or runs an earlier release.
+/// A node that is down or did not respond.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MissingResponse {
     /// The node name.

@@ -86,7 +86,7 @@ pub struct StorageSummary {
     pub replicas: u32,
     /// The total size of the objects that fit before the first disk is full.
     pub usable: ByteCount,
-    /// The total size of the large objects that can be added now; `null` from an earlier release.
+    /// The total size of the large objects that can be added now.
     #[serde(default)]
     pub free: Option<ByteCount>,
     /// The failures after which requests are still served.

@@ -126,7 +126,7 @@ impl TargetReport {
                 bucket.settings.subscriptions.find(Purpose::Replication, &target.name);
             subscription.is_some_and(|it| describe_rejections(registry, bucket, it).is_some())
         });
-        let settings = target.connection().clone();
+        let settings = target.connection.clone();
         Self {
             target: info,
             proxy: settings.proxy.map(|url| url.to_string()),

@@ -2,7 +2,6 @@
 
 use crate::admin_api::{ApiResult, CompressionReport, SetCompressionRequest};
 use quorate_access::audit;
-use quorate_cluster::membership::Feature;
 use quorate_registry::{BucketRecord, CompressionMode};
 
 use super::control::AdminBackend;
@@ -36,15 +35,7 @@ impl AdminBackend {
 
     fn compression_obstacle(&self, bucket: &BucketRecord, mode: CompressionMode) -> Option<String> {
         let encrypts = bucket.settings.encryption.is_some() || self.node.registry.encrypts_all();
-        match mode {
-            CompressionMode::Off => None,
-            CompressionMode::On if encrypts => Some(
-                "all new objects are encrypted, and only the mode 'all' compresses those".into(),
-            ),
-            CompressionMode::On | CompressionMode::All => {
-                let older = self.node.coordinator.member_without(Feature::Compression).ok()??;
-                Some(format!("the upgrade of node {older} is not finished"))
-            }
-        }
+        let reason = "all new objects are encrypted, and only the mode 'all' compresses those";
+        (mode == CompressionMode::On && encrypts).then(|| reason.to_owned())
     }
 }

@@ -37,7 +37,7 @@ fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
         true => (
             ErrorKind::Unavailable,
             "some of the records that may depend on it could not be counted",
-            "make sure that all nodes are up and upgraded (quorate status), and retry",
+            "make sure that all nodes are up (quorate status), and retry",
         ),
         false => (
             ErrorKind::Dangerous,

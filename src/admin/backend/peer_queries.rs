@@ -1,7 +1,7 @@
 //! Administrative queries between nodes. They use the peer transport, because admin ports listen on
 //! loopback by default and can have different tokens.
 //!
-//! A node that is down, is starting or runs an earlier release yields a reason instead of a response.
+//! A node that is down or starting yields a reason instead of a response.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
@@ -125,9 +125,6 @@ impl AdminBackend {
         let request = Message::from(encode_message(&query).map_err(|error| error.to_string())?);
         let call =
             call_large(&**coordinator.transport(), clock, (node, QUERY_SERVICE), request, deadline);
-        call.await.map_err(|error| match error {
-            error if error.is_unknown_service() => "the node runs an earlier release".to_owned(),
-            error => error.to_string(),
-        })
+        call.await.map_err(|error| error.to_string())
     }
 }

@@ -151,7 +151,7 @@ pub struct PublishedMedia {
 type Compact = ([[u64; 7]; Medium::ALL.len()], u64, Vec<Medium>);
 
 impl PublishedMedia {
-    /// Returns the usage of `peer`, or `None` if the peer is starting or runs an earlier release.
+    /// Returns the usage of `peer`, or `None` if the peer is starting.
     pub fn of(peer: &PeerState) -> Option<Self> {
         Self::decode(peer.facts.get(MEDIA_FACT)?)
     }

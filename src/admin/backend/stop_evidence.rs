@@ -33,9 +33,6 @@ pub enum QueryError {
     /// Gossip reports the node as down.
     #[error("the node is down")]
     Down,
-    /// The node lacks the service.
-    #[error("the node runs an earlier release")]
-    Unsupported,
     /// The call failed for this reason.
     #[error("{0}")]
     Failed(String),
@@ -71,8 +68,7 @@ impl dyn LocalNode {
                     let peers = &check.unreachable & &remaining;
                     evidence.unreachable.entry(peers).or_default().insert(node);
                 }
-                // A rolling upgrade must be able to proceed.
-                Err(QueryError::Down | QueryError::Unsupported) => {}
+                Err(QueryError::Down) => {}
                 Err(QueryError::Failed(_)) => evidence.silent.extend([node]),
             }
         }

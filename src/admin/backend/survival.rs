@@ -24,7 +24,7 @@ use quorate_topology::UncountedReplicas;
 
 use super::DEFAULT_REPLICATION_FACTOR;
 use super::health::availability::NodeAbility;
-use super::health::ranges::{metadata_replicas, replicas_needed};
+use super::health::ranges::{metadata_replicas, narrow_metadata, replicas_needed};
 
 /// The name of the part that is listed only if it limits the bucket.
 const VOTERS: &str = "metadata voters";
@@ -287,7 +287,7 @@ impl dyn LocalNode {
             ranges: index.filter(|partition| partition.is_range()).count() as u32,
             metadata_replicas: metadata_replicas(&layout, &bucket) as u8,
             metadata_replicas_wanted: replicas_needed(&layout, &bucket) as u8,
-            narrow_because: self.narrow_metadata(&layout, &bucket).map(|cause| cause.reason),
+            narrow_because: narrow_metadata(&layout, &bucket).map(|cause| cause.reason),
             nodes_down: view.down.len() as u32,
             survives: survives.in_nodes(),
             limited_by: limits.map(|part| part.name.clone()).collect(),

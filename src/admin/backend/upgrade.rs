@@ -25,12 +25,8 @@ const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const HOLD_POLLS_MAX: u32 = 50;
 
 /// Returns the summary and the next step for a stage with or without a hold.
-const fn describe(state: (UpgradeStage, bool), revision: u32) -> (&'static str, &'static str) {
+const fn describe(state: (UpgradeStage, bool)) -> (&'static str, &'static str) {
     match state {
-        _ if revision < PREVIOUS_REVISION => (
-            "A member runs a release that is too old to roll back to.",
-            "upgrade the remaining members",
-        ),
         (UpgradeStage::Current, false) => (
             "The cluster uses the formats of its release, and cannot be rolled back to a release \
              with older formats.",
@@ -104,14 +100,14 @@ impl dyn LocalNode {
             }
             () => UpgradeStage::AwaitingFinalization,
         };
-        // A release without holds does not store one, so an upgraded member must enforce it.
+        // An upgraded member enforces the hold by announcing the previous revision.
         let is_enforced =
             revision >= CURRENT_REVISION || self.announced_revision() < CURRENT_REVISION;
         let (summary, next) = match stage {
             UpgradeStage::Mixed if held && !is_enforced => {
                 ("The hold has not taken effect on this node yet.", START_OLD_MEMBER)
             }
-            _ => describe((stage, held), revision),
+            _ => describe((stage, held)),
         };
         let has_sites =
             self.started_sites().and_then(|it| it.list()).is_some_and(|list| list.sites.len() > 1);

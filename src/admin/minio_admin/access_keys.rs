@@ -72,7 +72,7 @@ pub(super) async fn add(call: &Call<'_>, now: UnixMillis) -> Result<Value, ApiEr
             require(call, edit, "CreateAccessKey", new.user.as_deref())?;
             let key = changes::create_service_key(edit, new.clone(), status)?;
             if is_own(call, edit, &key) {
-                call.registry.attribute_status_to_user(edit, &key.id);
+                edit.attribute_status_to_user(&key.id);
             }
             Ok(key)
         })
@@ -115,7 +115,7 @@ pub(super) async fn update(call: &Call<'_>, now: UnixMillis) -> Result<(), ApiEr
             key.is_disabled = status.map_or(key.is_disabled, |it| it == Status::Disabled);
         })?;
         if !is_blocked && is_own(call, edit, &old) {
-            call.registry.attribute_status_to_user(edit, id);
+            edit.attribute_status_to_user(id);
         }
         Ok(())
     })

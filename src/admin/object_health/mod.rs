@@ -18,7 +18,7 @@
 //! # Failure handling
 //! - *A scan takes hours.* Partial counts are reported while the scan runs, so the first unreadable
 //!   object makes the health critical.
-//! - *A node does not respond, or runs an older release.* Its shards are missing from the result,
+//! - *A node does not respond.* Its shards are missing from the result,
 //!   which is marked as incomplete.
 //! - *The node that recorded a loss fails.* The record of the loss survives, because each member
 //!   forwards its loss records to the next member.

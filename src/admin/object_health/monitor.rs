@@ -55,7 +55,7 @@ enum Request {
     Report { evidence: Evidence },
     /// Merges these loss records durably.
     StoreLosses { losses: LossRecords },
-    /// Reports objects whose data `node` lacks. Earlier releases reject this, and scan instead.
+    /// Reports objects whose data `node` lacks.
     Missing { node: NodeId, objects: Vec<ObjectName> },
 }
 
@@ -69,7 +69,7 @@ pub struct ClusterObjects {
     pub losses: LossRecords,
 }
 
-/// One node's response. Earlier releases decode it as [`ClusterObjects`].
+/// One node's response.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct NodeReport {

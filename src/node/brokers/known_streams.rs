@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use quorate_base::env::log;
 use quorate_catalog::Catalog;
-use quorate_cluster::membership::Feature;
 use quorate_registry::{RegistryError, Target};
 
 const DOCUMENT: &str = "local/nats-streams";
@@ -45,7 +44,7 @@ impl KnownStream {
     /// Records that the target has a stream. After a failure, the next message tries again.
     pub(super) async fn record(&self) {
         let Ok(_writer) = self.writer.try_lock() else { return };
-        if self.exists() || !self.catalog.coordinator().supports(Feature::KnownStreams) {
+        if self.exists() {
             return;
         }
         let registry = self.catalog.registry();

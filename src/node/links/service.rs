@@ -66,12 +66,11 @@ impl Node {
             Box::pin(self.serve_links(request)).await.map_err(failed)?
         } else if self.coordinator.is_live(node) {
             let deadline = deadline_in(&*self.environment().clock, QUERY_TIMEOUT);
-            match self.coordinator.transport().call(node, LINK_SERVICE, request, deadline).await {
-                Err(error) if error.is_unknown_service() => {
-                    return Err(QueryError::Unsupported);
-                }
-                response => response.map_err(failed)?,
-            }
+            self.coordinator
+                .transport()
+                .call(node, LINK_SERVICE, request, deadline)
+                .await
+                .map_err(failed)?
         } else {
             return Err(QueryError::Down);
         };

@@ -7,7 +7,6 @@ use quorate_admin::backend::import_identities;
 use quorate_base::env::log;
 use quorate_base::types::SortedMap;
 use quorate_catalog::{ListVersions, import_of, is_migrating, key_name_of_id};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::settings::{
@@ -133,7 +132,6 @@ impl Node {
         options: &StartOptions,
     ) -> Result<MigrationPlan, ImportError> {
         let (importer, registry) = (self.migrator()?, self.registry());
-        registry.require(Feature::Migrations, "migrations")?;
         let owner = owner_of(registry, options.owner.as_deref())?;
         let environment = self.environment();
         let readers = Readers {

@@ -14,7 +14,7 @@ use quorate_base::env::metrics::gauges;
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker};
 use quorate_base::types::NodeId;
 use quorate_catalog::{BucketTraffic, CountedBucket, export_bucket_usage};
-use quorate_cluster::membership::{Feature, Liveness};
+use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::TableId;
 use quorate_store::FamilyVersion;
 
@@ -65,9 +65,7 @@ impl UsageExporter {
         let node = self.node.upgrade()?;
         self.publish_changes(&node);
         let (changes, mut raw) = (change_times(&node), None);
-        // A member of an earlier release would read all its rows for a count.
-        let has_counters = node.coordinator.supports(Feature::UsageCounters);
-        if has_counters && changes.keys().next() == Some(&node.coordinator.context().node) {
+        if changes.keys().next() == Some(&node.coordinator.context().node) {
             self.count_if_changed(&node, changes).await;
             let usage = node.admin().raw_usage();
             raw = usage.unreported.is_empty().then_some(usage.raw.0);

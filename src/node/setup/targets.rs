@@ -37,7 +37,7 @@ pub(super) fn is_internal(registry: &Registry, name: &str) -> bool {
         && registry
             .backup_plan()
             .is_some_and(|it| it.copies.keys().any(|it| backup_label(it) == name));
-    is_of_backup || registry.target(name).is_some_and(|it| it.connection().role.is_some())
+    is_of_backup || registry.target(name).is_some_and(|it| it.connection.role.is_some())
 }
 
 pub(super) fn canonical(field: &str, input: &Input<'_>) -> Parsed<Value> {
@@ -55,7 +55,7 @@ pub(super) fn canonical(field: &str, input: &Input<'_>) -> Parsed<Value> {
 }
 
 pub(super) fn fields_of(target: &Target) -> Fields {
-    let (remote, connection) = (target.s3.as_ref(), target.connection());
+    let (remote, connection) = (target.s3.as_ref(), &target.connection);
     let url = |url: Option<&TargetUrl>| Value::from(url.map(TargetUrl::expose));
     let fields = [
         ("url", url(Some(&target.url))),
@@ -108,6 +108,6 @@ pub(super) fn projected(registry: &Registry, plan: &EntityPlan) -> Parsed<Target
         (None, Some((field, url))) => Target::new(&entity.name, entity.input(field, url).parse()?),
         (None, None) => return Err(entity.problem("", "a new target needs a 'url'")),
     };
-    let checked = edit(plan, &mut target).and_then(|()| registry.check_target(&target));
+    let checked = edit(plan, &mut target).and_then(|()| target.validate());
     checked.map(|()| target).map_err(|error| entity.problem("", error))
 }

@@ -33,7 +33,7 @@ impl Node {
         for wanted in targets {
             let (registry, name) = (self.registry(), wanted.name.as_str());
             let edit = |target: &mut Target| {
-                target.set_url(wanted.url.clone());
+                target.url = wanted.url.clone();
                 target.auth_token.clone_from(&wanted.auth_token);
                 Ok(())
             };

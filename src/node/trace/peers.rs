@@ -104,12 +104,9 @@ impl Node {
         );
         let request = Message::from(encode_message(query)?);
         let deadline = deadline_in(&*self.environment().clock, POLL_TIMEOUT);
-        match self.coordinator.transport().call(peer, TRACE_SERVICE, request, deadline).await {
-            Err(error) if error.is_unknown_service() => {
-                anyhow::bail!("the node runs a release without tracing")
-            }
-            response => Ok(decode_message(&response?.body)?),
-        }
+        let response =
+            self.coordinator.transport().call(peer, TRACE_SERVICE, request, deadline).await?;
+        Ok(decode_message(&response.body)?)
     }
 }
 

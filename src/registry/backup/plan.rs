@@ -180,7 +180,7 @@ impl BackupPlan {
         let buckets = connected.s3.take().zip(target.s3.as_ref());
         connected.s3 = buckets.map(|(own, it)| RemoteBucket { bucket: it.bucket.clone(), ..own });
         connected.allow.clone_from(&target.allow);
-        connected.connection_mut().role = target.connection().role;
+        connected.connection.role = target.connection.role;
         connected
     }
 }
@@ -220,7 +220,7 @@ impl Registry {
     /// Returns `target` in the form in which a node connects to it.
     #[must_use]
     pub fn connected_target(&self, target: Arc<Target>) -> Arc<Target> {
-        let is_backup = target.connection().role.is_some_and(TargetRole::is_backup);
+        let is_backup = target.connection.role.is_some_and(TargetRole::is_backup);
         let has_key = target.s3.as_ref().is_some_and(|it| it.access_key_id != Target::NO_KEY);
         let plan = (is_backup && !has_key).then(|| self.backup_plan()).flatten();
         plan.map_or_else(|| Arc::clone(&target), |plan| Arc::new(plan.connect(&target)))
@@ -230,7 +230,7 @@ impl Registry {
     #[must_use]
     pub fn target_role(&self, subscription: &Subscription) -> Option<TargetRole> {
         subscription.replication_rules().first()?;
-        self.target(&subscription.target)?.connection().role
+        self.target(&subscription.target)?.connection.role
     }
 }
 

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use crate::credentials::{check_credential, generate_credential};
-use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
 
 use super::account::{AccessKey, IdentityKind, Secret};
 use super::edit::AccountEdit;
@@ -119,14 +117,10 @@ impl AccountEdit<'_> {
         self.account.keys.remove(id);
         Ok(())
     }
-}
 
-impl Registry {
     /// Records that a disabled key was disabled by its own user, who may therefore enable it again.
-    pub fn attribute_status_to_user(&self, edit: &mut AccountEdit<'_>, id: &str) {
-        if let Some(key) = edit.account.keys.get_mut(id).map(Arc::make_mut)
-            && self.coordinator.supports(Feature::SelfDisabledKeys)
-        {
+    pub fn attribute_status_to_user(&mut self, id: &str) {
+        if let Some(key) = self.account.keys.get_mut(id).map(Arc::make_mut) {
             key.disabled_by_user_at = key.is_disabled.then_some(key.sessions_from);
         }
     }

@@ -289,7 +289,7 @@ pub struct AccessKey {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) sessions_from: u64,
     /// The value of `sessions_from` when the key's own user disabled it. Any later revocation
-    /// outdates it, and an older release may drop it.
+    /// outdates it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) disabled_by_user_at: Option<u64>,
 }
@@ -313,15 +313,6 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Account {
-    /// Counts the inline policies, policy versions and key policies that need feature revision 5.
-    pub(super) fn revision_5_policies(&self) -> usize {
-        let identities = self.users.values().chain(self.groups.values()).chain(self.roles.values());
-        let inline = identities.flat_map(|it| it.inline.values()).map(|it| &it.document);
-        let managed = self.policies.values().flat_map(|it| &it.versions).map(|it| &it.document);
-        let of_keys = self.keys.values().filter_map(|key| key.policy.as_ref());
-        inline.chain(managed).chain(of_keys).filter(|it| it.denies_revision_5_actions()).count()
-    }
-
     /// Creates an account without identities.
     #[must_use]
     pub const fn new(owner: OwnerId) -> Self {

@@ -12,8 +12,6 @@
 //!    key or a policy also applies to the sessions that already exist.
 //! 2. A session never has more rights than the policy of the key that created it, or than any session
 //!    policy in its chain.
-//! 3. A node of an earlier release never authenticates a key of a user, because no credential row
-//!    exists for such a key.
 
 mod access_keys;
 mod account;

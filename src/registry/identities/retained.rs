@@ -21,7 +21,6 @@ use crate::named_keys::is_named_key_id;
 use crate::rows::CredentialRow;
 use crate::service::Registry;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
 
 use super::account::{AccessKey, Account, DeletedKey, Identity};
 use super::storage::{decode, encode, is_account_row};
@@ -119,7 +118,7 @@ impl Registry {
         let term = self.cache.sites().link().map_or(0, |link| link.takeover_term());
         let skipped = account.revision.saturating_add(1)..term.saturating_mul(REVISIONS_PER_TERM);
         let mut next = Account { revision: skipped.start.max(skipped.end), ..account.clone() };
-        if !skipped.is_empty() && self.coordinator.supports(Feature::SkippedAccountRevisions) {
+        if !skipped.is_empty() {
             next.skipped.insert(0, skipped);
             next.skipped.truncate(SKIPS_MAX);
         }
@@ -128,7 +127,7 @@ impl Registry {
 
     /// Records in `next` the keys that only its predecessor `old` has.
     pub(super) fn record_deleted_keys(&self, old: &Account, next: &mut Account) {
-        if !self.has_sites() || !self.coordinator.supports(Feature::SkippedAccountRevisions) {
+        if !self.has_sites() {
             return;
         }
         for id in old.keys.keys().filter(|id| !next.keys.contains_key(*id)) {

@@ -1,8 +1,7 @@
 //! Revocation of the sessions of one person whom an identity provider has authenticated.
 //!
 //! Such a revocation is stored as a revocation of all sessions of the account, together with a record
-//! that narrows it to the person. A site of an earlier release ignores that record or drops it. It
-//! then ends too many sessions, but never accepts a revoked one.
+//! that narrows it to the person.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 
-use crate::error::RegistryError;
 use crate::ldap_names::normalize_dn;
 use crate::records::OwnerId;
 use crate::service::Registry;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
-use quorate_cluster::tables::Outcome;
 
 use super::account::Account;
 use super::edit::AccountEdit;
@@ -119,18 +115,6 @@ impl Registry {
         if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {
             let reason = format!("The name of a person must have 1 to {NAME_BYTES_MAX} bytes.");
             return Err(IamError::ValidationError(reason));
-        }
-        self.require_no_hold(
-            Feature::PersonRevocation.revision(),
-            "the revocation of one person's sessions",
-        )?;
-        let older = self.coordinator.member_without(Feature::PersonRevocation);
-        if let Some(older) = older.map_err(RegistryError::from)? {
-            let reason = format!(
-                "node {older} runs a release that cannot revoke the sessions of one person; \
-                 upgrade it first, or revoke all sessions of the account"
-            );
-            return Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into());
         }
         let revoked = self.change_account(owner, |edit| {
             edit.revoke_person(name);

@@ -27,8 +27,7 @@ pub const TRANSITIVE_TAGS: &str = "transitive";
 /// The keys that identify a person. A token always has them, because revocations refer to them.
 pub(super) const PERSON_KEYS: [&str; 5] =
     ["jwt:sub", "jwt:preferred_username", "jwt:email", "ldap:user", "ldap:username"];
-/// The further keys that an earlier release expects in a session without a role. That release would
-/// treat an unknown value as absent.
+/// The further keys that a session without a role always has.
 const EXTERNAL_KEYS: [&str; 4] = ["jwt:aud", "jwt:name", "jwt:upn", "jwt:groups"];
 const ISSUER_KEY: &str = "jwt:iss";
 const PROVIDER_KEY: &str = "aws:federatedprovider";

@@ -13,7 +13,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::bucket_settings::{NEWER_ACTIONS, NEWER_KEYS};
 use crate::credentials::{generate_credential, random_id};
 use crate::error::RegistryError;
 use crate::records::OwnerId;
@@ -22,7 +21,6 @@ use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::{Entropy, UnixMillis};
-use quorate_cluster::membership::Feature;
 
 use super::account::{Account, Identity, Secret, TagMap};
 use super::error::{IamError, PrincipalError};
@@ -327,20 +325,12 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`IamError::ValidationError`] for an invalid name, tag or duration,
-    /// [`IamError::AccessDenied`] if a session asks for a session of itself,
-    /// [`IamError::PackedPolicyTooLarge`] if the token would be too long, and [`IamError::Registry`] if a
-    /// member must be upgraded first.
+    /// [`IamError::AccessDenied`] if a session asks for a session of itself, and
+    /// [`IamError::PackedPolicyTooLarge`] if the token would be too long.
     pub fn issue_session(
         &self,
         request: SessionRequest<'_>,
     ) -> Result<SessionCredentials, IamError> {
-        self.require(Feature::Identities, "temporary credentials")?;
-        if request.policy.as_ref().is_some_and(IdentityPolicy::denies_revision_5_actions) {
-            self.require(Feature::PolicyActions, NEWER_ACTIONS)?;
-        }
-        if request.policy.as_ref().is_some_and(IdentityPolicy::has_revision_6_keys) {
-            self.require(Feature::PolicyDialects, NEWER_KEYS)?;
-        }
         let context = self.coordinator.context();
         let now = context.clock.wall();
         let mut session = request.into_session(now, &*context.entropy)?;

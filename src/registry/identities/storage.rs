@@ -18,7 +18,6 @@
 
 mod delta_log;
 mod log_rows;
-mod older_releases;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +27,6 @@ use serde::{Deserialize, Serialize};
 use quorate_base::types::invariant;
 use quorate_macros::boxed;
 
-use crate::bucket_settings::NEWER_ACTIONS;
 use crate::cache::RegistryCache;
 use crate::entries::EntryKey;
 use crate::error::RegistryError;
@@ -39,7 +37,6 @@ use crate::rows::CredentialRow;
 use crate::service::Registry;
 use crate::settings::policy::AccountNumber;
 use quorate_base::env::log;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Outcome, TableId};
 
 use super::account::Account;
@@ -198,7 +195,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns the error of `change`, [`IamError::LimitExceeded`] if the account would be too large, and
-    /// [`IamError::Registry`] if the metadata voters have no quorum or a member must be upgraded first.
+    /// [`IamError::Registry`] if the metadata voters have no quorum.
     pub async fn change_account<T: Send>(
         &self,
         owner: &OwnerId,
@@ -220,7 +217,6 @@ impl Registry {
         owner: &OwnerId,
         change: &mut (dyn FnMut(&mut AccountEdit<'_>) -> Result<(), IamError> + Send),
     ) -> Result<(), IamError> {
-        self.require(Feature::Identities, "users, groups and roles")?;
         let (id, context) = (row_id(owner), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
@@ -287,21 +283,7 @@ impl Registry {
         change(&mut edit)?;
         invariant!(edit.account.revision >= old.revision, "a change lowered an account's revision");
         self.record_deleted_keys(&old, &mut edit.account);
-        // Only an added policy is rejected, so that a revocation always works.
-        if let Err(error) = self.require(Feature::PolicyActions, NEWER_ACTIONS)
-            && edit.revision_5_policies() > old.revision_5_policies()
-        {
-            return Err(error.into());
-        }
-        let may_be_older = self.may_have_older_readers();
-        if may_be_older {
-            self.check_for_older_readers(&root, &old, &edit.account)?;
-        }
-        let mut text = encode(&edit.account, entropy.next_id())?;
-        if text.len() > ACCOUNT_BYTES_MAX && !may_be_older {
-            edit.account.drop_fallbacks();
-            text = encode(&edit.account, entropy.next_id())?;
-        }
+        let text = encode(&edit.account, entropy.next_id())?;
         // Disabling a key or revoking a session adds a few bytes, and must work in a full account.
         let is_small = text.len() <= old_bytes + SMALL_CHANGE_BYTES;
         if text.len() > ACCOUNT_BYTES_MAX + if is_small { ACCOUNT_BYTES_MAX / 4 } else { 0 } {

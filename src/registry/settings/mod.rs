@@ -232,36 +232,6 @@ pub enum SettingsChange {
     Code(Code),
 }
 
-impl SettingsChange {
-    /// Returns whether this setting is unknown to releases that do not publish
-    /// [`SUPPORTS_STORAGE_FEATURES`](quorate_cluster::membership::facts::SUPPORTS_STORAGE_FEATURES). Such
-    /// releases would drop the setting when they change another setting.
-    pub(crate) fn is_unknown_to_old_releases(&self) -> bool {
-        match self {
-            Self::Class(_) | Self::Encryption(Some(_)) | Self::Code(_) => true,
-            Self::Lifecycle(rules, _) => rules.iter().any(LifecycleRule::moves),
-            // Removing a quota is safe with members of any release.
-            Self::Quota(quota) => !quota.is_none(),
-            _ => false,
-        }
-    }
-
-    /// Returns a description of the setting if it needs [upgraded
-    /// members](crate::Registry::require). An older node would not
-    /// enforce such a setting, or would deny every request because it cannot parse the policy.
-    pub(crate) fn needs_upgraded_members(&self) -> Option<&'static str> {
-        match self {
-            Self::Encryption(Some(rule)) if rule.blocks_customer_keys() => Some("blocking SSE-C"),
-            Self::Policy(Some(policy)) | Self::PolicyAsGiven(policy, _)
-                if policy.has_recent_keys() =>
-            {
-                Some("a policy with condition keys for object lock or encryption contexts")
-            }
-            _ => None,
-        }
-    }
-}
-
 impl BucketSettings {
     /// Returns whether all settings have their default values.
     #[must_use]

@@ -1,9 +1,6 @@
 //! The proxy of a target, and the credentials that expire or change.
-//!
-//! [`Target`] is exported and cannot gain a field, so its URL carries these settings in memory. In a
-//! stored target they are a separate field, which earlier releases skip.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use quorate_network::client::HttpProxy;
 
@@ -58,26 +55,9 @@ fn require(rules: &[(bool, &str)]) -> Result<(), TargetError> {
 }
 
 impl Target {
-    /// Returns the connection settings.
-    #[must_use]
-    pub fn connection(&self) -> &ConnectionSettings {
-        &self.url.connection
-    }
-
-    /// Returns the connection settings for a change.
-    pub fn connection_mut(&mut self) -> &mut ConnectionSettings {
-        &mut self.url.connection
-    }
-
-    /// Changes the address, and keeps the connection settings.
-    pub fn set_url(&mut self, mut url: TargetUrl) {
-        url.connection = std::mem::take(&mut self.url.connection);
-        self.url = url;
-    }
-
     /// Checks the proxy, and that an S3 target has exactly one source of credentials.
     pub(super) fn validate_connection(&self) -> Result<(), TargetError> {
-        let settings = self.connection();
+        let settings = &self.connection;
         let is_http = |url: &TargetUrl| url.protocol() == Protocol::Http && !url.has_query();
         if let Some(proxy) = &settings.proxy {
             let is_valid = is_http(proxy) && !proxy.is_encrypted() && proxy.resource().is_empty();
@@ -122,23 +102,4 @@ impl Target {
             ),
         ])
     }
-}
-
-/// The fields of a stored target that make up [`Target::url`].
-#[derive(Serialize, Deserialize)]
-struct StoredFields {
-    url: TargetUrl,
-    #[serde(default, skip_serializing_if = "ConnectionSettings::is_default")]
-    connection: ConnectionSettings,
-}
-
-pub(super) fn serialize<S: Serializer>(url: &TargetUrl, serializer: S) -> Result<S::Ok, S::Error> {
-    let connection = ConnectionSettings::clone(&url.connection);
-    StoredFields { url: url.clone(), connection }.serialize(serializer)
-}
-
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<TargetUrl, D::Error> {
-    let StoredFields { mut url, connection } = StoredFields::deserialize(input)?;
-    *url.connection = connection;
-    Ok(url)
 }

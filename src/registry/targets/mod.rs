@@ -28,7 +28,6 @@ use crate::service::Registry;
 use crate::settings::Purpose;
 use crate::settings::policy::AccountNumber;
 use quorate_base::env::UnixMillis;
-use quorate_cluster::membership::Feature;
 
 pub use connection::ConnectionSettings;
 pub use url::{InvalidTargetUrl, Protocol, TargetUrl};
@@ -119,8 +118,10 @@ pub struct Target {
     /// The name, which has up to 64 letters, digits, dots, hyphens and underscores.
     pub name: String,
     /// The address. The URL of an S3 target has no user, password or query.
-    #[serde(flatten, with = "connection")]
     pub url: TargetUrl,
+    /// The proxy, and the credentials that expire or change.
+    #[serde(default, skip_serializing_if = "ConnectionSettings::is_default")]
+    pub connection: ConnectionSettings,
     /// The remote bucket, if this is an S3 target.
     pub s3: Option<RemoteBucket>,
     /// The PEM certificates to trust instead of the system's root certificates.
@@ -164,6 +165,7 @@ impl Target {
         Self {
             name: name.to_owned(),
             url,
+            connection: ConnectionSettings::default(),
             s3: None,
             ca_pem: None,
             auth_token: None,
@@ -351,36 +353,14 @@ impl Registry {
         buckets
     }
 
-    /// Checks that a target is valid, and that every member applies all of its settings.
-    ///
-    /// # Errors
-    /// Returns the rule that was violated.
-    pub fn check_target(&self, target: &Target) -> Result<(), TargetError> {
-        target.validate()?;
-        if target.connection().is_default() {
-            return Ok(());
-        }
-        if target.connection().role.is_some() {
-            self.require(Feature::Backups, "backups and restores")?;
-        }
-        let feature = "proxies, temporary credentials or read-only targets";
-        self.require_no_hold(Feature::TargetConnections.revision(), feature)?;
-        let older = self.coordinator.member_without(Feature::TargetConnections);
-        let Some(older) = older.map_err(RegistryError::from)? else { return Ok(()) };
-        Err(TargetError::Invalid(format!(
-            "node {older} runs a release that does not support proxies, temporary credentials or \
-             read-only targets; upgrade it first"
-        )))
-    }
-
     /// Adds a target and sets its creation time. Adding an identical target again has no effect.
     ///
     /// # Errors
     /// Returns [`TargetError::Invalid`], [`TargetError::Exists`], or [`TargetError::Registry`] if
-    /// the metadata voters have no quorum or a member must be upgraded first.
+    /// the metadata voters have no quorum.
     #[boxed]
     pub async fn add_target(&self, target: Target) -> Result<Target, TargetError> {
-        self.check_target(&target)?;
+        target.validate()?;
         let now = self.coordinator.context().clock.wall();
         let add = |stored: &mut Option<Target>| {
             let created = stored.as_ref().map_or(now, |stored| stored.created);
@@ -425,7 +405,7 @@ impl Registry {
                               target with another name";
                 return Err(TargetError::Invalid(reason.to_owned()));
             }
-            self.check_target(target).map(|()| target.clone())
+            target.validate().map(|()| target.clone())
         };
         self.change_document(&document_name(name), update).await
     }

@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_network::signature::percent;
 
-use super::connection::ConnectionSettings;
-
 /// The maximum length of a URL, in bytes.
 const URL_BYTES_MAX: usize = 4096;
 
@@ -94,8 +92,6 @@ pub struct TargetUrl {
     path: String,
     /// The encoded query, without the question mark.
     query: String,
-    /// The connection settings of the target that has this address.
-    pub(super) connection: Box<ConnectionSettings>,
 }
 
 impl TargetUrl {
@@ -286,7 +282,6 @@ impl FromStr for TargetUrl {
             })?,
             path: path.to_owned(),
             query: query.to_owned(),
-            connection: Box::default(),
         };
         url.check().map_err(|problem| invalid(&problem))?;
         Ok(url)

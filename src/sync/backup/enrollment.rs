@@ -72,7 +72,7 @@ impl Enrollment<'_> {
         let (name, allow) = (backup_label(name), vec![name.to_owned()]);
         let mut target = Target { name, allow, ..self.plan.destination.clone() };
         let role = if self.copy.is_exact { TargetRole::ExactBackup } else { TargetRole::Archive };
-        target.connection_mut().role = Some(role);
+        target.connection.role = Some(role);
         if let Some(remote) = &mut target.s3 {
             remote.bucket.clone_from(&self.copy.bucket);
             if self.registry().site_name().is_none() {

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, deadline_in, timeout_at};
 use quorate_catalog::Catalog;
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_network::client::s3::RemoteError;
 use quorate_registry::backup::{BackupCopy, BackupPlan, BackupTest, CopyStage, INVENTORY_BUCKET};
@@ -128,13 +127,12 @@ impl SetBackupRequest {
 /// Stores a new plan, under which every copy is checked again.
 ///
 /// # Errors
-/// Returns an error if the request is invalid, or if a member must be upgraded first.
+/// Returns an error if the request is invalid, or if the plan cannot be stored.
 #[boxed]
 pub async fn set_up(catalog: &Catalog, request: &SetBackupRequest) -> Result<(), BackupError> {
     let (registry, context) = (catalog.registry(), catalog.coordinator().context());
-    registry.require(Feature::Backups, "backups")?;
     let destination = request.destination()?;
-    registry.check_target(&destination)?;
+    destination.validate()?;
     let new = BackupPlan {
         id: request.id.clone(),
         // The document is JSON, whose readers may not represent larger integers.
@@ -191,7 +189,7 @@ pub async fn stop(replicator: &Replicator) -> Result<(), BackupError> {
         }
     }
     for target in registry.targets() {
-        let is_backup = target.connection().role.is_some_and(|it| it.is_backup());
+        let is_backup = target.connection.role.is_some_and(|it| it.is_backup());
         let is_own = |name: &&String| registry.bucket(name).is_none_or(|it| it.settings.is_home());
         for name in target.allow.iter().filter(|_| is_backup).filter(is_own) {
             withdraw(registry, name).await?;

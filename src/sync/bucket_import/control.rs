@@ -7,8 +7,7 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{deadline_in, log, timeout_at};
-use quorate_catalog::{Catalog, ImportState, import_of};
-use quorate_cluster::membership::Feature;
+use quorate_catalog::{ImportState, import_of};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ListQuery, S3Request};
@@ -51,12 +50,10 @@ pub struct CancelReport {
     pub loss: ImportLoss,
 }
 
-pub(super) fn check_bucket(catalog: &Catalog, bucket: &BucketRecord) -> Result<(), ImportError> {
+pub(super) fn check_bucket(bucket: &BucketRecord) -> Result<(), ImportError> {
     let name = &bucket.name;
     let problem = if bucket.level != Level::Strong {
         format!("its level is not 'strong'; run 'quorate bucket set {name} --level strong'")
-    } else if bucket.lock.is_some() && !catalog.coordinator().supports(Feature::ImportedLocks) {
-        "it has object lock; upgrade all nodes, and finalize a held upgrade".into()
     } else if !bucket.settings.is_writable_home() {
         "another site is its home; run the command there".to_owned()
     } else {
@@ -98,7 +95,7 @@ impl Importer {
         target: &str,
         options: ImportOptions,
     ) -> Result<ImportStatus, ImportError> {
-        check_bucket(&self.catalog, bucket)?;
+        check_bucket(bucket)?;
         let conflict = |other: &str| {
             format!("the bucket '{}' is already being imported from '{other}'", bucket.name)
         };

@@ -9,7 +9,6 @@
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{ImportState, OriginEntry, OriginObject};
-use quorate_cluster::membership::Feature;
 use quorate_network::client::s3::ListQuery;
 use quorate_registry::BucketRecord;
 
@@ -139,9 +138,7 @@ impl Importer {
             progress.has_served_unlisted |= visibility == Visibility::Hidden;
             Ok(())
         };
-        // The scan of an older release would drop the record.
-        self.catalog.coordinator().supports(Feature::UnlistedImports)
-            && self.change_progress(bucket.id, record).await.is_ok()
+        self.change_progress(bucket.id, record).await.is_ok()
     }
 
     /// Removes the records of the keys that are settled in `page`.

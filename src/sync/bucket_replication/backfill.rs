@@ -253,7 +253,7 @@ impl Backfill {
         }
         let entries = EntryCoverage { catalog: &self.catalog, bucket, subscription };
         // Entries come first, because the end of the objects completes the backfill.
-        if !entries.is_finished() && self.catalog.kv().supports_replication() {
+        if !entries.is_finished() {
             Box::pin(entries.advance()).await?;
         } else if needs_backfill(subscription) {
             Box::pin(self.advance(bucket, subscription)).await?;

@@ -95,7 +95,7 @@ impl KnownDifferences<'_> {
         if is_complete && count == 0 && stored.is_some() {
             return self.store(None).await;
         }
-        if count == 0 || !self.catalog.supports_data_checks() {
+        if count == 0 {
             return Ok(());
         }
         let rechecks =

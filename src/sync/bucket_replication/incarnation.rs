@@ -6,7 +6,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use quorate_cluster::membership::Feature;
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -50,9 +49,7 @@ pub(super) async fn record_incarnation(
     let KnownDifferences { catalog, bucket, subscription } = differences;
     let (registry, name) = (catalog.registry(), incarnation_document(bucket, subscription));
     let known = registry.document::<Incarnation>(&name).ok().flatten();
-    if known.as_ref().is_some_and(|it| **it == reported || it.is_shared_with(&reported))
-        || !catalog.coordinator().supports(Feature::DestinationRecords)
-    {
+    if known.as_ref().is_some_and(|it| **it == reported || it.is_shared_with(&reported)) {
         return Ok(());
     }
     if known.is_some_and(|it| it.id != reported.id) {

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_catalog::Catalog;
-use quorate_cluster::membership::Feature;
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, Registry, RegistryError};
 
@@ -68,10 +67,8 @@ impl PlainCopies<'_> {
     }
 
     /// Records that `key` has a plain copy. Further copies cause no write.
-    pub(super) async fn record(&self, catalog: &Catalog, key: &str) -> Result<(), RegistryError> {
-        if self.stored().is_some_and(|it| it.resend.is_none())
-            || !catalog.coordinator().supports(Feature::PlainCopyRecords)
-        {
+    pub(super) async fn record(&self, key: &str) -> Result<(), RegistryError> {
+        if self.stored().is_some_and(|it| it.resend.is_none()) {
             return Ok(());
         }
         let first = || Document { key: key.to_owned(), resend: None };

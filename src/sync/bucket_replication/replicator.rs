@@ -122,7 +122,7 @@ impl Replicator {
         }
         if !is_exact {
             // Plain copies would bypass the selection of a restore, and no restore would read them.
-            return match destination.target.connection().role {
+            return match destination.target.connection.role {
                 Some(_) => Err("the destination does not accept exact replicas".to_owned()),
                 None => Ok((destination, ReplicationMode::Plain)),
             };
@@ -142,7 +142,7 @@ impl Replicator {
         if !target.allows(bucket) {
             return Err(format!("the allow list of the target '{name}' excludes this bucket"));
         }
-        if target.connection().read_only {
+        if target.connection.read_only {
             return Err(format!(
                 "the target is read-only; run 'quorate target set {name} --no-read-only'"
             ));
@@ -328,7 +328,7 @@ impl Replicator {
         }
         let DeliveryRequest { bucket, subscription, key, .. } = request;
         let copies = PlainCopies { registry: catalog.registry(), bucket, subscription };
-        let recorded = copies.record(catalog, key.as_str()).boxed().await;
+        let recorded = copies.record(key.as_str()).boxed().await;
         recorded
             .map_err(|error| DeliveryError::Retry(format!("cannot record the plain copy: {error}")))
     }

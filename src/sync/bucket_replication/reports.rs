@@ -158,7 +158,7 @@ pub struct ReplicaComparison {
     /// The first 1,000 differences.
     pub differences: Vec<ReplicaDifference>,
     /// The check of the data, whose damaged versions count as `differing`; `null` in the mode `plain`
-    /// and with an older release.
+    /// and if the destination cannot check its data.
     #[serde(default)]
     pub data: Option<DataReport>,
     /// The reason that the comparison stopped early or that key-value entries are left out; `null` if

@@ -278,7 +278,7 @@ async fn entry_condition(
     let EntryCoverage { catalog, bucket, subscription } = entries;
     let Some(has_entries) = has_entries else { return Some(Condition::Unknown) };
     let is_used = has_entries || entries.has_sent() || entries.left_out().is_some();
-    let is_sloppy = accepts_sloppy_entries(bucket) && catalog.kv().supports_replication();
+    let is_sloppy = accepts_sloppy_entries(bucket);
     if !is_used && !is_sloppy {
         return None;
     }
@@ -326,9 +326,6 @@ fn accepts_sloppy_entries(bucket: &BucketRecord) -> bool {
 fn describe_left_out(entries: EntryCoverage<'_>, mode: Option<ReplicationMode>) -> Option<String> {
     if mode == Some(ReplicationMode::Plain) {
         return Some(EntryObstacle::PlainTarget.to_report());
-    }
-    if !entries.catalog.kv().supports_replication() {
-        return Some(EntryObstacle::OlderRelease.to_report());
     }
     let (cause, name) = (entries.left_out()?.to_report(), &entries.bucket.name);
     Some(format!("{cause}. Once that is corrected, run 'quorate replication resync {name}'"))

@@ -35,9 +35,7 @@ pub(super) async fn record_damage(
     versions: u64,
 ) -> Result<(), RegistryError> {
     let registry = catalog.registry();
-    if recorded_damage(registry, bucket, subscription) == versions
-        || !catalog.supports_data_checks()
-    {
+    if recorded_damage(registry, bucket, subscription) == versions {
         return Ok(());
     }
     let name = damage_document(bucket, subscription);

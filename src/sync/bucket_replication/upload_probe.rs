@@ -70,10 +70,10 @@ impl Replicator {
             }));
             is_origin |= subscriptions.find(Purpose::Import, name).is_some();
         }
-        if target.connection().read_only && source.is_some() {
+        if target.connection.read_only && source.is_some() {
             return Err("the target is read-only, but a bucket replicates to it".to_owned());
         }
-        if target.s3.is_none() || target.connection().read_only || (is_origin && source.is_none()) {
+        if target.s3.is_none() || target.connection.read_only || (is_origin && source.is_none()) {
             return Ok(());
         }
         let probe = self.probe_uploads(target, source.as_ref()).boxed();

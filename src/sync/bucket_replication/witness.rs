@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use quorate_base::types::Key;
 use quorate_catalog::{ListEntry, ListObjects, ObjectRecord, ReplicationStatus};
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_network::client::s3::S3Client;
 
@@ -40,9 +39,6 @@ impl<'a> KnownDifferences<'a> {
         // No probe has shown that an archive responds.
         if client.is_archive() {
             client.head_bucket().await?;
-        }
-        if !self.catalog.coordinator().supports(Feature::DestinationRecords) {
-            return Ok(());
         }
         let prefix = Bytes::copy_from_slice(common_prefix(self.subscription).as_bytes());
         let request = ListObjects { prefix, delimiter: None, after: Bytes::new(), max: CANDIDATES };

@@ -8,8 +8,6 @@
 //! - *A site responds but cannot serve its registry, or this site cannot apply an entry.* The
 //!   promotion reports that and proceeds, because a failover must remain possible. The other site
 //!   then acts like one that was unreachable (see [`fork`](super::fork)).
-//! - *A site runs a release without these routes.* The promotion is refused if that site has
-//!   synchronized more recently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,14 +26,12 @@ const CLOCK_ROUTE: &str = "clock";
 /// The route that returns the manifest of any site, and whether the site has an unmerged fork.
 const OWN_MANIFEST_ROUTE: &str = "own-manifest";
 /// The route that returns entries of any site.
-const OWN_ENTRIES_ROUTE: &str = "own-entries";
+pub(super) const OWN_ENTRIES_ROUTE: &str = "own-entries";
 
 /// The time for which a responding site may fail to serve its registry, as it does while it starts.
 const SITE_WAIT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const STORE_ATTEMPTS: usize = 3;
-/// The largest difference between the registry ages of two nodes that are both in sync.
-const AGE_TOLERANCE: Duration = Duration::from_secs(15);
 
 /// The newest known values of entries, with their times on this site's clock.
 type NewerEntries = BTreeMap<EntryKey, StoredEntry>;
@@ -75,12 +71,10 @@ impl Sites {
         });
     }
 
-    /// Reads the clock of `site`. A site of an earlier release is assumed to have no skew.
+    /// Reads the clock of `site`.
     pub(super) async fn clock_skew(&self, site: &str) -> Result<ClockSkew, SiteError> {
-        match self.call::<_, UnixMillis>(site, CLOCK_ROUTE, &(), READ_TIMEOUT).await {
-            Err(SiteError::Refused(_)) => Ok(ClockSkew::default()),
-            reply => Ok(ClockSkew { theirs: reply?, ours: self.clock().wall() }),
-        }
+        let theirs = self.call(site, CLOCK_ROUTE, &(), READ_TIMEOUT).await?;
+        Ok(ClockSkew { theirs, ours: self.clock().wall() })
     }
 
     /// Stores every entry of which a responding site has a newer value.
@@ -113,13 +107,10 @@ impl Sites {
     ) -> Result<(), SiteError> {
         let deadline = deadline_in(self.clock(), SITE_WAIT);
         loop {
-            let error = match Box::pin(self.collect_newer(own, &site.name, newer)).await {
-                Ok(()) => return Ok(()),
-                Err(SiteError::Refused(_)) => return self.require_as_recent(own, &site.name),
-                Err(error) => error,
+            let Err(error) = Box::pin(self.collect_newer(own, &site.name, newer)).await else {
+                return Ok(());
             };
-            let mark = self.call_mark(own, site, None).await;
-            if mark.ok().flatten().is_some_and(|it| it.is_restored) {
+            if self.call_mark(own, site, None).await.is_ok_and(|it| it.is_restored) {
                 return Ok(());
             }
             if self.clock().monotonic() >= deadline {
@@ -155,21 +146,6 @@ impl Sites {
             }
         }
         Ok(())
-    }
-
-    /// Fails if `site` has synchronized with the principal more recently than this site.
-    fn require_as_recent(&self, own: &Membership, site: &str) -> Result<(), SiteError> {
-        let contact = self.state.sync.lock().contacts.get(site).cloned();
-        let Some(theirs) = contact.and_then(|it| it.result.ok()?.1.age) else { return Ok(()) };
-        let limit = theirs.saturating_add(AGE_TOLERANCE);
-        if site == own.list.principal || self.sync_status().age.is_some_and(|it| it <= limit) {
-            return Ok(());
-        }
-        Err(SiteError::Refused(format!(
-            "cannot promote site '{}', because site '{site}' may have newer settings, which its \
-             release cannot pass on; run 'quorate site promote {site} --force' first",
-            own.local
-        )))
     }
 
     async fn store_missed(

@@ -119,7 +119,7 @@ impl Body for ReusableBody {
 
 impl Sites {
     /// Returns the endpoints of a site in the order in which to try them.
-    fn endpoints<'a>(&self, site: &'a Site) -> Vec<&'a str> {
+    pub(super) fn endpoints<'a>(&self, site: &'a Site) -> Vec<&'a str> {
         let mut endpoints: Vec<&str> = site.endpoints.iter().map(String::as_str).collect();
         let first = self.state.turn.fetch_add(1, Ordering::Relaxed) % endpoints.len().max(1);
         endpoints.rotate_left(first);
@@ -364,8 +364,7 @@ impl Sites {
             let outcome =
                 if head.status.is_server_error() { Outcome::Unknown } else { Outcome::None };
             let reason = format!(
-                "the response has status {}; check that this is the S3 port of a Quorate release \
-                 that supports sites",
+                "the response has status {}; check that this is the S3 port of a Quorate cluster",
                 head.status.as_u16()
             );
             return Err(failed(outcome, &reason));

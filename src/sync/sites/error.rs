@@ -56,12 +56,6 @@ pub enum SiteError {
 }
 
 impl SiteError {
-    /// Returns the response to a route that a site lacks, which tells an older release from any other
-    /// refusal. Its text is part of the wire format.
-    pub(super) fn unknown_route(route: &str) -> Self {
-        Self::Refused(format!("a site does not support '{route}'; upgrade that site"))
-    }
-
     /// Returns whether another site responded, but uses another site key.
     pub(super) fn is_wrong_key(&self) -> bool {
         match self {

@@ -97,6 +97,9 @@ pub(super) struct MarkReply {
     pub(super) is_restored: bool,
     /// The latest time at which the responding site is known to have received the registry.
     pub(super) registry_time: UnixMillis,
+    /// The feature revision of the responding site, which version 0.4.0 does not report.
+    #[serde(default)]
+    revision: Option<u32>,
 }
 
 /// The expected mark and its replacement.
@@ -140,6 +143,7 @@ impl Sites {
             mark: self.history()?.others.get(&cluster).copied(),
             is_restored,
             registry_time,
+            revision: Some(self.revision()),
         })
     }
 
@@ -188,18 +192,15 @@ impl Sites {
         .await
     }
 
-    /// Calls [`MARK_ROUTE`]. Returns `None` if the site runs a release that stores no marks.
+    /// Calls [`MARK_ROUTE`].
     pub(super) async fn call_mark(
         &self,
         own: &Membership,
         site: &Site,
         swap: Option<MarkSwap>,
-    ) -> Result<Option<MarkReply>, SiteError> {
+    ) -> Result<MarkReply, SiteError> {
         let peer = Peer { site, sender: &own.local, key: &own.list.key };
-        match self.call_peer(peer, MARK_ROUTE, &swap, STATUS_TIMEOUT).await {
-            Err(SiteError::Refused(_)) => Ok(None),
-            reply => reply.map(Some),
-        }
+        self.call_peer(peer, MARK_ROUTE, &swap, STATUS_TIMEOUT).await
     }
 
     pub(super) fn check_of(&self, site: &Site) -> Option<Check> {
@@ -213,10 +214,11 @@ impl Sites {
         own: &Membership,
         site: &Site,
     ) -> Result<(), SiteError> {
-        if matches!(self.check_of(site), Some(Check::Complete(_))) {
-            return Ok(());
+        let mut result = self.require_supported(&site.name);
+        if result.is_ok() && !matches!(self.check_of(site), Some(Check::Complete(_))) {
+            result = Box::pin(self.check_history(own, site)).await;
         }
-        Box::pin(self.check_history(own, site)).await.map_err(|error| SiteError::Unreachable {
+        result.map_err(|error| SiteError::Unreachable {
             site: site.name.clone(),
             reason: error.cause(),
             outcome: Outcome::None,
@@ -245,24 +247,23 @@ impl Sites {
     }
 
     async fn exchange_marks(&self, own: &Membership, site: &Site) -> Result<(), SiteError> {
-        let complete = |mark| {
-            self.state.sync.lock().checks.insert(site.cluster.clone(), Check::Complete(mark));
-            Ok(())
-        };
         let latest = self.history()?.marks.last().copied();
         if latest.is_some() && self.check_of(site) == Some(Check::Complete(latest)) {
             return Ok(());
         }
         let mut swap = None;
         for _ in 0..CALLS_MAX {
-            let Some(reply) = self.call_mark(own, site, swap).await? else { return complete(None) };
+            let reply = self.call_mark(own, site, swap).await?;
             if let Some(mark) = reply.mark {
                 self.require_known(mark, &site.name).await?;
             }
             self.state.sync.lock().checks.entry(site.cluster.clone()).or_insert(Check::Consistent);
+            self.check_release(own, site, reply.revision).await?;
             let latest = self.latest_mark().await?;
             if reply.is_restored || reply.mark == Some(latest) {
-                return complete(reply.mark);
+                let complete = Check::Complete(reply.mark);
+                self.state.sync.lock().checks.insert(site.cluster.clone(), complete);
+                return Ok(());
             }
             swap = Some((reply.mark, latest));
         }

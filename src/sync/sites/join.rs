@@ -17,7 +17,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, log};
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, Placement};
 use quorate_registry::{Entry, EntryDigest, MEMBERSHIP_DOCUMENT, RowVersion};
@@ -66,6 +65,9 @@ struct Inspection {
     cluster: String,
     digest: EntryDigest,
     entries: Vec<Entry>,
+    /// The feature revision of the cluster, which version 0.4.0 does not report.
+    #[serde(default)]
+    revision: Option<u32>,
 }
 
 /// The site list, and the name that the joining cluster has in it.
@@ -148,8 +150,8 @@ impl Sites {
     /// Adds a site. If this cluster has no sites yet, it becomes the principal.
     ///
     /// # Errors
-    /// Returns [`SiteError::Refused`] if the registries conflict, and [`SiteError::Unreachable`] if
-    /// the sites cannot reach each other.
+    /// Returns [`SiteError::Refused`] if the registries conflict or a release is too old, and
+    /// [`SiteError::Unreachable`] if the sites cannot reach each other.
     #[boxed]
     pub async fn add(&self, mut request: AddSite) -> Result<(), SiteError> {
         request.site = self.validate(request.site)?;
@@ -175,17 +177,22 @@ impl Sites {
     /// Checks that this cluster can join and can reach the principal, and returns its entries.
     async fn inspect(&self, (list, name): Admission) -> Result<Inspection, SiteError> {
         self.require_separate()?;
-        self.registry().require(Feature::Outbox, "sites")?;
         let peer = Peer { site: list.require(&list.principal)?, sender: &name, key: &list.key };
         let route = super::sync::STATUS_ROUTE;
         let status = self.call_peer::<_, (SiteList, SyncStatus)>(peer, route, &list, READ_TIMEOUT);
-        status.await.map_err(|error| {
+        let (_, status) = status.await.map_err(|error| {
             SiteError::Refused(format!("the new site cannot reach the principal: {error}"))
         })?;
+        self.check_joining_release(peer.site, status.revision, &[]).await?;
         let manifest = self.registry().manifest();
         let entries = manifest.entries.keys().filter_map(|key| self.registry().entry(key).entry);
         let (cluster, entries) = (self.cluster_id()?, entries.collect());
-        Ok(Inspection { cluster, digest: manifest.digest, entries })
+        Ok(Inspection {
+            cluster,
+            digest: manifest.digest,
+            entries,
+            revision: Some(self.revision()),
+        })
     }
 
     /// Adds a site, as the principal.
@@ -200,8 +207,9 @@ impl Sites {
             return Err(taken());
         }
         let peer = Peer { site: &site, sender: &own.local, key: &key };
-        let Inspection { cluster, digest, entries } =
+        let Inspection { cluster, digest, entries, revision } =
             self.call_peer(peer, INSPECT_ROUTE, &(&own.list, &name), CHANGE_TIMEOUT).await?;
+        self.check_joining_release(&site, revision, &entries).await?;
         site.cluster = cluster;
         let additions = self.plan_merge(&name, entries)?;
         Box::pin(self.prepare_for_sites(&own.local)).await?;

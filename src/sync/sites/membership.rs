@@ -140,12 +140,7 @@ impl Sites {
     /// sites, and [`SiteError::Dangerous`] if `removal` does not allow what would be given up.
     #[boxed]
     pub async fn remove(&self, name: &str, removal: Removal) -> Result<(), SiteError> {
-        let own = self.membership()?;
-        self.call_guarded(None, REMOVE_ROUTE, (name, removal)).await?;
-        if name == own.local {
-            return Ok(());
-        }
-        Box::pin(self.replace_exposed_key(&own.list.key)).await
+        self.call_guarded(None, REMOVE_ROUTE, (name, removal)).await
     }
 
     /// Removes a site, as the principal.

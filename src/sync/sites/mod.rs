@@ -49,6 +49,7 @@ mod placement;
 mod reconcile;
 mod recovery;
 mod rekey;
+mod release;
 mod report;
 mod service;
 mod sync;

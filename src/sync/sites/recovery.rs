@@ -10,7 +10,6 @@
 //! The placement maintenance then delivers the pending changes and deletes the copies, and this module
 //! adds them again. Every step can be repeated, so another node can continue after a failure.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_base::types::{SortSmall, SortedMap};
@@ -95,7 +94,7 @@ impl Sites {
         self.add_route(CONFIRM_ROUTE, |sites, sender: String, (): ()| async move {
             let own = sites.membership()?;
             let reply = sites.call_mark(&own, own.list.require(&sender)?, None).await?;
-            if reply.is_some_and(|it| it.is_restored) {
+            if reply.is_restored {
                 return Ok(());
             }
             Err(SiteError::Refused(format!(
@@ -188,12 +187,9 @@ impl Sites {
     /// `None` if no site stores a lost mark.
     async fn find_witnesses(&self, own: &Membership) -> Result<Option<Witnesses>, SiteError> {
         let (mut lost_until, mut registry_times) = (None, SortedMap::new());
-        let (mut older_releases, mut restored) = (BTreeSet::new(), None);
+        let mut restored = None;
         for site in own.others() {
-            let Some(reply) = self.call_mark(own, site, None).await? else {
-                older_releases.insert(site.name.clone());
-                continue;
-            };
+            let reply = self.call_mark(own, site, None).await?;
             let history = self.history()?;
             let Some(mark) = reply.mark.filter(|it| !history.contains(*it)) else { continue };
             lost_until = lost_until.max(Some(mark.time));
@@ -203,7 +199,7 @@ impl Sites {
                 registry_times.insert(site.name.clone(), reply.registry_time);
             }
         }
-        let mut sites: Vec<String> = registry_times.keys().cloned().chain(older_releases).collect();
+        let mut sites: Vec<String> = registry_times.keys().cloned().collect();
         sites.sort_small_by_key(|site| std::cmp::Reverse(registry_times.get(site).copied()));
         Ok(lost_until.map(|lost_until| Witnesses { sites, restored, lost_until }))
     }

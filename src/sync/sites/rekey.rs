@@ -126,30 +126,4 @@ impl Sites {
             own.local
         )))
     }
-
-    /// Replaces the key if it is still `exposed`, which a principal of an earlier release does not
-    /// do. Such a principal adopts a list with a higher revision.
-    pub(super) async fn replace_exposed_key(&self, exposed: &SiteKey) -> Result<(), SiteError> {
-        const ATTEMPTS: usize = 3;
-        for _ in 0..ATTEMPTS {
-            let Ok(own) = self.membership() else { return Ok(()) };
-            if own.list.key != *exposed || own.list.principal == own.local {
-                return Ok(());
-            }
-            let principal = (own.list.require(&own.list.principal)?, exposed);
-            if let Ok((current, _)) = self.offer_list(&own, principal, &own.list).await {
-                let mut list = current.with_key(&SiteKey::generate(self.entropy()));
-                list.revision += 1;
-                // The next poll finds the principal under this key.
-                self.remember_key(&list.key).await?;
-                drop(self.offer_list(&own, principal, &list).await);
-            }
-            self.poll().await;
-        }
-        Err(SiteError::Refused(
-            "the site was removed, but the principal has not confirmed a new site key; check \
-             'quorate site list'"
-                .to_owned(),
-        ))
-    }
 }

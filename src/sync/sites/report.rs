@@ -6,7 +6,6 @@ use prometheus::{IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{PerNode, metrics};
-use quorate_registry::BucketName;
 
 use super::list::{Membership, Site};
 use super::service::Sites;
@@ -123,13 +122,6 @@ impl Sites {
             sites,
             disabled_keys,
         }
-    }
-
-    /// Returns whether `site` has reported that it cannot apply the principal's value of a bucket.
-    pub(super) fn has_rejected(&self, site: &str, bucket: &BucketName) -> bool {
-        let (state, prefix) = (self.state.sync.lock(), format!("bucket {bucket}:"));
-        let status = state.contacts.get(site).and_then(|it| it.result.as_ref().ok());
-        status.is_some_and(|(_, it)| it.unapplied.iter().any(|entry| entry.starts_with(&prefix)))
     }
 
     fn describe(&self, own: &Membership, site: &Site) -> SiteReport {

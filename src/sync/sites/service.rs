@@ -200,7 +200,8 @@ impl Sites {
         request: &[u8],
     ) -> Result<Vec<u8>, SiteError> {
         let handler = self.state.routes.read().get(route).cloned();
-        let handler = handler.ok_or_else(|| SiteError::unknown_route(route))?;
+        let unknown = || format!("a site does not support '{route}'; upgrade that site");
+        let handler = handler.ok_or_else(|| SiteError::Refused(unknown()))?;
         let work = handler(self.clone(), sender, request);
         let (done, result) = tokio::sync::oneshot::channel();
         let tasks = &self.catalog().coordinator().context().tasks;

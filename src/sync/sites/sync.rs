@@ -27,6 +27,7 @@ use super::error::SiteError;
 use super::history::{Check, CheckLock};
 use super::list::{Membership, Site, SiteKey, SiteList};
 use super::reconcile::reconciled;
+use super::release::Verdict;
 use super::service::Sites;
 
 /// The route that exchanges site lists and synchronization states.
@@ -64,6 +65,9 @@ pub(super) struct SyncStatus {
     pub(super) unapplied: Vec<String>,
     /// The changes that a forced promotion has discarded.
     pub(super) lost_changes: Vec<String>,
+    /// The feature revision of the site, which version 0.4.0 does not report.
+    #[serde(default)]
+    pub(super) revision: Option<u32>,
 }
 
 /// The result of the latest status exchange with one site.
@@ -82,6 +86,8 @@ pub(super) struct SyncState {
     pub(super) contacts: SortedMap<String, Contact>,
     /// The checks for a restore of this site, by the cluster ID of the other site.
     pub(super) checks: SortedMap<String, Check>,
+    /// The verdicts on the releases of the other sites, by name.
+    pub(super) verdicts: SortedMap<String, Verdict>,
     pub(super) check_locks: SortedMap<String, Arc<CheckLock>>,
     /// The reason why the latest attempt to recover from a restore failed.
     pub(super) recovery_error: Option<SiteError>,
@@ -235,7 +241,9 @@ impl Sites {
         if is_checked && self.list().is_none_or(|list| list.sites == own.list.sites) {
             self.registry().finish_restore_check();
         }
-        self.state.sync.lock().contacts.retain(|name, _| own.list.site(name).is_some());
+        let mut state = self.state.sync.lock();
+        state.contacts.retain(|name, _| own.list.site(name).is_some());
+        state.verdicts.retain(|name, _| own.list.site(name).is_some());
         self.state.has_polled.store(true, Ordering::Release);
     }
 
@@ -251,7 +259,7 @@ impl Sites {
         }
         let now = self.clock().monotonic();
         let mut is_peer = matches!(reply, Err(SiteError::Unauthenticated(_)));
-        if let Ok((list, _)) = &reply {
+        if let Ok((list, status)) = &reply {
             is_peer = list.site(&own.local).is_some();
             if let Err(error) = Box::pin(self.adopt(Arc::clone(list))).await {
                 log::warn!(%error, "failed to store a newer site list");
@@ -261,6 +269,9 @@ impl Sites {
                 && let Err(error) = Box::pin(self.check_history(own, site)).await
             {
                 log::debug!(site = site.name, %error, "failed to exchange marks with a site");
+            }
+            if is_peer && let Err(refusal) = self.check_release(own, site, status.revision).await {
+                reply = Err(refusal);
             }
         }
         let is_checked =
@@ -332,19 +343,24 @@ impl Sites {
 
     pub(super) fn sync_status(&self) -> SyncStatus {
         let Ok(own) = self.membership() else { return SyncStatus::default() };
-        let lost_changes = own.lost_changes.clone();
+        let (lost_changes, revision) = (own.lost_changes.clone(), Some(self.revision()));
         if self.registry().site_hold().is_some() {
             let describe =
                 |state| format!("changes yet, because it was restored from an older copy: {state}");
             let unapplied = self.restore_state().map(describe).into_iter().collect();
-            return SyncStatus { age: None, unapplied, lost_changes };
+            return SyncStatus { age: None, unapplied, lost_changes, revision };
         }
         let state = self.state.sync.lock();
         if own.list.is_decided_by(&own.local) {
-            return SyncStatus { age: Some(Duration::ZERO), unapplied: Vec::new(), lost_changes };
+            return SyncStatus {
+                age: Some(Duration::ZERO),
+                unapplied: Vec::new(),
+                lost_changes,
+                revision,
+            };
         }
         let age = state.synced.map(|(at, _)| self.clock().monotonic().since(at));
-        SyncStatus { age, unapplied: state.unapplied.clone(), lost_changes }
+        SyncStatus { age, unapplied: state.unapplied.clone(), lost_changes, revision }
     }
 
     /// Makes this site's registry equal to the principal's, as far as that is possible.

@@ -37,9 +37,7 @@ impl Sites {
         if due.is_some_and(|due| now < due) && own.list.handover_from.is_none() {
             return;
         }
-        if let Err(error) = Box::pin(self.copy_tombstones(source, WRITES_PER_PASS)).await
-            && error != SiteError::unknown_route(ROUTE)
-        {
+        if let Err(error) = Box::pin(self.copy_tombstones(source, WRITES_PER_PASS)).await {
             log::warn!(site = source, %error, "failed to copy the deleted credentials of a site");
         }
         self.state.sync.lock().tombstones_due = Some(now + INTERVAL);
@@ -83,15 +81,12 @@ impl Sites {
                 obstacle = Some(format!("site '{name}' {UNREACHABLE}"));
                 continue;
             }
-            let problem = match Box::pin(self.copy_tombstones(name, usize::MAX)).await {
-                Ok(()) => continue,
-                Err(SiteError::Unreachable { .. }) if !is_principal => UNREACHABLE,
-                Err(error) if error == SiteError::unknown_route(ROUTE) => {
-                    "runs a release that cannot list its deletions; upgrade that site"
+            match Box::pin(self.copy_tombstones(name, usize::MAX)).await {
+                Err(SiteError::Unreachable { .. }) if !is_principal => {
+                    obstacle = Some(format!("site '{name}' {UNREACHABLE}"));
                 }
-                Err(error) => return Err(error),
-            };
-            obstacle = Some(format!("site '{name}' {problem}"));
+                result => result?,
+            }
         }
         Ok(obstacle)
     }

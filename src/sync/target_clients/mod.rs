@@ -39,7 +39,7 @@ pub(crate) fn http_client(
     connector: &dyn Connector,
 ) -> Result<Arc<dyn Outbound>, ClientError> {
     let ca_pem = target.ca_pem.as_deref();
-    let Some(proxy) = target.connection().http_proxy() else {
+    let Some(proxy) = target.connection.http_proxy() else {
         return Ok(connector.outbound(ca_pem)?);
     };
     Ok(connector.outbound_through(proxy, ca_pem).ok_or(ClientError::ProxyUnsupported)??)
@@ -65,14 +65,14 @@ pub(crate) fn s3_client(
                     secret_access_key: remote.secret_access_key.0.clone(),
                     region: remote.region.clone(),
                 });
-                let token = target.connection().session_token.as_ref().map(|it| it.0.clone());
+                let token = target.connection.session_token.as_ref().map(|it| it.0.clone());
                 let fixed = Arc::new(signer.with_session_token(token));
                 Arc::new(fixed)
             }
         };
     let client =
         S3Client::signed_by(outbound, Arc::clone(clock), endpoint, &remote.bucket, signers);
-    Ok(match target.connection().role {
+    Ok(match target.connection.role {
         Some(TargetRole::Archive) => client.archived(ArchiveArea::Objects, None),
         Some(TargetRole::PastArchive(time)) => client.archived(ArchiveArea::Objects, Some(time)),
         _ => client,

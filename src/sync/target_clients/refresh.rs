@@ -98,7 +98,7 @@ impl RefreshedCredentials {
         outbound: &Arc<dyn Outbound>,
         clock: &Arc<dyn Clock>,
     ) -> Option<Self> {
-        let settings = target.connection();
+        let settings = &target.connection;
         let path = settings.credentials_file.as_ref().or(settings.web_identity_token_file.as_ref());
         let source = match &settings.sts_url {
             Some(url) => Source::WebIdentity(WebIdentity {

@@ -24,9 +24,9 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_sync::bucket_replication::exact::{
-    CompareOptions, Comparison, EntryAccess, ExactError, ExactPeer, ExactRequest, ExactTransport,
-    ReplicaRights, ReplicaSender, RequestToken, Sent, SentEntry, compare, receive_with_entries,
-    send_change, send_entry,
+    CompareOptions, Comparison, ExactError, ExactPeer, ExactRequest, ExactTransport, ReplicaRights,
+    ReplicaSender, RequestToken, SenderAccess, Sent, SentEntry, compare, receive, send_change,
+    send_entry,
 };
 
 use crate::strong::harness::{TextBody, id, key};
@@ -367,10 +367,10 @@ impl Sites {
         let work = move |catalog: Catalog| async move {
             let (bucket, body) = (bucket_in(&catalog, route.1).ok()?, stream::iter(body).map(Ok));
             Some(
-                receive_with_entries(
+                receive(
                     &catalog,
                     &bucket,
-                    (&sender, EntryAccess::Allowed),
+                    SenderAccess::unrestricted(&sender),
                     token,
                     body.boxed(),
                 )

@@ -40,7 +40,7 @@ async fn stage(Call { control, input, .. }: Call<0, StageRequest>) -> ApiResult<
     control.change_layout(LayoutChange::Stage(request)).await
 }
 
-/// Cancels the running plan. The body is optional because clients of earlier releases send none.
+/// Cancels the running plan. The body is optional.
 async fn cancel(Call { control, input, .. }: Call<0, CommitRequest>) -> ApiResult<LayoutInfo> {
     let change = if input?.force { LayoutChange::ForceCancel } else { LayoutChange::Cancel };
     control.change_layout(change).await

@@ -36,7 +36,7 @@ impl TargetRequest {
             return invalid("a target cannot be renamed, because bucket configurations name it");
         }
         if let Some(url) = self.parsed_url()? {
-            target.set_url(url);
+            target.url = url;
         }
         if let (None, Some(bucket)) = (&target.s3, &self.bucket) {
             let (bucket, region) = (bucket.clone(), DEFAULT_REGION.to_owned());
@@ -117,7 +117,7 @@ impl TargetChange {
             let problem = format!("the {name} is not a valid HTTP URL");
             text.parse::<TargetUrl>().map_err(|_| TargetError::Invalid(problem))
         };
-        let settings = target.connection_mut();
+        let settings = &mut target.connection;
         assign(&mut settings.proxy, self.proxy.as_deref(), |it| url(it, "proxy"))?;
         assign(&mut settings.sts_url, self.sts_url.as_deref(), |it| url(it, "STS URL"))?;
         assign(&mut settings.session_token, self.session_token.as_deref(), |it| {
@@ -150,7 +150,7 @@ impl TargetChange {
             remote.access_key_id.clear();
             remote.secret_access_key.0.clear();
         }
-        let settings = target.connection_mut();
+        let settings = &mut target.connection;
         settings.session_token = None;
         if !has_file {
             (settings.credentials_file, settings.profile) = (None, None);

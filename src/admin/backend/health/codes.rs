@@ -494,7 +494,7 @@ health_codes! {
     VotersZoneUnsafe = "VOTERS_ZONE_UNSAFE", Warning,
         meaning: "The storage nodes span three or more zones, but the metadata voters would lose \
             their majority with one of them.",
-        action: "The cluster spreads the voters once its members are up and upgraded. If the \
+        action: "The cluster spreads the voters once its members are up. If the \
             widest bucket needs more voters than the small zones can balance, add nodes to those zones.";
     WritesPossiblyLost = "WRITES_POSSIBLY_LOST", Warning,
         meaning: "A majority of a partition's replicas was destroyed, or a corrupt write was \

@@ -7,7 +7,6 @@ use crate::admin_api::Finding;
 use crate::backend::LocalNode;
 use quorate_base::ring::{Layout, RANGES_MAX, SharedPool, SplitShard};
 use quorate_base::types::SortedMap;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::{
@@ -67,6 +66,32 @@ fn replicas_for_codes(bucket: &BucketRecord, layout: &Layout) -> usize {
     }
 }
 
+/// Returns why a bucket's metadata stays too narrow, or `None` if it is wide enough or is being
+/// widened.
+pub(crate) fn narrow_metadata(layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
+    let is_narrow = metadata_replicas(layout, bucket) < replicas_needed(layout, bucket);
+    is_narrow.then(|| widening_obstacle(layout, bucket))?
+}
+
+/// Returns what keeps the cluster from widening a narrow bucket, if anything does.
+fn widening_obstacle(layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
+    let needed = replicas_needed(layout, bucket);
+    let shared =
+        shared_pool(layout, bucket).and_then(|pool| layout.splits().shared_in(pool).first());
+    let is_covered = shared.is_some_and(|it| usize::from(it.wanted_replicas) >= needed);
+    let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
+    let (reason, remedy) = if usize::from(metadata_replicas_in(layout, bucket)) < needed {
+        let reason = format!("the level {} fixes the quorum sizes", bucket.level);
+        (reason, "quorate bucket set BUCKET --level strong")
+    } else if unsplit > spare_ranges(layout) {
+        let reason = format!("widening stops at {WIDENING_RANGES_MAX} ranges in the cluster");
+        (reason, "delete erasure-coded buckets that are no longer needed")
+    } else {
+        return None;
+    };
+    Some(NarrowCause { reason, remedy })
+}
+
 impl dyn LocalNode {
     /// Returns the buckets whose metadata survives fewer failures than their erasure codes.
     pub fn narrow_buckets(&self, layout: &Layout) -> Vec<Arc<BucketRecord>> {
@@ -97,38 +122,6 @@ impl dyn LocalNode {
         buckets
     }
 
-    /// Returns why a bucket's metadata stays too narrow, or `None` if it is wide enough or is being
-    /// widened.
-    pub(crate) fn narrow_metadata(
-        &self,
-        layout: &Layout,
-        bucket: &BucketRecord,
-    ) -> Option<NarrowCause> {
-        let is_narrow = metadata_replicas(layout, bucket) < replicas_needed(layout, bucket);
-        is_narrow.then(|| self.widening_obstacle(layout, bucket))?
-    }
-
-    /// Returns what keeps the cluster from widening a narrow bucket, if anything does.
-    fn widening_obstacle(&self, layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
-        let needed = replicas_needed(layout, bucket);
-        let shared =
-            shared_pool(layout, bucket).and_then(|pool| layout.splits().shared_in(pool).first());
-        let is_covered = shared.is_some_and(|it| usize::from(it.wanted_replicas) >= needed);
-        let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
-        let (reason, remedy) = if usize::from(metadata_replicas_in(layout, bucket)) < needed {
-            let reason = format!("the level {} fixes the quorum sizes", bucket.level);
-            (reason, "quorate bucket set BUCKET --level strong")
-        } else if let Ok(Some(name)) = self.coordinator.member_without(Feature::Splits) {
-            (format!("node {name} runs an earlier release"), "upgrade all nodes")
-        } else if unsplit > spare_ranges(layout) {
-            let reason = format!("widening stops at {WIDENING_RANGES_MAX} ranges in the cluster");
-            (reason, "delete erasure-coded buckets that are no longer needed")
-        } else {
-            return None;
-        };
-        Some(NarrowCause { reason, remedy })
-    }
-
     /// Returns the findings about narrow metadata and about the range limit.
     pub(crate) fn range_findings(&self, layout: &Layout) -> Vec<Finding> {
         let mut narrow: SortedMap<NarrowCause, Vec<String>> = SortedMap::new();
@@ -148,8 +141,7 @@ impl dyn LocalNode {
                 true => ("the cluster has too few nodes to keep a majority", "add a storage node"),
                 false => delay,
             };
-            let cause = self
-                .widening_obstacle(layout, &bucket)
+            let cause = widening_obstacle(layout, &bucket)
                 .unwrap_or_else(|| NarrowCause { reason: reason.to_owned(), remedy });
             narrow.entry(cause).or_default().push(bucket.name.to_string());
         }

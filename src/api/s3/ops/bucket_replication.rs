@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use quorate_cluster::membership::Feature;
 use quorate_registry::identities::CallContext;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 
@@ -134,13 +133,7 @@ impl DeleteBucketReplication {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (bucket, registry) = (call.bucket()?, call.registry());
-        // A cluster with members of an older release has no replication to delete.
-        if registry.require(Feature::Outbox, "replication").is_ok()
-            || bucket.settings.subscriptions.of(Purpose::Replication).next().is_some()
-        {
-            registry.set_replication(bucket, &BTreeMap::new()).await?;
-        }
+        call.registry().set_replication(call.bucket()?, &BTreeMap::new()).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }

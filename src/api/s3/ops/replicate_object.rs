@@ -1,5 +1,5 @@
 //! The receiving side of exact replication, which is an extension of the S3 API. The operation
-//! authorizes the request and passes its body to [`receive_with_access`].
+//! authorizes the request and passes its body to [`receive`].
 
 use axum::body::Body;
 use futures_util::{StreamExt, stream};
@@ -18,7 +18,7 @@ use quorate_registry::settings::Right;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_sync::bucket_replication::exact::{
     EntryAccess, ExactResponse, Exposure, QUERY_PARAMETER, ReplicaRights, ReplicaSender,
-    RequestKind, RequestToken, SenderAccess, entry_history_name, receive_with_access,
+    RequestKind, RequestToken, SenderAccess, entry_history_name, receive,
 };
 
 use super::version;
@@ -158,8 +158,7 @@ impl ReplicateObject {
             retains_versions,
             exposure,
         };
-        let received =
-            receive_with_access(call.catalog(), call.bucket()?, sender, self.token, pieces.boxed());
+        let received = receive(call.catalog(), call.bucket()?, sender, self.token, pieces.boxed());
         let ExactResponse { status, body } = received.await;
         let mut reply = reply::empty(status).map(|_| Body::from(body));
         reply::set(&mut reply, "content-type", "application/octet-stream");

@@ -18,7 +18,6 @@ use crate::replicated_tables::{FullyReplicated, Propagation};
 use crate::rows::CredentialRow;
 use crate::service::Registry;
 use quorate_base::env::log;
-use quorate_cluster::membership::Feature;
 
 use super::delta_log::{Link, ResolvedRow};
 use super::owner_of_row;
@@ -75,8 +74,7 @@ impl Registry {
         let (Some(owner), Some(existing)) = (owner_of_row(id), existing) else {
             return self.new_credential(id, secret);
         };
-        let is_supported = self.coordinator.member_without(Feature::AccountLogs)?.is_none();
-        let plaintext = self.cache.plaintext(existing).filter(|_| is_supported);
+        let plaintext = self.cache.plaintext(existing);
         let Some(current) = plaintext.and_then(|it| self.cache.resolve_account(&owner, &it)) else {
             return self.new_credential(id, secret);
         };

@@ -5,7 +5,7 @@ use super::pattern::Pattern;
 /// Actions that a bucket policy may name, without the `s3:` prefix (AWS service authorization
 /// reference). The list includes actions that this release does not implement. Requests for
 /// unimplemented actions are rejected regardless of the policy.
-const ACTIONS: [&str; 80] = [
+const ACTIONS: [&str; 83] = [
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
     "CreateBucket",
@@ -20,6 +20,7 @@ const ACTIONS: [&str; 80] = [
     "GetAnalyticsConfiguration",
     "GetBucketAcl",
     "GetBucketCORS",
+    "GetBucketDefaultStorageClass",
     "GetBucketLocation",
     "GetBucketLogging",
     "GetBucketNotification",
@@ -53,12 +54,14 @@ const ACTIONS: [&str; 80] = [
     "ListBucket",
     "ListBucketMultipartUploads",
     "ListBucketVersions",
-    "ListMultipartUploadParts",
     "ListenBucketNotification",
+    "ListMultipartUploadParts",
+    "ListObjectAnnotations",
     "PutAccelerateConfiguration",
     "PutAnalyticsConfiguration",
     "PutBucketAcl",
     "PutBucketCORS",
+    "PutBucketDefaultStorageClass",
     "PutBucketLogging",
     "PutBucketNotification",
     "PutBucketObjectLockConfiguration",
@@ -88,24 +91,14 @@ const ACTIONS: [&str; 80] = [
     "RestoreObject",
 ];
 
-/// Further actions that a bucket policy may name since feature revision 5.
-const REVISION_5_ACTIONS: [&str; 3] =
-    ["GetBucketDefaultStorageClass", "ListObjectAnnotations", "PutBucketDefaultStorageClass"];
-
 /// Returns all action names with their `s3:` prefix, in lowercase because actions are
 /// case-insensitive.
 pub(super) fn all_actions() -> impl Iterator<Item = String> {
-    ACTIONS.into_iter().chain(REVISION_5_ACTIONS).map(qualify)
+    ACTIONS.into_iter().map(qualify)
 }
 
 fn qualify(name: &str) -> String {
     format!("s3:{}", name.to_ascii_lowercase())
-}
-
-/// Returns whether a lowercase pattern matches only actions that feature revision 5 introduced.
-pub(super) fn needs_revision_5(pattern: &Pattern) -> bool {
-    let is_matched = |name: &str| pattern.may_match(&qualify(name));
-    REVISION_5_ACTIONS.into_iter().any(is_matched) && !ACTIONS.into_iter().any(is_matched)
 }
 
 /// Further actions of the services `s3` and `kv` that an identity policy may deny. The cluster either

@@ -8,9 +8,9 @@ use time::format_description::well_known::Rfc3339;
 
 use quorate_base::types::Network;
 
+use super::MalformedPolicy;
 use super::condition_key::{ConditionContext, ConditionKey, GROUPS_KEY};
 use super::pattern::{Pattern, Variables, Wildcards};
-use super::{AccountNumber, MalformedPolicy};
 use crate::ldap_names::comparable;
 
 /// One condition: an operator, a condition key and the values to compare with.
@@ -23,8 +23,6 @@ pub(super) struct Condition {
     if_absent: bool,
     /// The values of `quantifier` and `if_absent` in MinIO's dialect.
     in_minio: (Quantifier, bool),
-    /// Whether a release without users and roles would reject or misread the condition.
-    needs_identities: bool,
 }
 
 /// Result to assume for a condition whose key has no known value yet.
@@ -102,18 +100,6 @@ impl Condition {
             return Err(unknown());
         }
         let if_absent = if_exists || matches!(quantifier, Quantifier::None | Quantifier::All);
-        let is_of_account = matches!(
-            condition_key,
-            ConditionKey::PrincipalAccount
-                | ConditionKey::PrincipalArn
-                | ConditionKey::ResourceAccount
-        );
-        let has_number =
-            |value: &String| value.split(':').any(|it| AccountNumber::parse(it).is_some());
-        let needs_identities = name.starts_with("Arn")
-            || matches!(condition_key, ConditionKey::Named(_))
-            || (is_of_account && values.iter().any(has_number))
-            || matcher.patterns().iter().any(Pattern::needs_identities);
         // MinIO negates the result for the whole set, and an absent number or date satisfies nothing.
         let in_minio = match (set, is_negated) {
             _ if matches!(matcher, Matcher::Number(..) | Matcher::Date(..)) => {
@@ -123,7 +109,7 @@ impl Condition {
             ("ForAnyValue", true) => (Quantifier::None, true),
             _ => (quantifier, if_absent),
         };
-        Ok(Self { condition_key, matcher, quantifier, if_absent, in_minio, needs_identities })
+        Ok(Self { condition_key, matcher, quantifier, if_absent, in_minio })
     }
 
     /// Gives the operator the meaning that it has in MinIO.
@@ -148,10 +134,6 @@ impl Condition {
         self.matcher.patterns().iter().flat_map(Pattern::variables).chain([&self.condition_key])
     }
 
-    pub(super) const fn needs_identities(&self) -> bool {
-        self.needs_identities
-    }
-
     /// Returns whether the request satisfies the condition.
     pub(super) fn holds(&self, context: &dyn ConditionContext, unknown: IfUnknown) -> bool {
         let is_known = !self.matcher.patterns().iter().any(|it| it.has_unknown_variable(context));
@@ -173,12 +155,6 @@ impl Condition {
             Quantifier::All => matches.all(|matches| matches),
             Quantifier::NotAll => !matches.all(|matches| matches),
         }
-    }
-
-    /// Returns whether the condition key is too recent for older nodes
-    /// ([`ConditionKey::is_recent`]).
-    pub(super) fn has_recent_key(&self) -> bool {
-        self.condition_key.is_recent()
     }
 
     /// Returns the number of substring searches that the patterns need ([`Pattern::searches`]).

@@ -236,24 +236,6 @@ impl ConditionKey {
         }
     }
 
-    /// Returns whether feature revision 6 introduced this key.
-    pub(super) fn needs_revision_6(&self) -> bool {
-        [GROUPS_KEY, LOCATION_KEY, TLS_VERSION_KEY].iter().any(|name| self.is_named(name))
-    }
-
-    /// Returns whether this key is too recent for older nodes, which may still be members during a
-    /// rolling upgrade.
-    pub(super) fn is_recent(&self) -> bool {
-        matches!(
-            self,
-            Self::LockMode
-                | Self::LockRetainUntil
-                | Self::LockRemainingDays
-                | Self::LockLegalHold
-                | Self::Header(CONTEXT_HEADER)
-        )
-    }
-
     /// Parses a policy variable. Only keys that describe the caller or the call can be variables. A
     /// variable stands for the first value of its key.
     pub(super) fn parse_variable(name: &str) -> Option<Self> {

@@ -7,12 +7,11 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::minio_policy::{MinioPolicy, statements_of};
+use super::minio_policy::MinioPolicy;
 use super::statement::{Effect, PolicyKind, Statement};
 use super::{
-    MalformedPolicy, PolicyDecision, PolicyQuery, Requester, ResourceDecision, check_new,
-    check_size, denies_by_name, evaluate, minio_action, minio_storage, parse_statements,
-    parse_within_limits,
+    MalformedPolicy, PolicyDecision, PolicyQuery, ResourceDecision, check_new, check_size,
+    denies_by_name, evaluate, minio_action, minio_storage, parse_statements, parse_within_limits,
 };
 
 /// The text of a policy and its statements. It is cheap to clone.
@@ -24,8 +23,8 @@ struct Document(Arc<Contents>);
 struct Contents {
     /// The document as it was written.
     text: String,
-    /// The stored form, if the document is in MinIO's dialect.
-    minio_form: Option<String>,
+    /// Whether the document is in MinIO's dialect.
+    is_minio: bool,
     as_aws: OnceLock<Option<Parsed>>,
     as_minio: OnceLock<Option<MinioPolicy>>,
 }
@@ -44,10 +43,10 @@ impl From<Vec<Statement>> for Parsed {
 }
 
 impl Document {
-    fn new(text: String, minio_form: Option<String>) -> Self {
+    fn new(text: String, is_minio: bool) -> Self {
         Self(Arc::new(Contents {
             text,
-            minio_form,
+            is_minio,
             as_aws: OnceLock::new(),
             as_minio: OnceLock::new(),
         }))
@@ -66,7 +65,7 @@ impl Document {
             return Err(MalformedPolicy::new(reason));
         }
         let statements = parse_within_limits(text, kind)?;
-        let document = Self::new(text.to_owned(), None);
+        let document = Self::new(text.to_owned(), false);
         document.0.as_aws.get_or_init(|| Some(statements.into()));
         Ok(document)
     }
@@ -91,21 +90,22 @@ impl Document {
 impl From<String> for Document {
     fn from(text: String) -> Self {
         match minio_storage::decode(&text) {
-            Some(written) => Self::new(written, Some(text)),
-            None => Self::new(text, None),
+            Some(written) => Self::new(written, true),
+            None => Self::new(text, false),
         }
     }
 }
 
 impl From<Document> for String {
     fn from(document: Document) -> Self {
-        document.0.minio_form.as_deref().unwrap_or(document.text()).to_owned()
+        let text = document.text();
+        if document.0.is_minio { minio_storage::encode(text) } else { text.to_owned() }
     }
 }
 
 impl PartialEq for Document {
     fn eq(&self, other: &Self) -> bool {
-        self.text() == other.text() && self.0.minio_form == other.0.minio_form
+        self.text() == other.text() && self.0.is_minio == other.0.is_minio
     }
 }
 
@@ -127,7 +127,7 @@ impl IdentityPolicy {
 
     /// Wraps text that was validated earlier. If the text is invalid, the policy denies everything.
     pub(crate) fn from_valid(text: String) -> Self {
-        Self(Document::new(text, None))
+        Self(Document::new(text, false))
     }
 
     /// Parses and validates a policy in MinIO's dialect.
@@ -138,13 +138,7 @@ impl IdentityPolicy {
         let text = text.trim_start_matches('\u{feff}');
         check_size(text)?;
         check_new(MinioPolicy::parse(text)?.statements.iter().map(|it| &it.base))?;
-        let stored = minio_storage::encode(text, statements_of(text)?);
-        Ok(Self(Document::new(text.to_owned(), Some(stored))))
-    }
-
-    /// Wraps valid text in MinIO's dialect that no older release has to evaluate.
-    pub(crate) fn from_valid_minio(text: &str) -> Self {
-        Self(Document::new(text.to_owned(), Some(minio_storage::encode_without_fallback(text))))
+        Ok(Self(Document::new(text.to_owned(), true)))
     }
 
     /// Parses an edited text of this policy in the same dialect, so that the statements which the edit
@@ -164,7 +158,7 @@ impl IdentityPolicy {
     /// Returns whether the policy is in MinIO's dialect.
     #[must_use]
     pub fn is_minio(&self) -> bool {
-        self.0.0.minio_form.is_some()
+        self.0.0.is_minio
     }
 
     /// Returns the original text of the policy.
@@ -208,17 +202,6 @@ impl IdentityPolicy {
         self.has_statement(|it| it.excepts(&action, prefix))
     }
 
-    /// Returns whether the policy has a condition key that feature revision 6 introduced.
-    pub(crate) fn has_revision_6_keys(&self) -> bool {
-        self.has_statement(Statement::has_revision_6_keys)
-    }
-
-    /// Returns whether the policy denies an action that feature revision 5 introduced. An older node
-    /// cannot parse such a policy, and would deny every request of its holder.
-    pub(crate) fn denies_revision_5_actions(&self) -> bool {
-        self.has_statement(|it| it.effect == Effect::Deny && it.has_revision_5_actions())
-    }
-
     /// Returns the number of substring searches that one evaluation may need.
     pub(crate) fn searches(&self) -> usize {
         match self.is_minio() {
@@ -257,14 +240,5 @@ impl TrustPolicy {
     /// Returns whether a statement that names the requester denies the request.
     pub(crate) fn denies_by_name(&self, query: &PolicyQuery<'_>) -> bool {
         denies_by_name(self.0.statements(PolicyKind::Trust), query)
-    }
-
-    /// Returns whether any `Deny` names this user.
-    pub(crate) fn has_denial_of(&self, user: Requester<'_>) -> bool {
-        self.0
-            .statements(PolicyKind::Trust)
-            .unwrap_or_default()
-            .iter()
-            .any(|it| it.is_denial_of(user))
     }
 }

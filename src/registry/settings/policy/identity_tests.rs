@@ -85,7 +85,6 @@ fn bucket_policy_distinguishes_a_caller_from_its_account() {
             .map(|who| policy.evaluate(&query(who, "s3:GetObject", &call())));
 
         assert_eq!(decisions, expected, "{principal}");
-        assert_eq!(policy.needs_identities(), principal.contains("NUMBER"), "{principal}");
     }
 }
 

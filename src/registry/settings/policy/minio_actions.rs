@@ -70,7 +70,7 @@ const S3_ACTIONS: [&str; 59] = [
 
 /// The actions of AWS for which MinIO checks another action. MinIO shares a bucket only through its
 /// policy, so every other way to share it counts as a change to that policy.
-pub(super) const SUBSTITUTES: [(&str, &str); 23] = [
+const SUBSTITUTES: [(&str, &str); 23] = [
     ("s3:DeleteBucketWebsite", "s3:PutBucketPolicy"),
     ("s3:DeleteObjectVersion", "s3:DeleteObject"),
     ("s3:DeleteObjectVersionTagging", "s3:DeleteObjectTagging"),

@@ -16,7 +16,7 @@ pub(super) struct MinioPolicy {
 }
 
 /// Returns the unparsed statements of a document.
-pub(super) fn statements_of(text: &str) -> Result<Vec<Fields>, MalformedPolicy> {
+fn statements_of(text: &str) -> Result<Vec<Fields>, MalformedPolicy> {
     let (mut statements, mut budget) = (Vec::new(), IAM_ACTIONS_MAX);
     for statement in parse_document(text, PolicyKind::Identity)?.0 {
         statements.extend(Fields::split(statement, &mut budget)?);

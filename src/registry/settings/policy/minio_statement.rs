@@ -45,7 +45,7 @@ impl ConditionContext for MinioValues<'_> {
 }
 
 /// Parses the pattern of an action, and preserves its case.
-pub(super) fn action_pattern(text: &str) -> Result<Pattern, MalformedPolicy> {
+fn action_pattern(text: &str) -> Result<Pattern, MalformedPolicy> {
     Pattern::parse(text, Wildcards::Enabled, Variables::Disabled)
 }
 
@@ -117,7 +117,7 @@ impl Fields {
         })
     }
 
-    pub(super) fn into_json(mut self) -> Json {
+    fn into_json(mut self) -> Json {
         let name = if self.is_inverted { "NotAction" } else { "Action" };
         let actions = Json::List(self.actions.into_iter().map(Json::Text).collect());
         self.other.push((name.to_owned(), actions));

@@ -224,33 +224,6 @@ impl Policy {
         denies_by_name(self.statements.as_deref(), query)
     }
 
-    /// Returns whether any `Deny` names this user.
-    pub(crate) fn has_denial_of(&self, user: Requester<'_>) -> bool {
-        self.statements.as_deref().unwrap_or_default().iter().any(|it| it.is_denial_of(user))
-    }
-
-    /// Returns whether the policy has a condition key that feature revision 6 introduced.
-    pub(crate) fn has_revision_6_keys(&self) -> bool {
-        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_revision_6_keys)
-    }
-
-    /// Returns whether a release without users and roles would reject or misread the policy.
-    pub(crate) fn needs_identities(&self) -> bool {
-        self.statements.as_deref().unwrap_or_default().iter().any(Statement::needs_identities)
-    }
-
-    /// Returns whether the policy names an action that feature revision 5 introduced. An older node
-    /// cannot parse such a policy, and would deny every request to the bucket.
-    pub(crate) fn has_revision_5_actions(&self) -> bool {
-        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_revision_5_actions)
-    }
-
-    /// Returns whether the policy uses a condition key that older nodes do not support. Those nodes
-    /// cannot parse such a policy.
-    pub(super) fn has_recent_keys(&self) -> bool {
-        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_recent_keys)
-    }
-
     /// Returns whether the policy is public by AWS's definition (S3 user guide, "The meaning of
     /// public").
     #[must_use]

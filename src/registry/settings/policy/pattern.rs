@@ -138,11 +138,6 @@ impl Pattern {
         rest.is_empty()
     }
 
-    /// Returns whether the pattern has a variable that a release without users and roles lacks.
-    pub(super) fn needs_identities(&self) -> bool {
-        self.0.iter().any(|token| matches!(token, Token::Variable(ConditionKey::Named(_), _)))
-    }
-
     /// Returns the keys of the variables.
     pub(super) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
         self.0.iter().filter_map(|token| match token {

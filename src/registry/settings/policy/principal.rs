@@ -108,15 +108,6 @@ impl Principal {
         matches!(self, Self::Federated(_))
     }
 
-    /// Returns whether a release without users and roles would reject or misread the principal.
-    pub(super) fn needs_identities(&self) -> bool {
-        match self {
-            Self::Anyone => false,
-            Self::Owner(id) | Self::User(id, _) => AccountNumber::parse(id).is_some(),
-            Self::Role(..) | Self::RoleSession(..) | Self::Federated(_) | Self::Service(_) => true,
-        }
-    }
-
     /// Parses `*`, a bare ID, or the ARN of an account, a user, a role or a session of a role.
     fn parse(text: &str) -> Option<Self> {
         if text == "*" {

@@ -182,13 +182,6 @@ impl Statement {
         self.resources.listed.iter().all(concerns)
     }
 
-    /// Returns whether a release without users and roles would reject or misread the statement.
-    pub(super) fn needs_identities(&self) -> bool {
-        self.principals.listed.iter().any(Principal::needs_identities)
-            || self.resources.listed.iter().any(Pattern::needs_identities)
-            || self.conditions.iter().any(Condition::needs_identities)
-    }
-
     /// Returns whether the statement lists `requester` itself or everyone, and not only its account.
     pub(super) fn names(&self, requester: Requester<'_>) -> bool {
         self.principals.matches(|principal| principal.names(requester))
@@ -199,16 +192,6 @@ impl Statement {
         let patterns = self.actions.listed.iter().chain(&self.resources.listed);
         let conditions = self.conditions.iter().map(Condition::searches);
         patterns.map(Pattern::searches).chain(conditions).sum()
-    }
-
-    /// Returns whether any condition key is too recent for older nodes.
-    pub(super) fn has_recent_keys(&self) -> bool {
-        self.conditions.iter().any(Condition::has_recent_key)
-    }
-
-    /// Returns whether the statement names an action that feature revision 5 introduced.
-    pub(super) fn has_revision_5_actions(&self) -> bool {
-        self.actions.listed.iter().any(actions::needs_revision_5)
     }
 
     /// Returns whether the statement applies to the request, whose action must be in lowercase.
@@ -277,11 +260,6 @@ impl Statement {
     pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         let variables = self.resources.listed.iter().flat_map(Pattern::variables);
         variables.chain(self.conditions.iter().flat_map(Condition::keys))
-    }
-
-    /// Returns whether the statement has a condition key that feature revision 6 introduced.
-    pub(super) fn has_revision_6_keys(&self) -> bool {
-        self.keys().any(ConditionKey::needs_revision_6)
     }
 
     /// Rejects a key that no request for the statement's actions has, because a restriction that

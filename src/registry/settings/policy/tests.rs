@@ -287,21 +287,3 @@ fn legacy_principal_forms_match_denials_but_not_grants() {
     }
     assert_eq!(decide(id, &statement("Deny", "Principal", "0")), PolicyDecision::Silent);
 }
-
-#[test]
-fn only_patterns_that_match_no_older_action_need_revision_5() {
-    for (action, expected) in [
-        ("s3:ListObjectAnnotations", true),
-        ("s3:*DefaultStorageClass", true),
-        ("s3:List*", false),
-        ("s3:GetObject", false),
-    ] {
-        let text = format!(
-            r#"{{"Statement": {{"Effect": "Deny", "Principal": "*", "Action": "{action}",
-            "Resource": "*"}}}}"#
-        );
-        let policy = Policy::parse(&text, "bucket").unwrap();
-
-        assert_eq!(policy.has_revision_5_actions(), expected, "{action}");
-    }
-}

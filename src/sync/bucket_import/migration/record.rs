@@ -197,7 +197,7 @@ impl Importer {
         versioning: Versioning,
         bandwidth: Option<u64>,
     ) -> Result<(), ImportError> {
-        crate::bucket_import::control::check_bucket(&self.catalog, bucket)?;
+        crate::bucket_import::control::check_bucket(bucket)?;
         let is_running = quorate_catalog::is_migrating(bucket);
         let is_unsorted = match self.origin_of_migration(bucket)? {
             Some(origin) if !is_running && versioning == Versioning::Never => {

@@ -20,7 +20,7 @@ pub enum EntryObstacle {
     PlainTarget,
     /// A member of either cluster lacks the feature.
     #[error(
-        "a node of the source or the destination runs an older release; upgrade it, and finalize a held upgrade"
+        "a node of the destination runs an older release; upgrade it, and finalize a held upgrade"
     )]
     OlderRelease,
     /// Only one of the buckets stores siblings.

@@ -27,7 +27,7 @@ use quorate_registry::settings::{Purpose, ReplicationRule, Subscription};
 use super::frame::Data;
 use super::messages::{DataLocation, DataRequest, Reply, Request};
 use super::peer::{ExactError, ExactPeer, ExactRequest, ExactTransport};
-use super::receiver::{EntryAccess, SenderAccess, receive_with_access};
+use super::receiver::{EntryAccess, SenderAccess, receive};
 use super::sender::CHUNKS_MAX;
 
 /// The number of damaged versions that a report lists.
@@ -40,7 +40,7 @@ const NOT_CONFIDENTIAL: &str = "cannot send an encrypted object over plain HTTP;
 
 /// The reason that [`check_data`] returns no report.
 pub(crate) const OLDER_RELEASE: &str =
-    "one of the clusters cannot verify its data yet; finish the upgrade of both";
+    "the other cluster cannot verify its data yet; start all of its nodes, and finish its upgrade";
 
 static HEALINGS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
@@ -145,12 +145,12 @@ impl ExactTransport for LocalTransport {
             retains_versions,
             exposure: None,
         };
-        Ok(receive_with_access(&self.catalog, &bucket, access, token, body).await.body)
+        Ok(receive(&self.catalog, &bucket, access, token, body).await.body)
     }
 }
 
 /// Finds the versions that `bucket` or its replica cannot read, and heals them if `options` says so.
-/// Returns `None` if either cluster runs an older release.
+/// Returns `None` if the peer reports that it cannot check its data.
 pub(crate) async fn check_data(
     catalog: &Catalog,
     bucket: &BucketRecord,
@@ -159,7 +159,7 @@ pub(crate) async fn check_data(
     options: DataOptions,
 ) -> Result<Option<DataReport>, ExactError> {
     peer.ticket(catalog, bucket).await?;
-    if peer.damaged_versions().is_none() || !catalog.supports_data_checks() {
+    if peer.damaged_versions().is_none() {
         return Ok(None);
     }
     let local = LocalTransport {

@@ -1,5 +1,6 @@
 //! The messages of the exact replication protocol. They are MessagePack maps with named fields, so
-//! a new field needs only a default value.
+//! a new field needs only a default value. A replication target can run any release, so each
+//! [`Response`] lists what the receiver supports.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -62,7 +63,7 @@ pub(super) enum Request {
     Inspect {
         scope: DigestScope,
         versions: Vec<VersionCoordinate>,
-        /// Whether withdrawn versions count as absent. An older release has none.
+        /// Whether withdrawn versions count as absent.
         #[serde(default)]
         omits_withdrawn: bool,
     },

@@ -184,7 +184,7 @@ impl ExactPeer {
         catalog: &Catalog,
         bucket: &BucketRecord,
     ) -> Result<Option<EntryObstacle>, ExactError> {
-        Ok(match self.session(catalog).await?.kv.filter(|_| catalog.kv().supports_replication()) {
+        Ok(match self.session(catalog).await?.kv {
             None => Some(EntryObstacle::OlderRelease),
             Some(mode) => (mode != bucket.settings.kv).then_some(EntryObstacle::OtherMode),
         })

@@ -72,49 +72,19 @@ pub struct SenderAccess<'a> {
     pub exposure: Option<Exposure>,
 }
 
+impl<'a> SenderAccess<'a> {
+    /// Returns the access of a sender that may read every object and change every entry, as a site may.
+    #[must_use]
+    pub fn unrestricted(sender: &'a ReplicaSender) -> Self {
+        let (entries, may_read) = (EntryAccess::Allowed, &|_: &ObjectRecord| Ok(()));
+        Self { sender, entries, may_read, retains_versions: false, exposure: None }
+    }
+}
+
 /// Handles one request from an authenticated sender. The caller must have checked that the sender
 /// may make requests of the token's kind in `bucket`. A failure is reported in the response.
 #[boxed]
 pub async fn receive(
-    catalog: &Catalog,
-    bucket: &BucketRecord,
-    sender: &ReplicaSender,
-    token: RequestToken,
-    body: ByteStream,
-) -> ExactResponse {
-    let access = match sender {
-        ReplicaSender::Site(_) => EntryAccess::Allowed,
-        ReplicaSender::Bucket(_) => EntryAccess::Denied,
-    };
-    receive_with_entries(catalog, bucket, (sender, access), token, body).await
-}
-
-/// Works like [`receive`], which allows requests about key-value entries only from sites.
-#[boxed]
-pub async fn receive_with_entries(
-    catalog: &Catalog,
-    bucket: &BucketRecord,
-    (sender, entries): (&ReplicaSender, EntryAccess),
-    token: RequestToken,
-    body: ByteStream,
-) -> ExactResponse {
-    let may_read = |_: &ObjectRecord| match sender {
-        ReplicaSender::Site(_) => Ok(()),
-        ReplicaSender::Bucket(_) => Err(ReplicaError::Denied("s3:GetObjectVersion")),
-    };
-    let access = SenderAccess {
-        sender,
-        entries,
-        may_read: &may_read,
-        retains_versions: false,
-        exposure: None,
-    };
-    receive_with_access(catalog, bucket, access, token, body).await
-}
-
-/// Works like [`receive_with_entries`], which lets only sites read objects.
-#[boxed]
-pub async fn receive_with_access(
     catalog: &Catalog,
     bucket: &BucketRecord,
     sender: SenderAccess<'_>,
@@ -139,9 +109,6 @@ pub async fn receive_with_access(
     };
     result.iter().for_each(|result| RECEIVED.with_label_values(&[*result]).inc());
     let ticket = catalog.coordinator().context().now();
-    let can_withdraw = catalog.supports_withdrawals();
-    let damaged = catalog.supports_data_checks().then(|| catalog.damaged_versions(bucket.id));
-    let kv = catalog.kv().supports_replication().then_some(bucket.settings.kv);
     let removals = match sender.sender {
         ReplicaSender::Bucket(_) => removals::stored(catalog, bucket),
         ReplicaSender::Site(_) => None,
@@ -153,9 +120,9 @@ pub async fn receive_with_access(
         exposure: sender.exposure,
         removals,
         ticket,
-        kv,
-        can_withdraw,
-        damaged,
+        kv: Some(bucket.settings.kv),
+        can_withdraw: true,
+        damaged: Some(catalog.damaged_versions(bucket.id)),
         is_versioned: bucket.is_versioned(),
         reply,
     }) {

@@ -40,10 +40,10 @@ fn document_name(bucket: &BucketRecord) -> String {
     format!("local/removed-sources:{}", bucket.name)
 }
 
-/// Returns the notices that a bucket has received, unless its cluster cannot store any.
+/// Returns the notices that a bucket has received, unless they are unreadable.
 pub(super) fn stored(catalog: &Catalog, bucket: &BucketRecord) -> Option<Vec<RemovalNotice>> {
     let stored = catalog.registry().document::<Vec<RemovalNotice>>(&document_name(bucket)).ok()?;
-    catalog.supports_data_checks().then(|| stored.as_deref().cloned().unwrap_or_default())
+    Some(stored.as_deref().cloned().unwrap_or_default())
 }
 
 /// Adds to the notices of a bucket, and drops the oldest ones.
@@ -88,7 +88,7 @@ pub(crate) async fn exchange_notices(
     }
     let mut notices = removals.notices();
     notices.truncate(SENT_MAX);
-    if notices.iter().all(|it| known.contains(it)) || !catalog.supports_data_checks() {
+    if notices.iter().all(|it| known.contains(it)) {
         return Ok(());
     }
     let request = Request::Removals(notices);

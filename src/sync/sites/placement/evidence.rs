@@ -40,7 +40,7 @@ pub(super) struct CheckQuery {
     pub(super) options: DataOptions,
 }
 
-/// The response to a [`CheckQuery`]. It has no report if one of the sites runs an older release.
+/// The response to a [`CheckQuery`]. It has no report if a site reports that it cannot check data.
 type CheckResult = Result<Option<DataReport>, PlacementError>;
 
 fn subscription_of<'a>(
@@ -65,9 +65,6 @@ impl Placements {
             pin!(self.sites.call::<_, CheckResult>(site, CHECK_DATA, query, CHECK_TIMEOUT));
         loop {
             match timeout_at(clock, deadline_in(clock, QUERY_TIMEOUT), &mut call).await {
-                Some(Err(error)) if error == SiteError::unknown_route(CHECK_DATA) => {
-                    return Ok(None);
-                }
                 Some(result) => return result?,
                 None if self.monitor.is_down(site, clock.monotonic()) => {
                     let reason = format!("site '{site}' stopped responding while it checked data");

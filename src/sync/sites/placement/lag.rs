@@ -71,7 +71,7 @@ impl Reports {
     fn watermark(&self, bucket: &BucketRecord, from: &str, to: &str) -> Option<(UnixMillis, u64)> {
         let AgedReport { report, age, .. } = self.0.get(from)?;
         let ours = HomeView::of(bucket, bucket.settings.placement.as_deref()?);
-        let Deliveries { view, until } = report.deliveries.as_ref()?.get(bucket.name.as_str())?;
+        let Deliveries { view, until } = report.deliveries.get(bucket.name.as_str())?;
         // A later or a rival placement can have writers that this site does not know.
         let is_known = *view == ours || (view.created == ours.created && view.term < ours.term);
         let until = *until.get(to).filter(|_| is_known)?;

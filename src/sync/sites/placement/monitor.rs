@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, UnixMillis, Worker, metrics};
 use quorate_base::types::SortedMap;
-use quorate_cluster::membership::Feature;
 use quorate_registry::EntryDigest;
 use quorate_registry::settings::{Placement, Purpose};
 
@@ -61,9 +60,8 @@ pub(super) struct StatusReport {
     /// The time for which the reporting node had cached the report when it was requested.
     #[serde(default)]
     pub(super) age: Duration,
-    /// The deliveries of each bucket with copies. An earlier release reports none.
-    #[serde(default)]
-    pub(super) deliveries: Option<BTreeMap<String, Deliveries>>,
+    /// The deliveries of each bucket with copies.
+    pub(super) deliveries: BTreeMap<String, Deliveries>,
     /// The used fraction of the site's disks.
     used: Option<f64>,
     /// The backlogs that are not empty, by bucket and destination.
@@ -77,8 +75,7 @@ pub(super) struct StatusReport {
     pub(super) damaged: BTreeMap<String, u64>,
     /// Whether the site holds writes that were set aside.
     has_conflicts: bool,
-    /// Whether the site's release can receive key-value entries.
-    #[serde(default)]
+    /// Always true. Version 0.4.0 rejects writes of key-value entries otherwise.
     accepts_entries: bool,
 }
 
@@ -183,11 +180,6 @@ impl Placements {
         others.retain(|site| Some(site) != local.as_ref());
         self.monitor.observations.lock().retain(|site, _| others.contains(site));
         join_all(others.iter().map(|site| self.poll_site(site))).await;
-        let is_older =
-            |site: &&String| self.monitor.report(site).is_some_and(|it| !it.accepts_entries);
-        let missing =
-            others.iter().filter(is_older).map(|site| (site.clone(), Feature::EntryReplication));
-        self.catalog.coordinator().set_missing_at_sites(missing.collect());
         if local.is_some() {
             self.monitor.has_polled.store(true, Ordering::Release);
             if let Ok(has_conflicts) = Box::pin(self.has_local_conflicts()).await {
@@ -268,14 +260,14 @@ impl Placements {
         let report = StatusReport {
             time,
             age: Duration::ZERO,
-            deliveries: Some(deliveries?),
+            deliveries: deliveries?,
             used: (self.usage)(),
             backlogs,
             is_complete: counted.unresponsive.is_empty(),
             damaged: damaged.collect(),
             failed_over: failed_over.collect(),
             has_conflicts: self.monitor.has_conflicts.load(Ordering::Relaxed),
-            accepts_entries: self.catalog.kv().supports_replication(),
+            accepts_entries: true,
         };
         *self.monitor.own.lock() = Some((now, digest, report.clone()));
         Ok(report)

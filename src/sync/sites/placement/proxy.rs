@@ -310,10 +310,11 @@ impl Placements {
         };
         if let Err(error) = self.sites.require_exchange(&sender).await {
             log::debug!(site = sender, %error, "rejected a request of another site");
-            return reject(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the site is not ready; retry the request".into(),
-            );
+            let reason = match self.sites.require_supported(&sender) {
+                Ok(()) => "the site is not ready; retry the request".to_owned(),
+                Err(refusal) => refusal.to_string(),
+            };
+            return reject(StatusCode::SERVICE_UNAVAILABLE, reason);
         }
         if request.uri().path() == REPLICA_PATH {
             audit::omit();

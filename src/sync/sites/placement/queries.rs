@@ -47,7 +47,8 @@ pub(super) struct BucketState {
     pub(super) frozen: Option<Freeze>,
     /// Whether the bucket has open multipart uploads.
     pub(super) has_uploads: bool,
-    /// Whether the bucket has key-value entries that some site cannot replicate.
+    /// Whether the bucket has key-value entries that cannot be replicated. Only version 0.4.0 sets
+    /// it, while it does not know the revision of a member.
     pub(super) has_values: bool,
     /// Whether an import into the bucket is running.
     pub(super) is_importing: bool,
@@ -143,8 +144,6 @@ impl Placements {
         let (bucket, placement) = self.placed(name)?;
         let first = ListUploads { max: 1, ..ListUploads::default() };
         let uploads = self.catalog.uploads().list(&bucket, &first).await?.uploads;
-        let has_values = !self.catalog.kv().can_replicate_to_all_sites()
-            && Box::pin(self.catalog.has_values(&bucket)).await?;
         let (subscriptions, mut undelivered) = (&bucket.settings.subscriptions, BTreeMap::new());
         for subscription in subscriptions.of(Purpose::Site) {
             if !self.catalog.is_drained(&bucket, subscription.id).await? {
@@ -156,7 +155,7 @@ impl Placements {
         Ok(BucketState {
             frozen: placement.frozen,
             has_uploads: !uploads.is_empty(),
-            has_values,
+            has_values: false,
             is_importing: subscriptions.of(Purpose::Import).next().is_some(),
             undelivered,
         })
@@ -189,8 +188,7 @@ impl BucketState {
     pub(super) fn check_copyable(&self, name: &str) -> Result<(), PlacementError> {
         let obstacle = match self {
             Self { has_values: true, .. } => {
-                "it has key-value data, which a site with an older release cannot replicate; \
-                 upgrade all sites"
+                "it has key-value data, which its home cannot replicate yet; start all nodes there"
             }
             Self { is_importing: true, .. } => "an import is running; wait until it has finished",
             _ => return Ok(()),

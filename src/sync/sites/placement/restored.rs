@@ -11,7 +11,6 @@ use quorate_macros::boxed;
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
-use crate::sites::SiteError;
 use crate::sites::recovery::is_locked;
 
 use super::queries::QUERY_TIMEOUT;
@@ -171,11 +170,7 @@ impl Placements {
             &query,
             QUERY_TIMEOUT,
         );
-        let is_present = match call.await {
-            // The site runs an earlier release.
-            Err(SiteError::Refused(_)) => false,
-            reply => reply??,
-        };
+        let is_present = call.await??;
         if !is_present {
             Box::pin(self.set_aside(request)).await?;
         }

@@ -70,7 +70,7 @@ pub struct CopyComparison {
     pub queued: u64,
     /// The first 100 differences.
     pub differences: Vec<DifferingKey>,
-    /// The check of the data; `null` if one of the sites runs an older release.
+    /// The check of the data; `null` if a site reports that it cannot check data.
     #[serde(default)]
     pub data: Option<DataReport>,
 }
@@ -239,11 +239,8 @@ impl Placements {
                 continue;
             }
             let report = self.monitor.report(site);
-            let agrees = match report.as_ref().and_then(|it| it.deliveries.as_ref()) {
-                Some(all) => all.get(name).map_or(!is_compared, |it| it.view == ours),
-                // An earlier release reports only that it has rejected the principal's placement.
-                None => !self.sites.has_rejected(site, &bucket.name),
-            };
+            let deliveries = report.as_ref().and_then(|it| it.deliveries.get(name));
+            let agrees = deliveries.map_or(!is_compared, |it| it.view == ours);
             if !agrees {
                 return Err(failure(site, "has another placement of the bucket"));
             }

@@ -17,7 +17,7 @@ use quorate_macros::boxed;
 
 use crate::bucket_replication::exact::{
     ExactError, ExactPeer, ExactRequest, ExactTransport, RESPONSE_BYTES_MAX, ReplicaSender,
-    RequestToken, Sent, receive, send_change,
+    RequestToken, SenderAccess, Sent, receive, send_change,
 };
 use crate::sites::Sites;
 use crate::sites::channel::REJECTED_HEADER;
@@ -188,7 +188,14 @@ impl Placements {
         };
         let broken = |error: axum::Error| BodyError::Broken { reason: error.to_string() }.into();
         let (body, sender) = (body.into_data_stream().map_err(broken), ReplicaSender::Site(sender));
-        let answer = receive(&self.catalog, &bucket, &sender, token, body.boxed()).await;
+        let answer = receive(
+            &self.catalog,
+            &bucket,
+            SenderAccess::unrestricted(&sender),
+            token,
+            body.boxed(),
+        )
+        .await;
         let mut response = Response::new(Body::from(answer.body));
         *response.status_mut() = answer.status;
         let content_type = header::HeaderValue::from_static(RESPONSE_TYPE);

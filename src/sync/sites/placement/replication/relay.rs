@@ -14,8 +14,8 @@ use quorate_catalog::{CatalogError, Delivery, DeliveryError, DeliveryRequest};
 use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
 
+use crate::sites::Sites;
 use crate::sites::placement::Placements;
-use crate::sites::{SiteError, Sites};
 
 /// The route that returns the [`KeyBacklog`] of a bucket, a key and a target.
 const ROUTE: &str = "placement-key-backlog";
@@ -107,14 +107,9 @@ impl Placements {
             return false;
         }
         let query = (bucket.name.as_str(), key, &subscription.target);
-        let backlog: KeyBacklog = match self.sites.call(sender, ROUTE, &query, WAIT_MAX).await {
-            Ok(Some(backlog)) => backlog,
-            // An older release does not have the route.
-            Err(SiteError::Refused(_)) => return is_overdue,
-            _ => return false,
-        };
+        let reply = self.sites.call::<_, Option<KeyBacklog>>(sender, ROUTE, &query, WAIT_MAX).await;
+        let Ok(Some(backlog)) = reply else { return false };
         // Two active copies could wait for each other, so their names decide which one goes first.
-
         let goes_first =
             is_overdue && placement.home != sender && self.sites.local().as_deref() < Some(sender);
         if goes_first || backlog.for_target.or(backlog.for_site).is_none() {
