@@ -221,9 +221,8 @@ pub(super) async fn run(
 
 async fn info(admin: &AdminClient, name: &str, output: OutputFormat) -> anyhow::Result<Report> {
     let overview = admin.call(endpoints::GET_BUCKET, [name], &()).await?;
-    // The request fails on an earlier release.
-    let servers = admin.call(endpoints::BUCKET_SURVIVAL, [name], &()).await.unwrap_or_default();
-    let compressed = compression::report_of(admin, name).await;
+    let servers = admin.call(endpoints::BUCKET_SURVIVAL, [name], &()).await?;
+    let compressed = Some(admin.call(endpoints::GET_COMPRESSION, [name], &()).await?);
     let report = Report::formatted(output, &overview, |BucketOverview { report, values }| {
         let BucketReport { details, rate_limits, logging, website } = report;
         let BucketDetails { bucket, redundancy } = details;

@@ -61,16 +61,16 @@ enum ImportCommand {
     Wait {
         /// Bucket name
         name: String,
-        /// Give up after this many seconds [default: no limit]
-        #[arg(long, value_name = "SECONDS")]
+        /// Give up after this time, such as 10m [default: no limit]
+        #[arg(long, value_name = "DURATION", value_parser = crate::value_parsers::seconds::<u64>)]
         timeout: Option<u64>,
     },
     /// Compare the bucket with its origin now, and end the import if nothing is missing
     Finish {
         /// Bucket name
         name: String,
-        /// Stop waiting after this many seconds; the comparison continues [default: no limit]
-        #[arg(long, value_name = "SECONDS")]
+        /// Stop waiting after this time; the comparison continues [default: no limit]
+        #[arg(long, value_name = "DURATION", value_parser = crate::value_parsers::seconds::<u64>)]
         timeout: Option<u64>,
     },
     /// End an import early; objects that were not copied disappear from the bucket

@@ -50,7 +50,7 @@ pub(super) struct ReportArgs {
     file: Option<PathBuf>,
 }
 
-/// The fields of a node's status that every release reports.
+/// The fields of a node's status that the summary lists.
 #[derive(Serialize, Deserialize)]
 struct NodeVersion {
     name: String,
@@ -147,7 +147,7 @@ impl Archive {
         Ok(summary)
     }
 
-    /// Adds the files of the node at the admin URL, through endpoints that earlier releases have too.
+    /// Adds the files of the node at the admin URL.
     async fn add_queried_node(
         &mut self,
         admin: &AdminClient,

@@ -6,8 +6,7 @@ use std::io::{IsTerminal, Write};
 use anyhow::bail;
 use clap::Args;
 
-use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, endpoints};
-use quorate_cluster::membership::Liveness;
+use quorate_admin::admin_api::{CommitRequest, endpoints};
 use quorate_macros::boxed;
 use quorate_topology::PlanPreview;
 
@@ -41,24 +40,17 @@ pub(super) async fn run(
     args: CancelArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    match preview(admin).await {
-        Ok(plan) if args.dry_run => return Report::formatted(output, &plan, render_plan),
-        Ok(plan) => review(admin, &plan, &args).await?,
-        Err(error) if is_unknown_route(&error) && !args.dry_run => {
-            review_without_plan(admin, &args).await?;
-        }
-        Err(error) => return Err(error),
+    let plan = preview(admin).await?;
+    if args.dry_run {
+        return Report::formatted(output, &plan, render_plan);
     }
+    review(admin, &plan, &args).await?;
     let layout = admin.call(endpoints::CANCEL, [], &CommitRequest { force: args.force }).await?;
     report_commit(admin, layout, &args.wait_args, output).await
 }
 
 async fn preview(admin: &AdminClient) -> anyhow::Result<PlanPreview> {
     admin.call(endpoints::CANCEL_PLAN, [], &()).await
-}
-
-fn is_unknown_route(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<AdminError>().is_some_and(|error| error.code == ErrorKind::NotFound)
 }
 
 async fn review(admin: &AdminClient, plan: &PlanPreview, args: &CancelArgs) -> anyhow::Result<()> {
@@ -77,18 +69,4 @@ async fn review(admin: &AdminClient, plan: &PlanPreview, args: &CancelArgs) -> a
         check_unchanged(plan, &preview(admin).await?.report)?;
     }
     Ok(())
-}
-
-/// Checks whether a cancellation is safe when the responding node runs an earlier release. Such a
-/// node offers no cancellation plan and performs no safety check. When it cancels, it drops new
-/// members that are down.
-async fn review_without_plan(admin: &AdminClient, args: &CancelArgs) -> anyhow::Result<()> {
-    let status = admin.get(endpoints::STATUS).await?;
-    if args.force || status.nodes.iter().all(|node| node.liveness == Liveness::Up) {
-        return Ok(());
-    }
-    let message = "nothing was changed: some members are down, and this node's release cannot check \
-         whether cancelling would lose their data";
-    let next = "start the members that are down, or select an upgraded node with --admin-url";
-    Err(AdminError::new(ErrorKind::Dangerous, message).next(next).into())
 }

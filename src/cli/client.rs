@@ -246,8 +246,7 @@ fn encode_request(
     })
 }
 
-/// Converts a JSON object to a query string. Unset options are omitted, because a node of an
-/// earlier release rejects parameters that it does not know.
+/// Converts a JSON object to a query string. Unset options are omitted.
 fn query_string(json: &[u8]) -> anyhow::Result<String> {
     let mut query = String::new();
     for (name, value) in serde_json::from_slice::<Map<String, Value>>(json)? {

@@ -33,8 +33,9 @@ pub(super) enum ClusterCommand {
         /// Number of initial nodes to wait for, including this one; you can add more later
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
         expect: u32,
-        /// Maximum time to wait for the expected nodes, in seconds
-        #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+        /// Maximum time to wait for the expected nodes, such as 90s
+        #[arg(long, value_name = "DURATION", default_value_t = 60)]
+        #[arg(value_parser = crate::value_parsers::seconds::<u32>)]
         wait: u32,
     },
     /// Trust a node's clock after a jump or a long downtime, and resume automatic deletions

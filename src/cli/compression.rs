@@ -37,11 +37,6 @@ pub(super) async fn apply(
         .map(Some)
 }
 
-/// Returns the report of a bucket, which the node of an earlier release does not have.
-pub(super) async fn report_of(admin: &AdminClient, bucket: &str) -> Option<CompressionReport> {
-    admin.call(endpoints::GET_COMPRESSION, [bucket], &()).await.ok()
-}
-
 /// Adds the compression to the JSON report about a bucket. A table has the lines of [`render`].
 pub(super) fn append(
     report: Report,

@@ -4,14 +4,13 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use quorate_base::types::Medium;
+use quorate_base::types::{Medium, parse_duration};
 use quorate_macros::boxed;
 
 use quorate_admin::admin_api::{
     DiskChange, DiskInfo, DiskOverview, DisksOverview, MediumUsage, UsageReport, endpoints,
 };
 use quorate_base::env::{Clock, OsClock};
-use quorate_node::config::parse_duration;
 use quorate_store::DiskCondition;
 use quorate_topology::DangerPolicy;
 
@@ -76,13 +75,13 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let (change, WaitArgs { wait, timeout }) = match command {
         DiskCommand::Usage => {
-            let usage = WithStorage::fetch(admin, admin.get(endpoints::USAGE).await?).await;
+            let usage = WithStorage::fetch(admin, admin.get(endpoints::USAGE).await?).await?;
             return Report::formatted(output, &usage, |it| {
                 render_summary(&it.storage) + &render_usage(&it.response)
             });
         }
         DiskCommand::List => {
-            let list = WithStorage::fetch(admin, admin.get(endpoints::DISKS).await?).await;
+            let list = WithStorage::fetch(admin, admin.get(endpoints::DISKS).await?).await?;
             return Report::formatted(output, &list, |it| match it.storage.server {
                 Some(_) => render_disks(&it.storage),
                 None => render(&it.response) + &render_notices(&it.storage),

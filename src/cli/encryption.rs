@@ -108,9 +108,6 @@ pub(super) async fn run(
             return Ok(Report::formatted(output, &total, render_total)?.exit(exit));
         }
         EncryptionCommand::Retire { name, generation, lose_what_it_opens } => {
-            // Nodes that run an earlier release lack this route. The request therefore fails on
-            // such a node, instead of retiring the generation without a count of the dependent
-            // records.
             let request = RetireRequest { name, generation, force: lose_what_it_opens };
             let admin = admin.with_timeout(COUNT_TIMEOUT);
             let report = admin.call(endpoints::RETIRE, [], &request).await?;
@@ -142,8 +139,7 @@ async fn list(
             let query = KeyUsageQuery { seconds: None };
             admin.with_timeout(COUNT_TIMEOUT).call(endpoints::KEY_USAGE, [], &query).await?
         }
-        // The keys are still listed if the count fails, as it does on a node that runs an earlier
-        // release.
+        // The keys are still listed if the count fails.
         None => {
             let query = KeyUsageQuery { seconds: Some(QUICK_COUNT_SECONDS) };
             match admin.call(endpoints::KEY_USAGE, [], &query).await {

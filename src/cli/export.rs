@@ -10,6 +10,7 @@ use clap::Args;
 use serde_json::json;
 
 use quorate_admin::admin_api::{ExportRequest, RestoreReport, RestoreRequest, endpoints};
+use quorate_base::types::decode_text;
 use quorate_registry::{ExportFile, ExportProtection, OnConflict, RestoreAction};
 
 use super::OutputFormat;
@@ -66,15 +67,12 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 }
 
 pub(super) fn passphrase(file: Option<&Path>) -> anyhow::Result<Option<String>> {
-    let text = match file {
-        Some(file) => String::from_utf8(read(file)?).ok(),
-        None => match std::env::var_os(PASSPHRASE_VARIABLE) {
-            Some(value) => value.into_string().ok(),
-            None => return Ok(None),
-        },
+    let bytes = match (file, std::env::var_os(PASSPHRASE_VARIABLE)) {
+        (Some(file), _) => read(file)?,
+        (None, Some(value)) => value.into_encoded_bytes(),
+        (None, None) => return Ok(None),
     };
-    let text = text.context("the passphrase is not valid UTF-8")?;
-    match text.trim_start_matches('\u{feff}').lines().next().map(|it| it.trim_end_matches('\r')) {
+    match decode_text(bytes).context("cannot read the passphrase")?.lines().next() {
         None | Some("") => bail!("the passphrase is empty"),
         Some(line) => Ok(Some(line.to_owned())),
     }

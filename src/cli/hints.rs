@@ -1,13 +1,14 @@
 //! The `quorate hints` command, which shows pending hinted handoffs.
 
 use quorate_admin::admin_api::{HintsReport, endpoints};
+use quorate_base::types::format_seconds;
 use quorate_cluster::membership::Liveness;
 use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, format_duration, or_dash};
+use super::table::{Table, or_dash};
 
 /// Runs `quorate hints`.
 #[boxed]
@@ -36,7 +37,7 @@ pub(super) fn render(report: &HintsReport) -> String {
                 hints.rows.to_string(),
                 hints.damaged.to_string(),
                 hints.bytes.to_string(),
-                or_dash(hints.oldest_seconds.map(format_duration)),
+                or_dash(hints.oldest_seconds.map(format_seconds)),
             ]);
         }
         text.push_str(&table.render());

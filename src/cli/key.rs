@@ -12,10 +12,10 @@ use quorate_registry::settings::{Right, Rights};
 use super::OutputFormat;
 use super::bucket::QuotaArgs;
 use super::client::AdminClient;
-use super::local_node::shell_quote;
 use super::rate_limits::{RateLimitArgs, format_cell};
 use super::report::Report;
 use super::table::{Table, format_time};
+use super::terminal::shell_quote;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum KeyCommand {

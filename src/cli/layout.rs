@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use quorate_admin::admin_api::{CommitRequest, endpoints};
-use quorate_base::types::{ByteCount, Zone, counted};
+use quorate_base::types::{ByteCount, Zone, counted, format_seconds};
 use quorate_macros::boxed;
 use quorate_topology::{
     DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanPreview, PlanReport, StageRequest, StagedChange,
@@ -16,7 +16,7 @@ use super::OutputFormat;
 use super::cancel::{self, CancelArgs};
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{Table, format_duration, format_time};
+use super::table::{Table, format_time};
 use super::transfers::{WaitArgs, removed_line};
 
 #[derive(Subcommand, Debug)]
@@ -280,7 +280,7 @@ fn render_changes(staged: &[StagedInfo]) -> String {
     staged.iter().map(|staged| format!("  {}\n", staged.what)).collect()
 }
 
-/// Returns the warning that advises doubling the ring. Nodes of all releases send their warnings only
+/// Returns the warning that advises doubling the ring. Nodes send their warnings only
 /// as text, so the warning is recognized by the command with which it ends.
 fn doubling_advice(warnings: &[String]) -> Option<&String> {
     warnings.iter().find(|warning| warning.ends_with(DOUBLING_COMMAND))
@@ -312,7 +312,7 @@ pub(super) fn render_plan(PlanPreview { report: plan, outlook }: &PlanPreview) -
     if let Some(seconds) = plan.least_seconds.filter(|seconds| *seconds > 0) {
         text.push_str(&format!(
             "This will take at least {} while the cluster serves clients (see repair.fetch_rate)\n",
-            format_duration(seconds)
+            format_seconds(seconds)
         ));
     }
     let warnings = plan.warnings.iter().map(|warning| format!("Warning: {warning}\n"));
@@ -469,7 +469,7 @@ mod tests {
             "{output}"
         );
         assert!(
-            output.contains(&format!("This will take at least {}", super::format_duration(12))),
+            output.contains(&format!("This will take at least {}", super::format_seconds(12))),
             "{output}"
         );
         assert!(output.contains("Warning: n3 is down\nDANGER: two zones"), "{output}");

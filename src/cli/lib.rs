@@ -50,6 +50,7 @@ mod object_list;
 mod placement;
 mod placement_output;
 mod plan_outlook;
+mod progress;
 mod rate_limits;
 mod redundancy;
 mod reencoding;

@@ -13,7 +13,7 @@ use quorate_supervisor::ConfigSource;
 
 use super::report::Report;
 use super::root_check::{self, Verdict};
-use super::terminal::print_notice;
+use super::terminal::{print_notice, shell_quote};
 use super::value_parsers;
 
 /// Configuration file of the packaged system service.
@@ -135,25 +135,9 @@ pub(super) fn local_url(address: std::net::SocketAddr) -> String {
     format!("http://{}", SocketAddr::new(ip, address.port()))
 }
 
-/// Quotes `text` as a single shell word.
-pub(super) fn shell_quote(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./+@%".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{local_url, shell_quote};
-
-    #[test]
-    fn any_secret_is_quoted_as_one_shell_word() {
-        assert_eq!(shell_quote("abc+/123"), "abc+/123");
-        assert_eq!(shell_quote("a b;$(x)'"), r"'a b;$(x)'\'''");
-        assert_eq!(shell_quote(""), "''");
-    }
+    use super::local_url;
 
     #[test]
     fn wildcard_address_maps_to_loopback() {

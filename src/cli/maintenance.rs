@@ -6,16 +6,16 @@ use std::time::Duration;
 use clap::Args;
 
 use quorate_admin::admin_api::{MaintenanceRequest, endpoints};
+use quorate_base::types::{format_seconds, parse_duration};
 use quorate_cluster::membership::Liveness;
 use quorate_macros::boxed;
-use quorate_node::config::parse_duration;
 use quorate_topology::{HealingMember, HealingReport};
 
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::node::parse_member_name;
 use super::report::Report;
-use super::table::{Table, format_duration, or_dash};
+use super::table::{Table, or_dash};
 
 #[derive(Args, Debug)]
 pub(super) struct MaintenanceArgs {
@@ -60,7 +60,7 @@ pub(super) async fn run(
         _ => format!(
             "{kind}{name} is in maintenance for {}. Until then it is neither marked out nor taken back \
              in.\nTo end the period early, run: quorate node maintenance {flag}{name} --end\n",
-            format_duration(seconds)
+            format_seconds(seconds)
         ),
     };
     Report::formatted(output, &report, |_| text)
@@ -84,8 +84,8 @@ fn render(report: &HealingReport) -> String {
             member.name.clone(),
             member.zone.to_string(),
             member.capacity.to_string(),
-            or_dash(member.down_seconds.map(format_duration)),
-            or_dash(member.maintenance_seconds.map(format_duration)),
+            or_dash(member.down_seconds.map(format_seconds)),
+            or_dash(member.maintenance_seconds.map(format_seconds)),
             member.node_id.short(),
         ]);
         if let Some(explanation) = &member.explanation {
@@ -94,7 +94,7 @@ fn render(report: &HealingReport) -> String {
     }
     let delay = |seconds| match seconds {
         0 => "never".to_owned(),
-        _ => format!("after {}", format_duration(seconds)),
+        _ => format!("after {}", format_seconds(seconds)),
     };
     format!(
         "{}\n{notes}Self-healing: marks a member out {} · takes it back in {}\n",

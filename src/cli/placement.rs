@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 
 use quorate_admin::admin_api::{Body, Endpoint, endpoints};
+use quorate_base::types::parse_duration;
 use quorate_macros::boxed;
-use quorate_node::config::parse_duration;
 use quorate_registry::settings::PlacementMode;
 use quorate_sync::sites::{
     BucketPlacement, CopiesReport, CopyState, FailoverRequest, SetPlacementRequest, SwitchReport,

@@ -4,14 +4,13 @@ use std::net::IpAddr;
 
 use http::Uri;
 
-use quorate_base::types::{ByteCount, SortSmall as _, counted};
+use quorate_base::types::{ByteCount, SortSmall as _, counted, format_seconds};
 use quorate_sync::bucket_replication::exact::{DataReport, DataSide};
 use quorate_sync::sites::{
-    BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyState, CopyStatus,
-    FailoverReport,
+    BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyStatus, FailoverReport,
 };
 
-use super::table::{Table, format_duration, format_time, or_dash};
+use super::table::{Table, format_time, or_dash};
 
 const fn state_name(copy: &CopyStatus) -> &'static str {
     match copy.condition {
@@ -22,20 +21,13 @@ const fn state_name(copy: &CopyStatus) -> &'static str {
         CopyCondition::Filling => "filling",
         CopyCondition::Failed => "failed",
         CopyCondition::Removing => "removing",
-        // A node of an earlier release reports only the stage.
-        CopyCondition::Unknown | CopyCondition::Other => match copy.state {
-            CopyState::Filling => "filling",
-            CopyState::Failed => "failed",
-            CopyState::Removing => "removing",
-            CopyState::Ready => "unknown",
-        },
+        CopyCondition::Unknown | CopyCondition::Other => "unknown",
     }
 }
 
 fn lag(copy: &CopyStatus) -> String {
     or_dash(
-        copy.lag_ms
-            .map(|ms| if ms < 1000 { format!("{ms}ms") } else { format_duration(ms / 1000) }),
+        copy.lag_ms.map(|ms| if ms < 1000 { format!("{ms}ms") } else { format_seconds(ms / 1000) }),
     )
 }
 
@@ -221,7 +213,7 @@ pub(super) fn comparisons(reports: &[CopiesReport]) -> String {
 /// Renders the damaged and healed versions of a comparison between two named sides.
 pub(super) fn data_check(report: Option<&DataReport>, [source, destination]: [&str; 2]) -> String {
     let Some(report) = report else {
-        return "  The data was not checked, because one side runs an older release.\n".to_owned();
+        return "  The data was not checked.\n".to_owned();
     };
     let mut lines = Vec::new();
     for it in &report.versions {

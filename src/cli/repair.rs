@@ -1,7 +1,7 @@
 //! The `quorate repair` command, which controls anti-entropy repair and shows which partitions are
 //! verified in sync.
 
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -10,13 +10,14 @@ use quorate_admin::admin_api::{
     RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun, endpoints,
 };
 use quorate_base::env::{Clock, Monotonic, OsClock};
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted, format_seconds, parse_duration};
 use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::progress::{Milestone, Progress, progress_bar};
 use super::report::{Exit, Report};
-use super::table::{self, Table, format_duration, or_dash};
+use super::table::{Table, or_dash};
 
 /// Time without progress after which `--wait` gives up, if every partition has been compared. Any
 /// partition that is still unverified at that point has a replica that is down or has lost data.
@@ -53,7 +54,7 @@ pub(super) struct StartArgs {
     #[arg(long, conflicts_with = "partition")]
     wait: bool,
     /// Maximum time to wait, such as 10m [default: until repair finishes or stops making progress]
-    #[arg(long, requires = "wait", value_parser = quorate_node::config::parse_duration)]
+    #[arg(long, requires = "wait", value_parser = parse_duration)]
     timeout: Option<Duration>,
 }
 
@@ -101,23 +102,13 @@ async fn wait(
 ) -> anyhow::Result<RepairReport> {
     let clock = OsClock::new();
     let mut detector = StallDetector::new(clock.monotonic(), timeout);
-    let (is_terminal, mut last_tenths) = (std::io::stderr().is_terminal(), None);
+    let mut progress = Progress::new();
     loop {
         if let Some(run) = &report.run {
             let partitions = report.redundancy.partitions;
-            let line = progress_line(run, partitions);
-            let tenths = u64::from(run.done) * 10 / u64::from(partitions.max(1));
-            if is_terminal {
-                drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
-            } else if last_tenths.replace(tenths) != Some(tenths) {
-                // A log gets one line for each 10% of progress.
-                drop(writeln!(std::io::stderr(), "{line}"));
-            }
+            progress.report(&progress_line(run, partitions), Milestone::new(run.done, partitions));
         }
         if detector.should_stop(&report, clock.monotonic()) {
-            if is_terminal {
-                drop(writeln!(std::io::stderr()));
-            }
             return Ok(report);
         }
         clock.sleep(Duration::from_secs(1)).await;
@@ -221,11 +212,11 @@ fn render_with_run(report: &RepairReport, run: Option<&RepairRun>) -> String {
         _ => format!("paused on {paused} of {}", counted(report.nodes.len() as u64, "node")),
     };
     let oldest =
-        redundancy.oldest_proof_seconds.map(|seconds| format!("{} old", format_duration(seconds)));
+        redundancy.oldest_proof_seconds.map(|seconds| format!("{} old", format_seconds(seconds)));
     let mut text = format!(
         "Repair {state} · interval {} · {}/{} partitions verified in sync · oldest verification \
          {}\n",
-        format_duration(report.interval_seconds),
+        format_seconds(report.interval_seconds),
         redundancy.proven,
         redundancy.partitions,
         or_dash(oldest)
@@ -261,7 +252,7 @@ fn render_with_run(report: &RepairReport, run: Option<&RepairRun>) -> String {
 
 /// Renders a run's progress bar, rate and estimated remaining time.
 fn progress_line(run: &RepairRun, partitions: u32) -> String {
-    let mut line = table::progress_bar(run.done, partitions);
+    let mut line = progress_bar(run.done, partitions);
     if run.done >= partitions {
         return line;
     }
@@ -273,7 +264,7 @@ fn progress_line(run: &RepairRun, partitions: u32) -> String {
         line.push_str(&format!(" · {rate:.1}/s"));
     }
     if let Some(left) = run.left_seconds {
-        line.push_str(&format!(" · {} left", format_duration(left)));
+        line.push_str(&format!(" · {} left", format_seconds(left)));
     }
     line
 }
@@ -319,7 +310,7 @@ fn render_unverified(report: &RepairReport) -> String {
             format!("{}/{}", partition.copies, partition.wanted),
             partition
                 .full_proof_seconds
-                .map_or_else(|| "never".to_owned(), |s| format_duration(s) + " ago"),
+                .map_or_else(|| "never".to_owned(), |s| format_seconds(s) + " ago"),
             partition.rows_missing.to_string(),
         ]);
     }

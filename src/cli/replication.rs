@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use quorate_admin::admin_api::endpoints;
-use quorate_base::types::{ExponentialBackoff, counted};
+use quorate_base::types::{ExponentialBackoff, counted, format_seconds};
 use quorate_macros::boxed;
 use quorate_sync::bucket_replication::{
     ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationCondition, ReplicationMode,
@@ -17,7 +17,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::placement_output::data_check;
 use super::report::{Exit, Report};
-use super::table::{Table, format_duration, or_dash};
+use super::table::{Table, or_dash};
 
 /// The first and the longest interval at which `verify` polls for its result.
 const POLL_BACKOFF: ExponentialBackoff =
@@ -129,10 +129,6 @@ fn describe_state(state: &ReplicationState) -> String {
         ReplicationCondition::Differs => "differs",
         ReplicationCondition::ObjectsOnly => "objects only",
         ReplicationCondition::Damaged => "damaged",
-        // A node of an earlier release reports no condition.
-        ReplicationCondition::Unknown if state.caught_up && state.last_error.is_none() => {
-            "caught up"
-        }
         ReplicationCondition::Unknown | ReplicationCondition::Other => "unknown",
     };
     match &state.backfill {
@@ -157,7 +153,7 @@ fn render_status(report: &ReplicationReport) -> String {
             state.target.clone(),
             or_dash(state.mode.map(mode_name)),
             state.pending.to_string(),
-            format_duration(state.lag_seconds),
+            format_seconds(state.lag_seconds),
             describe_state(state),
         ]);
         if let Some(error) = &state.last_error {

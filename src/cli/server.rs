@@ -139,7 +139,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the node or the server until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
-    let _flush = log_queue::start().context("cannot start the log thread")?;
+    let _flush = log_queue::start();
     let outcome = launch(&args).unwrap_or_else(|error| fail(&error));
     Ok(if outcome == Outcome::Failed {
         Report::text("").exit(Exit::Failed)

@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use quorate_admin::admin_api::{
     PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation, endpoints,
 };
+use quorate_base::types::{decode_text, format_seconds};
 use quorate_macros::boxed;
 use quorate_network::client::Trust;
 use quorate_node::config::Secret;
@@ -18,7 +19,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::placement::PlacementCommand;
 use super::report::Report;
-use super::table::{Table, format_duration, format_time, or_dash};
+use super::table::{Table, format_time, or_dash};
 use super::value_parsers;
 
 /// The response timeout. An addition copies all buckets and identities to the new site.
@@ -124,8 +125,8 @@ pub(super) struct AddArgs {
 
 fn read_ca(file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
     let read = |file: PathBuf| {
-        std::fs::read_to_string(&file)
-            .with_context(|| format!("cannot read the CA file '{}'", file.display()))
+        let context = || format!("cannot read the CA file '{}'", file.display());
+        decode_text(std::fs::read(&file).with_context(context)?).with_context(context)
     };
     file.map(read).transpose()
 }
@@ -198,8 +199,8 @@ async fn notify_targets(admin: &AdminClient, site: &str) -> anyhow::Result<()> {
         let name = &report.target.name;
         if replications.iter().any(|it| it.target == *name && it.stops_removed_sites) {
             super::terminal::print_notice(&format!(
-                "Target {name} now tells site {site} to stop writing. If that site runs an earlier \
-                 release or is compromised, rotate the target's key."
+                "Target {name} now tells site {site} to stop writing. If that site is \
+                 compromised, rotate the target's key."
             ));
         } else {
             super::terminal::print_notice(&format!(
@@ -252,7 +253,7 @@ fn registry_state(site: &SiteReport, report: &SitesReport) -> String {
         _ if !site.reachable => "-".to_owned(),
         Some(0..=15) if is_principal_silent => "unknown".to_owned(),
         Some(0..=15) if site.unapplied.is_empty() => "in sync".to_owned(),
-        Some(age) => format!("{} behind", format_duration(age)),
+        Some(age) => format!("{} behind", format_seconds(age)),
         None => "not synced".to_owned(),
     }
 }

@@ -4,6 +4,7 @@ use quorate_admin::admin_api::{
     ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress, StorageReport,
     endpoints,
 };
+use quorate_base::types::format_seconds;
 use quorate_cluster::membership::Liveness;
 use quorate_macros::boxed;
 use quorate_topology::HealingMember;
@@ -13,7 +14,7 @@ use super::client::AdminClient;
 use super::maintenance::state_suffix;
 use super::report::{Exit, Report};
 use super::storage::{WithStorage, all_disks, render_notices, render_servers, render_summary};
-use super::table::{Table, format_duration, or_dash, percent};
+use super::table::{Table, or_dash, percent};
 use super::transfers::progress_line;
 
 /// Runs `quorate status`.
@@ -25,13 +26,13 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
         HealthLevel::Warn => Exit::Warn,
         HealthLevel::Critical => Exit::Critical,
     };
-    // The request fails on an earlier release, and before the cluster is initialized.
+    // The request fails before the cluster is initialized.
     let healing = match output {
         OutputFormat::Table => admin.get(endpoints::LIST_NODES).await.ok(),
         _ => None,
     };
     let healing = healing.map(|report| report.members).unwrap_or_default();
-    let status = WithStorage::fetch(admin, status).await;
+    let status = WithStorage::fetch(admin, status).await?;
     Ok(Report::formatted(output, &status, |it| render(&it.response, &it.storage, &healing))?
         .exit(exit))
 }
@@ -139,7 +140,7 @@ pub(super) fn row(node: &NodeStatus) -> [String; 13] {
         or_dash(node.owns.map(percent)),
         format!("v{}", node.layout_version),
         node.software_version.clone(),
-        or_dash(node.uptime_seconds.map(format_duration)),
+        or_dash(node.uptime_seconds.map(format_seconds)),
         or_dash(node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
         node.node_id.short(),
     ]

@@ -7,8 +7,8 @@ use clap::{ArgGroup, Args};
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, StopReport, StopRequest, endpoints};
 use quorate_base::env::{Clock, OsClock};
+use quorate_base::types::parse_duration;
 use quorate_macros::boxed;
-use quorate_node::config::parse_duration;
 
 use super::OutputFormat;
 use super::client::AdminClient;

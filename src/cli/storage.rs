@@ -6,12 +6,12 @@ use quorate_admin::admin_api::ServerProtection;
 use quorate_admin::admin_api::{
     NodeStatus, StorageDisk, StorageReport, StorageServer, ToleratedFailures, endpoints,
 };
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted, format_seconds};
 use quorate_topology::HealingMember;
 
 use super::client::AdminClient;
 use super::maintenance::state_suffix;
-use super::table::{Table, format_duration, or_dash};
+use super::table::{Table, or_dash};
 
 /// The number of disks above which `quorate status` lists only those that need attention.
 const DISKS_LISTED_MAX: usize = 16;
@@ -25,9 +25,9 @@ pub(super) struct WithStorage<T> {
 }
 
 impl<T> WithStorage<T> {
-    /// Adds the storage report, which is empty if the node runs an earlier release.
-    pub(super) async fn fetch(admin: &AdminClient, response: T) -> Self {
-        Self { response, storage: admin.get(endpoints::STORAGE).await.unwrap_or_default() }
+    /// Adds the storage report to `response`.
+    pub(super) async fn fetch(admin: &AdminClient, response: T) -> anyhow::Result<Self> {
+        Ok(Self { response, storage: admin.get(endpoints::STORAGE).await? })
     }
 }
 
@@ -148,7 +148,7 @@ fn server_row(server: &StorageServer, nodes: &[NodeStatus]) -> Option<[String; 9
         format!("{}/{}", disks().filter(|disk| disk.is_working()).count(), disks().count()),
         sum(|disk| disk.used),
         node.software_version.clone(),
-        or_dash(uptime.map(format_duration)),
+        or_dash(uptime.map(format_seconds)),
         or_dash(node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
     ])
 }

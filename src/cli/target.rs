@@ -9,14 +9,14 @@ use clap::{Args, Subcommand, ValueEnum};
 use quorate_admin::admin_api::{
     DeleteQuery, TargetChange, TargetInfo, TargetReport, TargetRequest, TargetTest, endpoints,
 };
-use quorate_base::types::decode_text;
+use quorate_base::types::{decode_text, format_seconds};
 use quorate_macros::boxed;
 use quorate_registry::{OverflowPolicy, PayloadFormat, TargetKind};
 
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{Table, format_duration, format_time, or_dash};
+use super::table::{Table, format_time, or_dash};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum TargetCommand {
@@ -293,7 +293,7 @@ fn render_test(test: &TargetTest) -> String {
 }
 
 fn format_lag(pending: u64, seconds: u64) -> String {
-    or_dash((pending > 0).then(|| format_duration(seconds)))
+    or_dash((pending > 0).then(|| format_seconds(seconds)))
 }
 
 fn incomplete_note(target: &TargetInfo) -> String {

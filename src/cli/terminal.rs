@@ -7,6 +7,7 @@
 //!
 //! The module also provides the standard output of commands, which recognizes a closed pipe.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, Write};
 
@@ -55,6 +56,12 @@ pub(super) fn escape_json(json: &str) -> String {
         '\r' => String::new(),
         _ => format!("\\u{:04x}", u32::from(it)),
     })
+}
+
+/// Quotes `text` as a single shell word.
+pub(super) fn shell_quote(text: &str) -> Cow<'_, str> {
+    // Quoting can fail only for a NUL character, which the output escapes anyway.
+    shlex::Quoter::new().allow_nul(true).quote(text).unwrap_or_default()
 }
 
 /// Escapes the strings in a response of the admin API.
@@ -140,7 +147,7 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
 mod tests {
     use serde_json::json;
 
-    use super::{escape, escape_json, escape_strings};
+    use super::{escape, escape_json, escape_strings, shell_quote};
 
     const KEY: &str = "ü \u{1b}[2J\n\u{9b}\u{202e}";
     const ESCAPED: &str = r"ü \u{1b}[2J\n\u{9b}\u{202e}";
@@ -157,6 +164,14 @@ mod tests {
         escape_strings(&mut response);
 
         assert_eq!(response, json!({ "findings": [{ "summary": ESCAPED }], "document": "{\n}" }));
+    }
+
+    #[test]
+    fn any_text_is_quoted_as_one_shell_word() {
+        assert_eq!(
+            ["abc+/1.c", "", "a b;$(x)", "a;b's", "$x'"].map(shell_quote),
+            ["abc+/1.c", "''", "'a b;$(x)'", r#""a;b's""#, r#"'$x'"'""#]
+        );
     }
 
     #[test]

@@ -10,9 +10,8 @@ use quorate_admin::admin_api::trace::{
     LoadCounts, LoadGrouping, LoadOrder, TraceFilter, TraceQuery, TraceReport, TracedRequest,
 };
 use quorate_base::env::{Clock as _, Entropy as _, OsClock, OsEntropy};
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, parse_duration};
 use quorate_macros::boxed;
-use quorate_node::config::parse_duration;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -120,10 +119,13 @@ enum Order {
 }
 
 /// Parses an interval that is well within the lease of a session.
-fn parse_interval(text: &str) -> Result<Duration, &'static str> {
-    let interval =
-        parse_duration(text).ok().filter(|it| (1_000..=10_000).contains(&it.as_millis()));
-    interval.ok_or("use a duration from 1s to 10s")
+fn parse_interval(text: &str) -> anyhow::Result<Duration> {
+    let interval = parse_duration(text)?;
+    anyhow::ensure!(
+        (1_000..=10_000).contains(&interval.as_millis()),
+        "use a duration from 1s to 10s"
+    );
+    Ok(interval)
 }
 
 /// Runs `quorate trace`.

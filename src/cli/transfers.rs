@@ -1,20 +1,20 @@
 //! The `quorate transfers` command, which shows each member's progress in the current rebalance.
 
-use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
 
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock, Monotonic, OsClock};
-use quorate_base::types::{ByteCount, SortedMap};
+use quorate_base::types::{ByteCount, SortedMap, format_seconds, parse_duration};
 use quorate_macros::boxed;
 use quorate_topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers, is_placement};
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::progress::{Milestone, Progress, progress_bar};
 use super::report::Report;
-use super::table::{Table, format_duration, or_dash, progress_bar};
+use super::table::{Table, or_dash};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -38,7 +38,7 @@ pub(super) struct WaitArgs {
     #[arg(long)]
     pub(super) wait: bool,
     /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
-    #[arg(long, requires = "wait", value_parser = quorate_node::config::parse_duration)]
+    #[arg(long, requires = "wait", value_parser = parse_duration)]
     pub(super) timeout: Option<Duration>,
 }
 
@@ -88,22 +88,9 @@ pub(super) async fn run(
     let clock = OsClock::new();
     let mut sample = Sample::take(admin, &clock, None).await?;
     if args.watch {
-        let is_terminal = std::io::stderr().is_terminal();
-        sample = poll_until_finished(
-            admin,
-            None,
-            |it| it.is_moving,
-            |sample| {
-                if is_terminal {
-                    // Lines may wrap in the terminal, so the whole screen is redrawn.
-                    drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.to_text()));
-                }
-            },
-        )
-        .await?;
-        if is_terminal {
-            drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H"));
-        }
+        let display = Progress::new();
+        let show = move |sample: &Sample| display.show(&sample.to_text());
+        sample = poll_until_finished(admin, None, |it| it.is_moving, show).await?;
     } else if sample.transfers.is_moving && output == OutputFormat::Table {
         clock.sleep(POLL_INTERVAL).await;
         sample = Sample::take(admin, &clock, Some(&sample)).await?;
@@ -114,21 +101,15 @@ pub(super) async fn run(
 impl WaitArgs {
     /// Waits until the rebalance finishes or the timeout expires.
     pub(super) async fn wait_for_rebalance(&self, admin: &AdminClient) -> anyhow::Result<()> {
-        let (is_terminal, mut last_state) = (std::io::stderr().is_terminal(), None);
+        let mut display = Progress::new();
         let show = |sample: &Sample| {
             let Some(progress) = &sample.transfers.progress else { return };
             let reencoding = super::reencoding::summary(&sample.transfers);
             let suffix = reencoding.map(|summary| format!(" · {summary}")).unwrap_or_default();
             let line = progress_line(progress) + &suffix;
-            let tenths = u64::from(progress.done) * 10 / u64::from(progress.partitions.max(1));
-            let state = (tenths, progress.stalled.is_some());
-            if is_terminal {
-                drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
-            } else if last_state.replace(state) != Some(state) {
-                // Without a terminal, the output is kept short for logs. A line is printed only
-                // after each 10% of progress, and when the rebalance stalls or resumes.
-                drop(writeln!(std::io::stderr(), "{line}"));
-            }
+            let mut milestone = Milestone::new(progress.done, progress.partitions);
+            milestone.is_stalled = progress.stalled.is_some();
+            display.report(&line, milestone);
         };
         // An automatic placement starts only after the operator's plan has finished.
         let is_running = |transfers: &Transfers| {
@@ -136,9 +117,6 @@ impl WaitArgs {
                 && transfers.progress.as_ref().is_none_or(|it| !is_placement(&it.what))
         };
         poll_until_finished(admin, self.timeout, is_running, show).await?;
-        if is_terminal {
-            drop(writeln!(std::io::stderr()));
-        }
         Ok(())
     }
 }
@@ -174,9 +152,9 @@ async fn poll_until_finished(
 /// Renders a plan's progress bar, elapsed time and estimated remaining time.
 pub(super) fn progress_line(progress: &PlanProgress) -> String {
     let mut line = progress_bar(progress.done, progress.partitions);
-    line.push_str(&format!(" · {} elapsed", format_duration(progress.elapsed_seconds)));
+    line.push_str(&format!(" · {} elapsed", format_seconds(progress.elapsed_seconds)));
     if let Some(left) = progress.left_seconds {
-        line.push_str(&format!(" · about {} left", format_duration(left)));
+        line.push_str(&format!(" · about {} left", format_seconds(left)));
     }
     if let Some(reason) = &progress.stalled {
         line.push_str(&format!(" · stalled: {reason}"));
@@ -314,7 +292,7 @@ mod tests {
         let output = render(&moving(), &rates);
 
         assert!(output.starts_with("add n4 (zone b, 10 GiB)\n[#######...."), "{output}");
-        assert!(output.contains("25%  50/200 partitions · 1m 0s elapsed · about 3m 0s left"));
+        assert!(output.contains("25%  50/200 partitions · 1m elapsed · about 3m left"));
         for expected in
             ["40/192", "3 MiB", "2 MiB/s", "n4 is waiting: partition 9", "n3 did not respond"]
         {

@@ -1,5 +1,5 @@
-//! Value parsers for arguments that can also come from environment variables. The parsers strip the
-//! quotes and line endings that environment files often leave in a value.
+//! Value parsers for arguments. Those that can also come from environment variables lose the quotes
+//! and line endings that environment files often leave in a value.
 //!
 //! Docker and systemd also leave an inline comment in the value. A password or a path may contain
 //! ` #`, so such a value is reported instead of shortened.
@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 
 use quorate_base::env::log;
-use quorate_base::types::trim_value;
+use quorate_base::types::{parse_duration, trim_value};
 use quorate_supervisor::relevant_variables;
 
 const COMMENT_REMEDY: &str =
@@ -55,6 +55,13 @@ pub(super) fn path(value: &str) -> Result<PathBuf, Infallible> {
     Ok(trim_value(value).into())
 }
 
+/// Parses a duration into whole seconds.
+pub(super) fn seconds<T: TryFrom<u64>>(value: &str) -> anyhow::Result<T> {
+    let duration = parse_duration(value)?;
+    anyhow::ensure!(duration.subsec_nanos() == 0, "use a whole number of seconds");
+    T::try_from(duration.as_secs()).map_err(|_| anyhow::anyhow!("the duration is too long"))
+}
+
 /// Parses a boolean. Every value is true except the empty string and the usual spellings of false.
 pub(super) fn boolean(value: &str) -> Result<bool, Infallible> {
     // With its comment, `false # not yet` would be true.
@@ -65,7 +72,14 @@ pub(super) fn boolean(value: &str) -> Result<bool, Infallible> {
 
 #[cfg(test)]
 mod tests {
-    use super::{boolean, text};
+    use super::{boolean, seconds, text};
+
+    #[test]
+    fn seconds_can_be_given_as_any_whole_duration() {
+        let parsed = ["90", "1.5h", "500ms", "1M", "99999d"].map(|it| seconds::<u32>(it).ok());
+
+        assert_eq!(parsed, [Some(90), Some(5_400), None, None, None]);
+    }
 
     #[test]
     fn quotes_and_line_endings_are_stripped() {

@@ -3,30 +3,29 @@
 use serde::Serialize;
 
 use quorate_admin::admin_api::{BacklogInfo, WorkerActivity, WorkerInfo, WorkersReport, endpoints};
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted, format_seconds};
 use quorate_macros::boxed;
 
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, format_duration, or_dash};
+use super::table::{Table, or_dash};
 
 /// The output of the command.
 #[derive(Serialize)]
 struct Overview {
     #[serde(flatten)]
     workers: WorkersReport,
-    /// The backlogs, or `None` if the node did not report them, as a node of an earlier release does.
-    backlogs: Option<Vec<BacklogInfo>>,
+    backlogs: Vec<BacklogInfo>,
 }
 
 /// Runs `quorate workers`.
 #[boxed]
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let workers = admin.get(endpoints::WORKERS).await?;
-    let backlogs = admin.get(endpoints::BACKLOGS).await.ok().map(|it| it.backlogs);
+    let backlogs = admin.get(endpoints::BACKLOGS).await?.backlogs;
     Report::formatted(output, &Overview { workers, backlogs }, |it| {
-        render(&it.workers) + &it.backlogs.as_deref().map(render_backlogs).unwrap_or_default()
+        render(&it.workers) + &render_backlogs(&it.backlogs)
     })
 }
 
@@ -95,5 +94,5 @@ fn format_count(worker: &WorkerInfo, count: u64) -> Option<String> {
 
 /// Formats a duration in milliseconds if it is under a second, and in larger units otherwise.
 fn format_millis(millis: u64) -> String {
-    if millis < 1_000 { format!("{millis} ms") } else { format_duration(millis / 1_000) }
+    if millis < 1_000 { format!("{millis} ms") } else { format_seconds(millis / 1_000) }
 }

@@ -15,7 +15,7 @@ fn unless_absent(path: &Path, result: io::Result<()>) -> Result<(), DriveError> 
 }
 
 fn is_uuid(name: &str) -> bool {
-    name.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+    name.parse::<uuid::fmt::Hyphenated>().is_ok()
 }
 
 /// The subdirectories that a removal enters.

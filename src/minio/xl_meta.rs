@@ -73,7 +73,7 @@ pub(crate) struct Part {
 
 /// Formats a UUID.
 pub(crate) fn uuid(id: [u8; 16]) -> String {
-    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex::encode(&id[group])).join("-")
+    uuid::Uuid::from_bytes(id).to_string()
 }
 
 impl Record {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Entropy, blocking};
+use quorate_base::types::decode_text_lossy;
 use quorate_cluster::membership::facts::CURRENT_REVISION;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
@@ -149,15 +150,7 @@ impl ExportFile {
     /// # Errors
     /// Returns an [`ExportError`] that says what is wrong with the file.
     pub fn parse(bytes: &[u8]) -> Result<Self, ExportError> {
-        let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-            let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-            String::from_utf16_lossy(&units)
-        };
-        let text = match bytes {
-            [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-            [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-            [0xEF, 0xBB, 0xBF, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
-        };
+        let text = decode_text_lossy(bytes);
         let value: serde_json::Value = serde_json::from_str(&text).map_err(|error| match () {
             () if error.is_eof() => ExportError::Truncated,
             () if text.contains(FORMAT_NAME) => ExportError::Corrupt("it is not valid JSON"),

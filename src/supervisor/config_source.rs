@@ -222,7 +222,7 @@ impl ConfigSource {
         let minio = MinioVariables::new(environment.iter().cloned());
         let choice = self.directory_choice(&environment);
         let variables = minio
-            .all_defaults()
+            .defaults()
             .into_iter()
             .chain(environment)
             .chain(self.overrides_from_flags.clone());

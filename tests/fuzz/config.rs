@@ -107,7 +107,7 @@ fn minio_settings() {
         let names = ["MINIO_API_CORS_ALLOW_ORIGIN", "MINIO_API_STALE_UPLOADS_EXPIRY"];
         let variables = names.map(|name| (name.to_owned(), value.to_string()));
         let minio = crate::config::MinioVariables::new(variables.into_iter());
-        let (applied, reported) = (minio.all_defaults(), minio.ignored_by_remedy());
+        let (applied, reported) = (minio.defaults(), minio.ignored_by_remedy());
         assert!(value.trim().is_empty() || applied.len() + reported.len() == names.len());
         let config = Config::load(None, applied.into_iter()).unwrap();
         assert!(!format!("{:?}", config.check()).contains("s3.cors_origins"));

@@ -11,7 +11,9 @@
 
 use bytes::{BufMut as _, Bytes};
 use crc_fast::{CrcAlgorithm, Digest};
-use time::OffsetDateTime;
+
+use quorate_base::env::UnixMillis;
+use quorate_network::signature::dates;
 
 /// The value of a 32-bit field whose real value is in a ZIP64 field.
 const IN_ZIP64: u32 = u32::MAX;
@@ -61,14 +63,16 @@ impl OpenEntry {
 
     /// Writes the flags, the compression method, and the MS-DOS time and date in UTC.
     fn put_method_and_time(&self, out: &mut Vec<u8>) {
-        let time = OffsetDateTime::from_unix_timestamp(self.modified).ok();
-        let packed = time.filter(|time| (1980..2108).contains(&time.year())).map(|time| {
-            (time.year() - 1980).unsigned_abs() << 25
-                | u32::from(u8::from(time.month())) << 21
-                | u32::from(time.day()) << 16
-                | u32::from(time.hour()) << 11
-                | u32::from(time.minute()) << 5
-                | u32::from(time.second() / 2)
+        let seconds = u64::try_from(self.modified).unwrap_or(0);
+        let time = dates::utc(UnixMillis(seconds.saturating_mul(1_000)));
+        let field = |value: i8| u32::from(value.unsigned_abs());
+        let packed = (1980..2108).contains(&time.year()).then(|| {
+            u32::from(time.year().abs_diff(1980)) << 25
+                | field(time.month()) << 21
+                | field(time.day()) << 16
+                | field(time.hour()) << 11
+                | field(time.minute()) << 5
+                | field(time.second() / 2)
         });
         out.put_u16_le(FLAGS);
         out.put_u16_le(0);

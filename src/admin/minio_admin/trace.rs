@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use quorate_access::audit::trace::{TraceFilter, TraceQuery, TracedRequest, printable};
 use quorate_base::env::Clock;
-use quorate_base::types::scale_decimal;
+use quorate_base::types::parse_duration;
 use quorate_network::signature::dates;
 use quorate_registry::{Principal, Registry};
 
@@ -49,8 +49,10 @@ pub(super) async fn start(call: &Call<'_>, config: &MinioAdminConfig) -> Result<
     }
     let is_set = |name: &str| call.query.get(name) == Some("true");
     let threshold = |name: &str| {
-        let micros = call.query.get(name).map_or(Some(0), parse_micros);
-        micros.ok_or_else(|| ApiError::invalid(format!("{name} is not a valid duration")))
+        let duration = parse_duration(call.query.get(name).unwrap_or("0"));
+        duration
+            .map(|it| u64::try_from(it.as_micros()).unwrap_or(u64::MAX))
+            .map_err(|error| ApiError::invalid(format!("{name}: {error}")))
     };
     if !(is_set("s3") || is_set("all")) || threshold("threshold-ttfb")? > 0 {
         let message =
@@ -141,38 +143,4 @@ fn record(request: &TracedRequest) -> Value {
             },
         },
     })
-}
-
-/// Parses a duration as Go prints it, such as `1m0.5s`.
-fn parse_micros(mut text: &str) -> Option<u64> {
-    let mut nanos = 0_u64;
-    while !text.is_empty() {
-        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
-        let (unit, rest) = rest.split_at(rest.find(char::is_numeric).unwrap_or(rest.len()));
-        let unit = match unit {
-            "ns" => 1,
-            "µs" | "us" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        (nanos, text) = (nanos.checked_add(scale_decimal(number, unit)?)?, rest);
-    }
-    Some(nanos / 1_000)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse_micros;
-
-    #[test]
-    fn durations_are_parsed_as_go_prints_them() {
-        assert_eq!(
-            ["0s", "250µs", "1.5ms", "1m0.5s"].map(parse_micros),
-            [0, 250, 1_500, 60_500_000].map(Some)
-        );
-        assert_eq!(["5", "s", "-1s", "1d", "9999999999h"].map(parse_micros), [None; 5]);
-    }
 }

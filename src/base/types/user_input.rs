@@ -1,58 +1,37 @@
 //! Lenient parsing of user input: text files, environment variables and decimal numbers.
 
+use std::borrow::Cow;
 use std::fmt;
 
+use encoding_rs::UTF_8;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
-/// Error from decoding a text file.
+/// The error for a file that has a legacy encoding or contains binary data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TextDecodeError {
-    /// The file uses a legacy encoding or contains binary data.
-    #[error("line {line} is not valid UTF-8: save the file as UTF-8")]
-    Encoding {
-        /// Number of the first invalid line, starting at 1.
-        line: usize,
-    },
-    /// The file contains NUL bytes, which suggests UTF-16 without a byte order mark.
-    #[error("the file contains NUL bytes and may be UTF-16: save the file as UTF-8")]
-    Zeros,
+#[error("line {line} is not valid UTF-8: save the file as UTF-8")]
+pub struct TextDecodeError {
+    /// The number of the first invalid line, starting at 1.
+    pub line: usize,
 }
 
-/// Decodes a text file. It accepts UTF-8 with or without a byte order mark. It also accepts UTF-16
-/// with a mark, which Windows programs write. The mark is removed. In a file without line feeds,
-/// carriage returns (classic Mac OS line endings) become line feeds.
+/// Decodes a text file as UTF-8, or as the encoding that its byte order mark names. Every line of
+/// the result ends with LF or CRLF.
 ///
 /// # Errors
-/// Returns [`TextDecodeError`] if the encoding is not supported.
-pub fn decode_text(bytes: Vec<u8>) -> Result<String, TextDecodeError> {
-    let text = decode_unicode(bytes)?;
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+/// Returns [`TextDecodeError`] if the file has malformed or NUL characters.
+pub fn decode_text(bytes: impl AsRef<[u8]>) -> Result<String, TextDecodeError> {
+    let (text, _, is_malformed) = UTF_8.decode(bytes.as_ref());
+    if let Some(offset) = text.find(|c| c == '\0' || (is_malformed && c == '\u{fffd}')) {
+        return Err(TextDecodeError { line: 1 + text[..offset].matches('\n').count() });
+    }
+    // CRLF stays, because it can be part of a secret.
+    Ok(text.split("\r\n").map(|part| part.replace('\r', "\n")).collect::<Vec<_>>().join("\r\n"))
 }
 
-fn decode_unicode(bytes: Vec<u8>) -> Result<String, TextDecodeError> {
-    let unit: fn([u8; 2]) -> u16 = match bytes.as_slice() {
-        [0xFF, 0xFE, ..] => u16::from_le_bytes,
-        [0xFE, 0xFF, ..] => u16::from_be_bytes,
-        _ => {
-            let text = String::from_utf8(bytes).map_err(|error| {
-                let (valid, _) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
-                let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-                TextDecodeError::Encoding { line }
-            })?;
-            return match text.contains('\0') {
-                true => Err(TextDecodeError::Zeros),
-                false => Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text)),
-            };
-        }
-    };
-    let units = bytes.chunks_exact(2).skip(1).map(|pair| unit([pair[0], pair[1]]));
-    let text: String = char::decode_utf16(units).map(|unit| unit.unwrap_or('\u{fffd}')).collect();
-    match text.find(['\u{fffd}', '\0']) {
-        Some(offset) => {
-            Err(TextDecodeError::Encoding { line: 1 + text[..offset].matches('\n').count() })
-        }
-        None => Ok(text),
-    }
+/// Decodes a file whose format detects damage by itself. Malformed characters become U+FFFD.
+#[must_use]
+pub fn decode_text_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
 /// Trims whitespace, invisible characters and one pair of quotes from `text`. Quotes are removed
@@ -67,7 +46,7 @@ pub fn trim_value(text: &str) -> &str {
 /// Multiplies the decimal `number` by `unit` and rounds down. Returns `None` if the number is
 /// invalid, if the result overflows, or if the number has a fraction and `unit` is 1.
 #[must_use]
-pub fn scale_decimal(number: &str, unit: u64) -> Option<u64> {
+pub(super) fn scale_decimal(number: &str, unit: u64) -> Option<u64> {
     let Some((whole, fraction)) = number.split_once('.') else {
         return number.parse::<u64>().ok()?.checked_mul(unit);
     };
@@ -127,15 +106,12 @@ mod tests {
         {
             assert_eq!(decode_text(bytes).unwrap(), "größe 1\r\n");
         }
-        assert_eq!(decode_text(b"a = 1\rb = 2\r".to_vec()).unwrap(), "a = 1\nb = 2\n");
+        assert_eq!(decode_text(b"a = 1\rb = 2\r").unwrap(), "a = 1\nb = 2\n");
         assert_eq!(decode_text(le("\u{feff}größe 1")).unwrap(), "größe 1");
         assert_eq!(decode_text(be("\u{feff}größe 1")).unwrap(), "größe 1");
-        assert_eq!(decode_text(Vec::new()).unwrap(), "");
-        assert_eq!(decode_text(le("no mark")), Err(TextDecodeError::Zeros));
-        assert_eq!(
-            decode_text(b"a\ngr\xf6\xdfe".to_vec()),
-            Err(TextDecodeError::Encoding { line: 2 })
-        );
+        assert_eq!(decode_text(b"").unwrap(), "");
+        assert_eq!(decode_text(le("no mark")), Err(TextDecodeError { line: 1 }));
+        assert_eq!(decode_text(b"a\ngr\xf6\xdfe"), Err(TextDecodeError { line: 2 }));
     }
 
     #[test]

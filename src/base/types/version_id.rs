@@ -9,6 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::codec::murmur128;
 
@@ -112,9 +113,9 @@ impl VersionName {
 
     /// Returns the name with this order and the foreign ID `text`.
     fn foreign(order: u64, text: &str) -> Self {
-        let is_grouped = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
-        let uuid = is_grouped.then(|| parse_hex(&text.replace('-', ""))).flatten();
-        match uuid.filter(|uuid| *uuid as u64 > HASHED_TAIL) {
+        // Any other spelling of a UUID is hashed, because a response could not reproduce it.
+        let uuid = Uuid::try_parse(text).ok().filter(|it| it.to_string() == text);
+        match uuid.map(|it| it.as_u128()).filter(|uuid| *uuid as u64 > HASHED_TAIL) {
             Some(uuid) => Self { order, salt: (uuid >> 64) as u64, tail: uuid as u64 },
             None => Self { order, salt: murmur128(text.as_bytes()) as u64, tail: HASHED_TAIL },
         }
@@ -209,8 +210,7 @@ impl VersionId {
         let (Self::Named(VersionName { salt, tail, .. }), true) = (self, self.is_uuid()) else {
             return self.to_string();
         };
-        let digits = format!("{salt:016x}{tail:016x}");
-        [0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &digits[group]).join("-")
+        Uuid::from_u64_pair(salt, tail).to_string()
     }
 }
 

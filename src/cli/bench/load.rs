@@ -1,7 +1,7 @@
 //! Load generator that runs concurrent requests for a fixed duration.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,6 +18,7 @@ use super::client::{BenchClient, Failure, Transferred};
 use super::content::{Content, mix};
 use super::stats::{Histogram, Interval};
 use super::{Api, BenchArgs, DEFAULT_KEYS, Operation};
+use crate::progress;
 
 /// Number of workers that write the initial objects before a measurement.
 const FILL_WORKERS: u64 = 32;
@@ -208,18 +209,16 @@ impl LoadGenerator {
     pub(super) async fn measure(self: &Arc<Self>, tasks: &TokioTasks) -> RunResults {
         let start = self.clock.monotonic();
         let end = start + self.duration;
-        let line = self.clone().progress_line(start);
-        let line: Option<TaskHandle> =
-            std::io::stderr().is_terminal().then(|| tasks.spawn("bench progress", Box::pin(line)));
+        let display = progress::Progress::new();
+        let line = self.clone().progress_line(start, display.clone());
+        let _line = tasks.spawn("bench progress", Box::pin(line));
         let mut results = self
             .run_workers(tasks, self.concurrency, move |load, worker| async move {
                 load.work(worker, end).await
             })
             .await;
         results.elapsed = self.clock.monotonic().since(start);
-        if line.is_some() {
-            drop(std::io::stderr().write_all(b"\r\x1b[K"));
-        }
+        display.erase();
         results
     }
 
@@ -339,20 +338,20 @@ impl LoadGenerator {
         self.client.put(&key, Content::for_key(&key), self.size, condition).await
     }
 
-    async fn progress_line(self: Arc<Self>, start: Monotonic) {
+    async fn progress_line(self: Arc<Self>, start: Monotonic, display: progress::Progress) {
         let mut before = (0, 0);
         loop {
             self.clock.sleep(Duration::from_secs(1)).await;
             let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
             let now = (read(&self.progress.operations), read(&self.progress.bytes));
             let line = format!(
-                "\r\x1b[K{:>4} s  {} op/s  {}/s  errors: {}",
+                "{:>4} s  {} op/s  {}/s  errors: {}",
                 self.clock.monotonic().since(start).as_secs(),
                 now.0 - before.0,
                 ByteCount(now.1 - before.1),
                 read(&self.progress.errors)
             );
-            drop(std::io::stderr().write_all(line.as_bytes()));
+            display.show(&line);
             before = now;
         }
     }

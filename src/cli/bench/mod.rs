@@ -31,7 +31,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use quorate_base::env::{OsClock, TokioTasks};
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, parse_duration};
 use quorate_macros::boxed;
 
 use super::OutputFormat;
@@ -80,7 +80,7 @@ pub(super) struct BenchArgs {
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     concurrency: u32,
     /// Duration of the measurement, such as 10s or 5m
-    #[arg(long, default_value = "10s", value_parser = quorate_node::config::parse_duration)]
+    #[arg(long, default_value = "10s", value_parser = parse_duration)]
     duration: Duration,
     /// Prefix of the object keys
     #[arg(long, default_value = "bench/")]

@@ -1,19 +1,18 @@
-//! Latency histogram with buckets that are 1.6% wide, and a series of such histograms over time.
+//! Latency histogram with a precision of 1%, and a series of such histograms over time.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// Base-2 logarithm of the number of buckets per doubling of the latency.
-const PRECISION_BITS: u32 = 6;
-const BUCKETS: usize = 64 * 60;
+/// The largest latency that a histogram resolves: one day, which exceeds any request timeout.
+const MICROS_MAX: u64 = 86_400_000_000;
 const INTERVALS_MAX: u64 = 60;
 
 /// Histogram of latencies in microseconds. It uses 30 KiB regardless of the number of samples.
 #[derive(Clone)]
 pub(super) struct Histogram {
-    counts: Vec<u64>,
-    count: u64,
+    counts: hdrhistogram::Histogram<u64>,
+    /// The exact sum and maximum, which `counts` would round.
     sum: u64,
     max: u64,
 }
@@ -29,69 +28,45 @@ pub(super) struct Latencies {
     pub(super) max: f64,
 }
 
-fn bucket_of(micros: u64) -> usize {
-    let shift = (63 - (micros | 1).leading_zeros()).saturating_sub(PRECISION_BITS);
-    ((u64::from(shift) << PRECISION_BITS) + (micros >> shift)) as usize
-}
-
-/// Returns the largest value that falls into a bucket.
-fn bucket_upper_bound(bucket: usize) -> u64 {
-    let bucket = bucket as u64;
-    let shift = (bucket >> PRECISION_BITS).saturating_sub(1);
-    let base = bucket - (shift << PRECISION_BITS);
-    ((base + 1) << shift) - 1
-}
-
 impl Histogram {
+    #[expect(clippy::expect_used, reason = "the bounds are constants")]
     pub(super) fn new() -> Self {
-        Self { counts: vec![0; BUCKETS], count: 0, sum: 0, max: 0 }
+        let counts = hdrhistogram::Histogram::new_with_max(MICROS_MAX, 2);
+        Self { counts: counts.expect("the bounds are valid"), sum: 0, max: 0 }
     }
 
     pub(super) fn record(&mut self, latency: Duration) {
-        // The value is capped at one day, which exceeds any request timeout.
-        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).min(86_400_000_000);
-        self.counts[bucket_of(micros)] += 1;
-        self.count += 1;
+        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).min(MICROS_MAX);
+        self.counts.saturating_record(micros);
         self.sum += micros;
         self.max = self.max.max(micros);
     }
 
     /// Adds all samples of `other`.
     pub(super) fn merge(&mut self, other: &Self) {
-        for (count, more) in self.counts.iter_mut().zip(&other.counts) {
-            *count += more;
-        }
-        self.count += other.count;
+        self.counts += &other.counts;
         self.sum += other.sum;
         self.max = self.max.max(other.max);
     }
 
     /// Returns the number of samples.
     pub(super) fn count(&self) -> u64 {
-        self.count
+        self.counts.len()
     }
 
     /// Returns the latency in microseconds at quantile `fraction`, which is between 0 and 1.
     fn quantile(&self, fraction: f64) -> u64 {
-        let rank = ((self.count as f64 * fraction).ceil() as u64).max(1);
-        let mut cumulative = 0;
-        for (bucket, count) in self.counts.iter().enumerate() {
-            cumulative += count;
-            if cumulative >= rank {
-                return bucket_upper_bound(bucket).min(self.max);
-            }
-        }
-        self.max
+        self.counts.value_at_quantile(fraction).min(self.max)
     }
 
     /// Returns the mean, the percentiles and the maximum.
     pub(super) fn latencies(&self) -> Latencies {
-        if self.count == 0 {
+        if self.count() == 0 {
             return Latencies::default();
         }
         let millis = |micros: u64| micros as f64 / 1_000.0;
         Latencies {
-            mean: millis(self.sum) / self.count as f64,
+            mean: millis(self.sum) / self.count() as f64,
             p50: millis(self.quantile(0.5)),
             p90: millis(self.quantile(0.9)),
             p99: millis(self.quantile(0.99)),
@@ -137,8 +112,8 @@ impl Timeline {
         let width = self.width.as_secs_f64();
         let summarize = |(histogram, number): (&Histogram, u32)| Interval {
             seconds: width * f64::from(number),
-            operations_per_second: histogram.count as f64 / width,
-            p99_ms: (histogram.count > 0).then(|| histogram.latencies().p99),
+            operations_per_second: histogram.count() as f64 / width,
+            p99_ms: (histogram.count() > 0).then(|| histogram.latencies().p99),
         };
         self.histograms.iter().zip(1..).map(summarize).collect()
     }
@@ -148,9 +123,7 @@ impl Timeline {
 mod tests {
     use std::time::Duration;
 
-    use proptest::prelude::*;
-
-    use super::{Histogram, Interval, Timeline, bucket_of, bucket_upper_bound};
+    use super::{Histogram, Interval, Timeline};
 
     #[test]
     fn timeline_shows_a_stall_and_omits_late_requests() {
@@ -199,16 +172,5 @@ mod tests {
     #[test]
     fn empty_histogram_has_zero_mean() {
         assert_eq!(Histogram::new().latencies().mean, 0.0);
-    }
-
-    proptest! {
-        #[test]
-        fn a_bucket_is_narrow_and_holds_its_values(micros in 0_u64..86_400_000_001) {
-            let top = bucket_upper_bound(bucket_of(micros));
-
-            prop_assert!(top >= micros);
-            prop_assert!(top as f64 <= micros as f64 * 1.0157 + 1.0);
-            prop_assert_eq!(bucket_of(top), bucket_of(micros));
-        }
     }
 }

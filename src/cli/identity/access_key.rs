@@ -4,19 +4,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-use crate::local_node::shell_quote;
 use crate::report::Report;
 use crate::table::{Table, format_time};
+use crate::terminal::shell_quote;
 use quorate_admin::admin_api::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, CreateAccessKeyRequest, DeleteQuery,
     Endpoint, Query, SetAccessKeyRequest, endpoints,
 };
 use quorate_base::env::{Clock, OsClock, UnixMillis};
+use quorate_base::types::{ParseDurationError, parse_duration};
 use quorate_macros::boxed;
-use quorate_node::config::parse_duration;
+use quorate_network::signature::dates;
 
 use super::document::read_policy;
 use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
@@ -136,12 +135,10 @@ fn parse_expiry(text: &str) -> Result<Expiry, String> {
     if text == "never" {
         return Ok(Expiry::Never);
     }
-    let expiry = match OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(time) => {
-            let unix_ms = u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok();
-            unix_ms.filter(|unix_ms| *unix_ms > 0).map(Expiry::At)
-        }
-        Err(_) => parse_duration(text).ok().map(Expiry::After),
+    let expiry = match (dates::parse_iso_millis(text), parse_duration(text)) {
+        (Some(time), _) => (time.0 > 0).then_some(Expiry::At(time.0)),
+        (None, Err(error @ ParseDurationError::Ambiguous(_))) => return Err(error.to_string()),
+        (None, duration) => duration.ok().map(Expiry::After),
     };
     expiry.ok_or_else(|| {
         "use a duration such as 30d, a time such as 2030-01-31T12:00:00Z, or never".to_owned()

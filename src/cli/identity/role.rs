@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use clap::Subcommand;
 
 use crate::report::Report;
-use crate::table::{Table, format_duration, format_time};
+use crate::table::{Table, format_time};
+use crate::value_parsers;
 use quorate_admin::admin_api::{
     CreateRoleRequest, DeleteQuery, Endpoint, Query, RoleInfo, SetRoleRequest, endpoints,
 };
+use quorate_base::types::format_seconds;
 use quorate_macros::boxed;
-use quorate_node::config::parse_duration;
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::document::read_policy;
@@ -29,7 +30,7 @@ pub(crate) enum RoleCommand {
         #[arg(long = "policy", value_name = "POLICY")]
         policies: Vec<String>,
         /// Maximum duration of a session, from 1h to 12h [default: 1h]
-        #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+        #[arg(long, value_name = "DURATION", value_parser = value_parsers::seconds::<u32>)]
         max_session: Option<u32>,
         /// Description of the role
         #[arg(long, value_name = "TEXT")]
@@ -54,7 +55,7 @@ pub(crate) enum RoleCommand {
         #[arg(long, group = "changes", value_name = "FILE")]
         trust_policy: Option<PathBuf>,
         /// Maximum duration of a session, from 1h to 12h
-        #[arg(long, group = "changes", value_name = "DURATION", value_parser = parse_seconds)]
+        #[arg(long, group = "changes", value_name = "DURATION", value_parser = value_parsers::seconds::<u32>)]
         max_session: Option<u32>,
         /// Description of the role
         #[arg(long, group = "changes", value_name = "TEXT")]
@@ -77,12 +78,6 @@ pub(crate) enum RoleCommand {
         #[command(flatten)]
         force: Force,
     },
-}
-
-fn parse_seconds(text: &str) -> Result<u32, String> {
-    let duration = parse_duration(text)?;
-    // The server rejects a saturated value and reports the valid range.
-    Ok(u32::try_from(duration.as_secs()).unwrap_or(u32::MAX))
 }
 
 /// Runs `quorate role`.
@@ -141,7 +136,7 @@ impl Resource for RoleInfo {
             ("ARN", self.arn.clone()),
             ("Description", self.description.clone()),
             ("Created", format_time(self.created_unix_ms)),
-            ("Max session", format_duration(self.max_session_seconds.into())),
+            ("Max session", format_seconds(self.max_session_seconds.into())),
             ("Policies", policy_names(&self.policies)),
         ]);
         let trust_policy = render_document("Trust policy", &self.trust_policy);
@@ -153,7 +148,7 @@ impl Resource for RoleInfo {
         for role in all {
             table.row([
                 printable(&role.name),
-                format_duration(role.max_session_seconds.into()),
+                format_seconds(role.max_session_seconds.into()),
                 policy_names(&role.policies),
                 printable(&role.arn),
             ]);

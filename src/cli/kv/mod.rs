@@ -33,7 +33,7 @@ use super::OutputFormat;
 use super::report::{Exit, Report};
 use super::table::{Table, format_time};
 
-use super::terminal::{self, escape};
+use super::terminal::{self, escape, shell_quote};
 use client::{KvApiError, KvClient, KvRequest};
 use documents::{Entry, Page, Tagged, Values, WriteResult};
 use operations::{BatchArgs, CreateBucketArgs, DeleteArgs, MemberArgs, UpdateArgs, WaitArgs};
@@ -77,8 +77,8 @@ pub(super) enum KvCommand {
         /// Replace all earlier values without a context (last-write-wins)
         #[arg(long)]
         lww: bool,
-        /// Seconds after which the value expires [default: never]
-        #[arg(long, value_name = "SECONDS")]
+        /// Lifetime of the value, such as 90s [default: never]
+        #[arg(long, value_name = "DURATION", value_parser = crate::value_parsers::seconds::<u64>)]
         ttl: Option<u64>,
         /// Content type that reads return [default: application/octet-stream]
         #[arg(long, value_name = "TYPE")]
@@ -330,15 +330,6 @@ fn render_siblings(key: &KeyArgs, values: &Values) -> String {
     )
 }
 
-/// Quotes `text` as a single shell word.
-fn shell_quote(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-    match text.bytes().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
 /// Returns the start of a base64-encoded value, or a placeholder if the value is not printable
 /// text.
 fn preview(value: &str) -> String {
@@ -416,10 +407,8 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
             ("limit", remaining.min(PAGE_SIZE).to_string()),
         ]);
         let reverse = args.reverse.then(|| "true".to_owned());
-        // An older node rejects a token together with a lower bound, which only a reversed scan needs.
-        let after = args.after.clone().filter(|_| args.reverse || all.next.is_none());
         let options = [("delimiter", &args.delimiter), ("end", &args.end), ("token", &all.next)];
-        let options = options.into_iter().chain([("after", &after), ("reverse", &reverse)]);
+        let options = options.into_iter().chain([("after", &args.after), ("reverse", &reverse)]);
         query.extend(options.filter_map(|(name, value)| Some((name, value.clone()?))));
         query.extend(args.partial.then(|| ("partial", "true".to_owned())));
         query.retain(|(_, value)| !value.is_empty());
@@ -497,7 +486,7 @@ fn list_after(args: &ListArgs, last: &str) -> String {
 mod tests {
     use super::{
         Entry, KeyArgs, ListArgs, Page, Values, escape, preview, render, render_siblings,
-        shell_quote, written_at,
+        written_at,
     };
     use crate::kv::documents::Value;
     use base64::Engine as _;
@@ -549,11 +538,9 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_escaped_for_terminal_and_shell() {
+    fn keys_are_escaped_for_the_terminal() {
         assert_eq!(escape("a\u{1b}[2J\nb"), r"a\u{1b}[2J\nb");
         assert_eq!(escape("ü b"), "ü b");
-        assert_eq!(shell_quote("a;b's"), r"'a;b'\''s'");
-        assert_eq!(shell_quote("a/b.c"), "a/b.c");
     }
 
     #[test]

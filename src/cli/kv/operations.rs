@@ -30,9 +30,9 @@ const PREVIEW_KEYS: usize = 10;
 /// The flags that make a read conditional or let it wait.
 #[derive(Args, Debug, Default)]
 pub(crate) struct WaitArgs {
-    /// Wait up to this many seconds (at most 300) until the result differs from --if-none-match, or
+    /// Wait up to this time (at most 300s) until the result differs from --if-none-match, or
     /// without that flag, until a key exists
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::value_parsers::seconds::<u64>)]
     wait: Option<u64>,
     /// Print nothing and exit with code 3 if the result has this entity tag
     #[arg(long, value_name = "ETAG")]
@@ -98,8 +98,8 @@ pub(crate) struct DeleteArgs {
 /// The flags of an update of a counter or a set.
 #[derive(Args, Debug)]
 pub(crate) struct UpdateArgs {
-    /// Seconds after which the key expires [default: the key keeps its expiry time]
-    #[arg(long, value_name = "SECONDS")]
+    /// Lifetime of the key, such as 90s [default: the key keeps its expiry time]
+    #[arg(long, value_name = "DURATION", value_parser = crate::value_parsers::seconds::<u64>)]
     ttl: Option<u64>,
     #[command(flatten)]
     writes: WriteArgs,

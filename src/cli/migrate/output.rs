@@ -1,13 +1,13 @@
 //! The text that the `quorate migrate` commands print.
 
 use quorate_admin::admin_api::MigrationPlan;
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted, format_seconds};
 use quorate_node::migration::{CheckReport, SpaceEstimate};
 use quorate_sync::bucket_import::migration::{
     DirectoryKind, MigratedBucket, MigrationState, MigrationStatus,
 };
 
-use crate::table::{Table, format_duration};
+use crate::table::Table;
 use crate::terminal::escape;
 
 fn lines(lines: impl IntoIterator<Item = String>) -> String {
@@ -97,7 +97,7 @@ pub(super) fn summary(status: &MigrationStatus) -> String {
         text.extend(
             status
                 .remaining_seconds
-                .map(|it| format!(", which will take about {}", format_duration(it))),
+                .map(|it| format!(", which will take about {}", format_seconds(it))),
         );
     }
     text + "."

@@ -46,8 +46,8 @@ pub(super) fn add(
     };
     if version.is_latest {
         (history.current, history.replaced) = (version, None);
-        // In a backup, deleted versions can precede the current one. An earlier release does not report
-        // the time of their deletion.
+        // In a backup, deleted versions can precede the current one. A store need not report the
+        // time of their deletion.
         history.past.take_if(|_| !history.was_deleted_later && !args.include_deleted);
     } else {
         history.replaced.get_or_insert(version.version_id);

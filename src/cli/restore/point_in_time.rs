@@ -1,15 +1,13 @@
 //! The parser of `--to`, which accepts absolute and relative times.
 
-use anyhow::{Context, ensure};
-use time::macros::format_description;
-use time::{Date, OffsetDateTime, Time};
+use anyhow::{Context, bail, ensure};
+use jiff::Timestamp;
+use jiff::civil::{Date, Time};
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::TimeZone;
 
 use quorate_base::env::{Clock as _, OsClock};
-
-/// A function that returns the local offset from UTC at a Unix time. Both are in seconds.
-type Zone = fn(i64) -> Option<i64>;
-
-const DAY: i64 = 86_400;
+use quorate_base::types::{ParseDurationError, parse_duration};
 
 /// Works like [`parse`], with this machine's clock and time zone.
 pub(crate) fn parse_now(text: &str) -> anyhow::Result<u64> {
@@ -18,18 +16,24 @@ pub(crate) fn parse_now(text: &str) -> anyhow::Result<u64> {
 
 /// Works like [`parse`], with this machine's time zone.
 pub(crate) fn parse_at(text: &str, now: u64) -> anyhow::Result<u64> {
-    parse(text, i64::try_from(now)?, local_offset)
+    parse(text, Timestamp::from_second(i64::try_from(now)?)?, &TimeZone::system())
 }
 
 /// Returns the Unix time in seconds that `text` names, which must not be after `now`.
-fn parse(text: &str, now: i64, zone: Zone) -> anyhow::Result<u64> {
+fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> anyhow::Result<u64> {
     let lower = text.trim().to_ascii_lowercase();
-    let seconds = match lower.strip_prefix('@') {
-        Some(unix) => unix.parse().ok(),
-        None => age(&lower).map(|age| now - age).or_else(|| absolute(&lower, now, zone)),
+    let age = text.trim()[..lower.trim_end_matches("ago").len()].trim_start_matches('-');
+    let seconds = match (lower.strip_prefix('@'), parse_duration(age)) {
+        (Some(unix), _) => unix.parse().ok(),
+        (None, Err(error @ ParseDurationError::Ambiguous(_))) => bail!(error),
+        // A number without a unit could also be a year, an hour or a Unix time.
+        (None, Ok(duration)) if age.contains(char::is_alphabetic) => {
+            now.checked_sub(duration).ok().map(Timestamp::as_second)
+        }
+        (None, _) => absolute(&lower, now, zone).map(Timestamp::as_second),
     };
     ensure!(
-        seconds <= Some(now),
+        seconds <= Some(now.as_second()),
         "cannot restore to '{text}', which is in the future; check the time zone"
     );
     seconds.and_then(|it| u64::try_from(it).ok()).with_context(|| {
@@ -40,99 +44,54 @@ fn parse(text: &str, now: i64, zone: Zone) -> anyhow::Result<u64> {
     })
 }
 
-/// Parses a text such as `1h30m` or `2 days ago` into seconds.
-fn age(text: &str) -> Option<i64> {
-    let (mut rest, mut total) = (text.trim_start_matches('-').trim_end_matches("ago"), None);
-    while !rest.is_empty() {
-        let (count, tail) = rest.split_at(rest.find(|it: char| !it.is_ascii_digit())?);
-        let (unit, tail) =
-            tail.split_at(tail.find(|it: char| it.is_ascii_digit()).unwrap_or(tail.len()));
-        let unit = match unit.trim() {
-            "s" | "sec" | "secs" | "second" | "seconds" => 1,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600,
-            "d" | "day" | "days" => DAY,
-            "w" | "week" | "weeks" => 7 * DAY,
-            _ => return None,
-        };
-        total =
-            Some(count.parse::<i64>().ok()?.checked_mul(unit)?.checked_add(total.unwrap_or(0))?);
-        rest = tail;
-    }
-    total
-}
-
 /// Parses a day, a time of day or both, and an optional offset from UTC.
-fn absolute(text: &str, now: i64, zone: Zone) -> Option<i64> {
-    let date = text
-        .get(..10)
-        .and_then(|it| Date::parse(it, format_description!("[year]-[month]-[day]")).ok());
-    let (days_ago, rest) = match (date, text.strip_prefix("yesterday")) {
-        (Some(_), _) => (0, text.get(10..)?.trim_start_matches('t')),
-        (None, Some(rest)) => (1, rest),
-        (None, None) => (0, text.trim_start_matches("today")),
+fn absolute(text: &str, now: Timestamp, local: &TimeZone) -> Option<Timestamp> {
+    let date = text.get(..10).and_then(|it| Date::strptime("%F", it).ok());
+    let rest = match date {
+        Some(_) => text.get(10..)?.trim_start_matches('t'),
+        None => text.strip_prefix("yesterday").or(text.strip_prefix("today")).unwrap_or(text),
     };
     let (clock, offset) = rest.split_at(rest.find(['z', 'u', '+', '-']).unwrap_or(rest.len()));
     let time = match clock.trim() {
-        "" if rest.len() < text.len() => Time::MIDNIGHT,
-        clock => time_of_day(clock)?,
+        "" if rest.len() < text.len() => Time::midnight(),
+        clock => ["%H:%M", "%H:%M:%S%.f"].iter().find_map(|it| Time::strptime(it, clock).ok())?,
     };
-    let offset_at = |time| if offset.is_empty() { zone(time) } else { utc_offset(offset) };
-    let day = OffsetDateTime::from_unix_timestamp(now + offset_at(now)? - days_ago * DAY).ok()?;
-    let local = date.unwrap_or(day.date()).with_time(time).assume_utc().unix_timestamp();
+    let zone = match offset {
+        "" => local.clone(),
+        "z" | "utc" => TimeZone::UTC,
+        _ if offset.starts_with(['+', '-']) => {
+            DateTimeParser::new().parse_time_zone(offset).ok()?
+        }
+        _ => return None,
+    };
+    let today = zone.to_datetime(now).date();
+    let day = if text.starts_with("yesterday") { today.yesterday().ok()? } else { today };
+    let wanted = date.unwrap_or(day).to_datetime(time);
     // When the clocks change, a local time is skipped or occurs twice. The earlier one undoes more.
-    let candidates = [offset_at(local - DAY)?, offset_at(local + DAY)?].into_iter();
-    candidates.filter(|it| offset_at(local - it) == Some(*it)).map(|it| local - it).min()
-}
-
-fn time_of_day(text: &str) -> Option<Time> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    fraction.parse::<u64>().ok()?;
-    match whole.split(':').map(|it| it.parse().ok()).collect::<Option<Vec<u8>>>()?[..] {
-        [hour, minute] => Time::from_hms(hour, minute, 0).ok(),
-        [hour, minute, second] => Time::from_hms(hour, minute, second).ok(),
-        _ => None,
-    }
-}
-
-fn utc_offset(text: &str) -> Option<i64> {
-    let (sign, digits) = match text.split_at_checked(1)? {
-        ("+", digits) => (1, digits.replace(':', "")),
-        ("-", digits) => (-1, digits.replace(':', "")),
-        _ => return matches!(text, "z" | "utc").then_some(0),
-    };
-    let number = i64::from(digits.parse::<u16>().ok()?);
-    let (hours, minutes) =
-        if digits.len() <= 2 { (number, 0) } else { (number / 100, number % 100) };
-    (hours < 24 && minutes < 60).then_some(sign * (hours * 3_600 + minutes * 60))
-}
-
-/// Returns the offset of this machine's time zone at `time`.
-fn local_offset(time: i64) -> Option<i64> {
-    let time = jiff::Timestamp::from_second(time).ok()?;
-    Some(jiff::tz::TimeZone::system().to_offset(time).seconds().into())
+    zone.to_ambiguous_timestamp(wanted).earlier().ok().filter(|it| zone.to_datetime(*it) == wanted)
 }
 
 #[cfg(test)]
 mod tests {
-    use time::macros::datetime;
+    use jiff::tz::TimeZone;
 
     use crate::table::format_time;
 
     /// Parses `text` in Berlin, shortly after midnight on the day after the end of summer time.
     fn parse(text: &str) -> anyhow::Result<String> {
-        let berlin = |time| {
-            Some(if time < datetime!(2026-10-25 1:00 UTC).unix_timestamp() { 7_200 } else { 3_600 })
-        };
-        Ok(format_time(
-            super::parse(text, datetime!(2026-10-25 23:30 UTC).unix_timestamp(), berlin)? * 1_000,
-        ))
+        let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3")?;
+        Ok(format_time(super::parse(text, "2026-10-25T23:30:00Z".parse()?, &berlin)? * 1_000))
     }
 
     #[test]
     fn times_are_read_as_people_type_them() {
         for (text, expected) in [
             ("1h30m", "25 22:00:00"),
+            ("1.5h", "25 22:00:00"),
+            ("90m", "25 22:00:00"),
+            ("90 minutes ago", "25 22:00:00"),
+            ("2 hours ago", "25 21:30:00"),
+            ("0:05:09", "25 23:05:09"),
             ("-90s", "25 23:28:30"),
             (" 2 Days 1 hour ago ", "23 22:30:00"),
             ("0:05", "25 23:05:00"),
@@ -163,11 +122,14 @@ mod tests {
             "0:05 CET",
             "01/02/2026",
             "2026-02-30",
+            "2026-03-29 02:30",
+            "0:05 UTC+2",
             "9999w",
             "2026-10-2ü",
         ] {
             assert!(parse(text).unwrap_err().to_string().contains("not a valid time"), "{text}");
         }
+        assert!(parse("1M").unwrap_err().to_string().contains("minutes or months"));
         assert!(parse("14:05").unwrap_err().to_string().contains("in the future"));
     }
 }

@@ -40,6 +40,7 @@ use rustls::pki_types::pem::PemObject as _;
 use tokio::io::AsyncReadExt as _;
 
 use quorate_base::env::{Clock, Monotonic, timeout_at};
+use quorate_base::types::decode_text;
 use quorate_macros::boxed;
 
 use super::connection::{connector, transport_error};
@@ -241,9 +242,9 @@ async fn read_small_file(path: String) -> io::Result<String> {
     if !metadata.is_file() || metadata.len() > CREDENTIAL_FILE_BYTES_MAX {
         return Err(io::Error::other("it is not a regular file of at most 1 MiB"));
     }
-    let (file, mut text) = (tokio::fs::File::open(&path).await?, String::new());
-    file.take(CREDENTIAL_FILE_BYTES_MAX).read_to_string(&mut text).await?;
-    Ok(text)
+    let (file, mut bytes) = (tokio::fs::File::open(&path).await?, Vec::new());
+    file.take(CREDENTIAL_FILE_BYTES_MAX).read_to_end(&mut bytes).await?;
+    decode_text(bytes).map_err(io::Error::other)
 }
 
 /// Returns a TLS configuration that trusts `ca_pem`, or else the system's root certificates.

@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 use webpki::{EndEntityCert, KeyUsage};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{counted, decode_text};
+use quorate_base::types::{counted, decode_text_lossy};
 
 const HOUR: u64 = 3_600;
 const DAY: u64 = 24 * HOUR;
@@ -251,11 +251,10 @@ fn pem_error(path: &Path, wanted: &'static str, reason: &str) -> TlsError {
     TlsError::Pem { path: path.to_owned(), wanted, reason: reason.to_owned() }
 }
 
-/// Reads a file and converts its text to UTF-8. Returns the raw bytes if the file is not text in a
-/// known encoding.
+/// Reads a PEM file as UTF-8. The comments around its sections may have any encoding.
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let bytes = fs::read(path).map_err(|source| file_error("read", path, source))?;
-    Ok(decode_text(bytes.clone()).map_or(bytes, String::into_bytes))
+    Ok(decode_text_lossy(&bytes).into_owned().into_bytes())
 }
 
 fn write(path: &Path, mode: u32, text: &str) -> Result<(), TlsError> {

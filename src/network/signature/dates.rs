@@ -1,85 +1,93 @@
 //! Date formats used by HTTP, S3 documents and signatures.
+//!
+//! The module computes with civil times in UTC. A `jiff::Timestamp` ends before the last day of the
+//! year 9999, which clients use for "never".
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
-use time::format_description::BorrowedFormatItem;
-use time::format_description::well_known::{Rfc2822, Rfc3339};
-use time::macros::format_description;
-use time::{OffsetDateTime, PrimitiveDateTime};
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
+use jiff::fmt::rfc2822::DateTimeParser;
+use jiff::fmt::temporal::{DateTimePrinter, Pieces};
 
 use quorate_base::env::UnixMillis;
 
-const HTTP: &[BorrowedFormatItem<'static>] = format_description!(
-    "[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT"
-);
-const ISO: &[BorrowedFormatItem<'static>] =
-    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-const BASIC: &[BorrowedFormatItem<'static>] =
-    format_description!("[year][month][day]T[hour][minute][second]Z");
+const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+/// The last second of the year 9999.
+const SECONDS_MAX: u64 = 253_402_300_799;
+const BASIC: &str = "%Y%m%dT%H%M%SZ";
 
-fn to_date_time(time: UnixMillis) -> OffsetDateTime {
-    // Avoid the conversion from nanoseconds: 128-bit division is slow, and a listing formats up to
-    // a thousand dates.
-    let millis = u16::try_from(time.0 % 1000).unwrap_or_default();
-    OffsetDateTime::from_unix_timestamp(seconds(time))
-        .and_then(|whole| whole.replace_millisecond(millis))
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH)
+/// Converts `time` to a date and time in UTC. A time after the year 9999 becomes the epoch.
+pub fn utc(time: UnixMillis) -> DateTime {
+    EPOCH.checked_add(Duration::from_millis(time.0)).unwrap_or(EPOCH)
 }
 
 /// Formats `time` as an HTTP date: `Wed, 21 Oct 2015 07:28:00 GMT`.
 pub fn http(time: UnixMillis) -> String {
-    to_date_time(time).format(HTTP).unwrap_or_default()
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(SECONDS_MAX.min(time.0 / 1000)))
 }
 
 /// Formats `time` as ISO 8601 with milliseconds: `2015-10-21T07:28:00.123Z`.
 pub fn iso(time: UnixMillis) -> String {
-    to_date_time(time).format(ISO).unwrap_or_default()
+    DateTimePrinter::new().precision(Some(3)).datetime_to_string(&utc(time)) + "Z"
 }
 
 /// Formats `time` as ISO 8601, truncated to the second: `2015-10-21T07:28:00.000Z`. Creation and
 /// modification times use this form to match the precision of `Last-Modified`, because clients such
 /// as `aws s3 sync --exact-timestamps` compare the two.
 pub fn iso_seconds(time: UnixMillis) -> String {
-    // A listing formats up to a thousand dates, and the built-in formats of the `time` crate are
-    // much faster than custom format descriptions.
-    let mut text =
-        to_date_time(UnixMillis(time.0 / 1000 * 1000)).format(&Rfc3339).unwrap_or_default();
-    text.pop();
-    text + ".000Z"
+    iso(UnixMillis(time.0 / 1000 * 1000))
 }
 
 /// Parses an HTTP date in any of its three forms (RFC 9110 §5.6.7), or an RFC 2822 date with a time
 /// zone, into Unix seconds.
 pub fn parse_http(text: &str) -> Option<i64> {
     let text = text.trim();
-    let rfc2822 = OffsetDateTime::parse(text, &Rfc2822).ok().map(OffsetDateTime::unix_timestamp);
-    rfc2822.or_else(|| {
-        let since = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
-        i64::try_from(since.as_secs()).ok()
-    })
+    match httpdate::parse_http_date(text) {
+        Ok(time) => i64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_secs()).ok(),
+        Err(_) => Some(
+            DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text).ok()?.as_second(),
+        ),
+    }
+}
+
+/// Parses an RFC 3339 date into Unix milliseconds, which are negative before 1970.
+pub fn parse_rfc3339(text: &str) -> Option<i64> {
+    // The library also reads the other forms of ISO 8601, which have no seconds or no colons.
+    let has_offset =
+        matches!(text.as_bytes(), [.., b'Z' | b'z'] | [.., b'+' | b'-', _, _, b':', _, _]);
+    if !has_offset || text.get(16..17) != Some(":") || text.contains(',') {
+        return None;
+    }
+    let pieces = Pieces::parse(text).ok()?;
+    let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
+    let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
+    i64::try_from(local.checked_sub(offset)?.as_millis()).ok()
 }
 
 /// Parses an ISO 8601 date from an S3 document into Unix seconds.
 pub fn parse_iso(text: &str) -> Option<i64> {
-    OffsetDateTime::parse(text.trim(), &Rfc3339).ok().map(OffsetDateTime::unix_timestamp)
+    Some(parse_rfc3339(text.trim())?.div_euclid(1000))
 }
 
 /// Parses an RFC 3339 date. Milliseconds are preserved, so a date from an earlier response parses
 /// to the same value.
 pub fn parse_iso_millis(text: &str) -> Option<UnixMillis> {
-    let date = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?;
-    let seconds = u64::try_from(date.unix_timestamp()).ok()?;
-    Some(UnixMillis(seconds.checked_mul(1_000)?.checked_add(date.millisecond().into())?))
+    u64::try_from(parse_rfc3339(text.trim())?).ok().map(UnixMillis)
 }
 
 /// Parses a signature date such as `20151021T072800Z` into Unix seconds.
 pub fn parse_basic(text: &str) -> Option<i64> {
-    PrimitiveDateTime::parse(text, BASIC).ok().map(|date| date.assume_utc().unix_timestamp())
+    // `strptime` also reads signs, spaces and numbers without their leading zeros.
+    let is_padded = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let time = DateTime::strptime(BASIC, text).ok().filter(|_| is_padded)?;
+    Some(time.duration_since(EPOCH).as_secs())
 }
 
 /// Formats Unix seconds as a signature date such as `20151021T072800Z`.
 pub(crate) fn basic(seconds: i64) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp(seconds).ok()?.format(BASIC).ok()
+    let time = EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?;
+    jiff::fmt::strtime::format(BASIC, time).ok()
 }
 
 /// Converts `time` to Unix seconds, rounding down.
@@ -114,6 +122,28 @@ mod tests {
             other: String,
         ) {
             let _ = (parse_http(&text), parse_http(&other));
+        }
+    }
+
+    #[test]
+    fn the_last_second_of_the_year_9999_is_a_date() {
+        let end = UnixMillis(253_402_300_799_000);
+
+        assert_eq!(parse_iso("9999-12-31T23:59:59Z"), Some(253_402_300_799));
+        assert_eq!(iso(end), "9999-12-31T23:59:59.000Z");
+        assert_eq!([http(end), http(UnixMillis(u64::MAX))], ["Fri, 31 Dec 9999 23:59:59 GMT"; 2]);
+        assert_eq!(parse_http(&http(end)), Some(253_402_300_799));
+        assert_eq!([basic(i64::MIN), basic(i64::MAX)], [None, None]);
+    }
+
+    #[test]
+    fn dates_need_their_full_form() {
+        assert_eq!(parse_iso("2015-10-21T09:28:00.5+02:00"), Some(1_445_412_480));
+        for text in ["2015-10-21", "2015-10-21T07:28:00", "2015-10-21T07:28Z", "20151021T072800Z"] {
+            assert_eq!(parse_iso(text), None, "{text}");
+        }
+        for text in ["20151021T07280Z", "20151021T0728 0Z", "20151021T072800"] {
+            assert_eq!(parse_basic(text), None, "{text}");
         }
     }
 

@@ -6,11 +6,10 @@ use std::time::Duration;
 use http::{HeaderValue, Uri};
 use serde::Deserialize;
 
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, format_duration};
 use quorate_network::client::Endpoint;
 
 use super::check::Fault;
-use super::values::duration::format_duration;
 use super::values::{Secret, count, duration};
 
 /// The `[audit]` section: the audit log and the delivery of S3 server access logs.

@@ -20,8 +20,7 @@ const BYTES_PER_REQUEST: u64 = 1 << 20;
 const REQUESTS_MIN: u32 = 512;
 const REQUESTS_MAX: u32 = 4_096;
 
-/// The keys with a computed default that the operator has not set. An embedded node has none,
-/// because its program supplies every field.
+/// The keys with a computed default that the operator has not set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UnsetKeys {
     pub(crate) write_buffers: bool,

@@ -169,14 +169,9 @@ impl MinioVariables {
         let domains = self.0.get(DOMAIN).cloned();
         let domains = domains.map(|it| ("QUORATE_S3__ROOT_DOMAINS".to_owned(), it));
         // `check` reports the error before a node starts.
-        domains.into_iter().chain(minio_audit::translate(&self.0).unwrap_or_default()).collect()
-    }
-
-    /// Works like [`Self::defaults`], but includes the keys that the exported `Config` rejects.
-    #[must_use]
-    pub fn all_defaults(&self) -> Vec<(String, String)> {
+        let audit = minio_audit::translate(&self.0).unwrap_or_default();
         let more = self.0.iter().filter_map(|(name, value)| minio_settings::translate(name, value));
-        self.defaults().into_iter().chain(more).collect()
+        domains.into_iter().chain(audit).chain(more).collect()
     }
 
     /// Returns the names of the variables that have no effect, grouped by their remedy.

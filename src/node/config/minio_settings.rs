@@ -1,9 +1,9 @@
 //! MinIO's server settings that do not affect how data is stored. Each is either translated or
 //! reported with a remedy. None prevents a start, because existing installations may have it set.
 
-use quorate_base::types::trim_value;
+use quorate_base::types::{parse_duration, trim_value};
 
-use super::values::{duration, is_origin_pattern};
+use super::values::is_origin_pattern;
 
 const CORS_ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";
 /// The equivalent of MinIO's `*`, which allows requests with credentials. In `s3.cors_origins`, as in
@@ -61,7 +61,7 @@ pub(super) fn translate(name: &str, value: &str) -> Option<(String, String)> {
     let is_list =
         || !value.starts_with('[') && value.split(',').map(str::trim).all(is_origin_pattern);
     // A number without a unit is invalid in MinIO, and would mean seconds here.
-    let is_duration = || value.ends_with(char::is_alphabetic) && duration::parse(value).is_ok();
+    let is_duration = || value.ends_with(char::is_alphabetic) && parse_duration(value).is_ok();
     let (variable, value) = match name {
         CORS_ORIGINS if is_list() => {
             let origins = value.split(',').map(|it| if it.trim() == "*" { ANY_ORIGIN } else { it });

@@ -61,7 +61,6 @@ pub use sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, LogFormat, Node, Peer, Repair, S3,
     Store, Vault,
 };
-pub use values::duration::parse as parse_duration;
 pub use values::{HostPort, InvalidHostPort, Secret};
 pub use website::Website;
 

@@ -5,10 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use quorate_admin::admin_api::redact_urls;
-use quorate_base::types::ByteCount;
+use quorate_base::types::{ByteCount, format_duration};
 
 use super::sections::{Config, LogFormat};
-use super::values::duration::format_duration;
 
 /// A key in the form `section.key`, and its formatted value.
 type Setting = (&'static str, String);

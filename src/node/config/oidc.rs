@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, de};
 use toml::{Table, Value};
 
 use quorate_access::identity_providers::oidc::{Origin, UserInfoSource};
+use quorate_base::types::format_duration;
 
 use super::check::Fault;
 use super::values::{Secret, duration, list};
@@ -236,7 +237,7 @@ impl Oidc {
         let secret_file = self.console_client_secret_file.clone().unwrap_or_default();
         vec![
             ("oidc.issuers", urls.join(", ")),
-            ("oidc.refresh_interval", duration::format_duration(self.refresh_interval)),
+            ("oidc.refresh_interval", format_duration(self.refresh_interval)),
             ("oidc.console_issuer", text(&self.console_issuer)),
             ("oidc.console_client_id", text(&self.console_client_id)),
             ("oidc.console_client_secret_file", secret_file.display().to_string()),

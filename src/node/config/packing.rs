@@ -50,7 +50,7 @@ impl Packing {
     }
 
     /// Warns if deleted data can outlast `repack_after`. Only a tenth of that period is left for two
-    /// read grace periods and the purge lag. Earlier releases accept such values, so they stay valid.
+    /// read grace periods and the purge lag.
     pub(crate) fn warn_if_too_short(&self, read_grace: Duration, purge_lag: Duration) {
         let waits = read_grace.saturating_mul(30).max(purge_lag.saturating_mul(10));
         let needed = waits.max(REPACK_AFTER_MIN);

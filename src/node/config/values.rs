@@ -239,87 +239,20 @@ pub(crate) mod listener {
     }
 }
 
-/// Human-readable durations such as `250ms`, `5s`, `1h30m` and `7 days`. A number without a unit
-/// means seconds.
+/// Durations, which the configuration rounds down to milliseconds.
 pub(crate) mod duration {
     use std::time::Duration;
 
-    use quorate_base::types::scale_decimal;
+    use quorate_base::types::parse_duration;
 
     use super::{Deserialize, Deserializer, StringOrNumber, de};
-
-    /// Parses a duration.
-    ///
-    /// # Errors
-    /// Returns a message that describes the accepted formats.
-    pub fn parse(text: &str) -> Result<Duration, String> {
-        let fault = || {
-            format!(
-                "'{text}' is not a valid duration: expected a value such as 250ms, 5s, 5min, \
-                 1h30m or 7 days"
-            )
-        };
-        let mut rest = text.trim();
-        if let Some(millis) = scale_decimal(rest, 1_000) {
-            return Ok(Duration::from_millis(millis));
-        }
-        let mut millis = 0_u64;
-        while !rest.is_empty() {
-            let unit_at = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(fault)?;
-            let (number, after) = rest.split_at(unit_at);
-            let after = after.trim_start();
-            let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
-            let (unit, next) = after.split_at(end);
-            let part =
-                unit_millis(unit).and_then(|unit| scale_decimal(number, unit)).ok_or_else(fault)?;
-            millis = millis.checked_add(part).ok_or_else(fault)?;
-            rest = next.trim_start();
-        }
-        match text.trim().is_empty() {
-            true => Err(fault()),
-            false => Ok(Duration::from_millis(millis)),
-        }
-    }
-
-    /// Returns the length of `unit` in milliseconds. `M` is rejected because it means a month in
-    /// systemd.
-    fn unit_millis(unit: &str) -> Option<u64> {
-        if unit == "M" {
-            return None;
-        }
-        Some(match unit.to_ascii_lowercase().as_str() {
-            "ms" | "msec" | "millisecond" | "milliseconds" => 1,
-            "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000,
-            "d" | "day" | "days" => 86_400_000,
-            "w" | "week" | "weeks" => 7 * 86_400_000,
-            _ => return None,
-        })
-    }
-
-    /// Formats `duration` with millisecond precision, in a form that [`parse`] accepts.
-    pub(in crate::config) fn format_duration(duration: Duration) -> String {
-        let mut rest = duration.as_millis();
-        let mut text = String::new();
-        for (unit, millis) in
-            [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)]
-        {
-            if rest >= millis {
-                text += &format!("{}{unit}", rest / millis);
-                rest %= millis;
-            }
-        }
-        match text.is_empty() {
-            true => "0s".to_owned(),
-            false => text,
-        }
-    }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Duration, D::Error> {
-        parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
+        let StringOrNumber(text) = StringOrNumber::deserialize(deserializer)?;
+        let exact = parse_duration(&text).map_err(de::Error::custom)?;
+        Ok(Duration::new(exact.as_secs(), exact.subsec_millis() * 1_000_000))
     }
 }
 
@@ -374,39 +307,7 @@ pub(super) mod log_filter {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use super::{HostPort, Secret, duration, listener};
-
-    #[test]
-    fn common_duration_formats_are_parsed() {
-        for (text, seconds) in [
-            ("5s", 5),
-            ("60", 60),
-            ("0", 0),
-            ("1h30m", 5_400),
-            ("1 day", 86_400),
-            ("2 hours 5 min", 7_500),
-            ("1.5h", 5_400),
-            ("24H", 86_400),
-        ] {
-            assert_eq!(duration::parse(text), Ok(Duration::from_secs(seconds)), "{text}");
-        }
-        assert_eq!(duration::parse("250ms"), Ok(Duration::from_millis(250)));
-        for text in ["", " ", "-1s", "soon", "5M", "1h30", "h", "1,5h", "99999999999999999999d"] {
-            assert!(
-                duration::parse(text).unwrap_err().contains("expected a value such as"),
-                "{text}"
-            );
-        }
-    }
-
-    #[test]
-    fn formatted_durations_round_trip() {
-        for text in ["0s", "250ms", "1h30m", "14d", "1m1s1ms"] {
-            assert_eq!(duration::format_duration(duration::parse(text).unwrap()), text);
-        }
-    }
+    use super::{HostPort, Secret, listener};
 
     #[test]
     fn bare_port_listens_on_all_addresses() {

@@ -11,9 +11,6 @@
 use std::fmt::Display;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use time::OffsetDateTime;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
 
 use crate::s3::{dates, percent};
 use quorate_access::audit::{Api, Authentication, Event};
@@ -27,8 +24,7 @@ const QUOTED: &AsciiSet = &CONTROLS.add(b'"').add(b'\\');
 /// The characters that are encoded in a field without quotes.
 const BARE: &AsciiSet = &QUOTED.add(b' ');
 
-const TIME: &[BorrowedFormatItem<'static>] =
-    format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000");
+const TIME: &str = "%d/%b/%Y:%T +0000";
 
 /// The resource names that AWS uses for a sub-resource of a bucket and of an object.
 const RESOURCES: [(&str, &str, &str); 24] = [
@@ -186,8 +182,7 @@ fn request_line(event: &Event) -> String {
 }
 
 fn format_record(event: &Event, bucket: &BucketRecord, subject: &Subject<'_>) -> String {
-    let time = OffsetDateTime::from_unix_timestamp(dates::seconds(UnixMillis(event.time)));
-    let time = time.ok().and_then(|time| time.format(TIME).ok()).unwrap_or_default();
+    let time = dates::utc(UnixMillis(event.time)).strftime(TIME).to_string();
     let (signature, authentication) = match event.authentication {
         Some(Authentication::Header) => (Some("SigV4"), Some("AuthHeader")),
         Some(Authentication::HeaderV2) => (Some("SigV2"), Some("AuthHeader")),

@@ -4,8 +4,6 @@
 //! response confirms the encoding, because some endpoints ignore the request.
 
 use http::Method;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use quorate_macros::boxed;
 
@@ -296,9 +294,9 @@ fn key(root: &XmlElement, text: &str) -> Result<String, RemoteError> {
 }
 
 fn date(text: &str) -> Result<UnixMillis, RemoteError> {
-    let time = OffsetDateTime::parse(text.trim(), &Rfc3339)
-        .map_err(|_| RemoteError::malformed("a listed time is not a date"))?;
-    Ok(UnixMillis(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or_default()))
+    let millis = crate::signature::dates::parse_rfc3339(text.trim())
+        .ok_or_else(|| RemoteError::malformed("a listed time is not a date"))?;
+    Ok(UnixMillis(u64::try_from(millis).unwrap_or_default()))
 }
 
 fn object(root: &XmlElement, entry: &XmlElement) -> Result<RemoteObject, RemoteError> {
