@@ -164,12 +164,7 @@ impl TestCluster {
     }
 
     async fn extents(&self) -> usize {
-        self.node(1)
-            .catalog
-            .current_body_placement(&self.bucket, &self.key)
-            .await
-            .unwrap()
-            .extents_count
+        self.node(1).catalog.body_placement(&self.bucket, &self.key).await.unwrap().extents_count
     }
 
     /// Appends until the object has a manifest, and returns the object's contents.
@@ -364,12 +359,8 @@ fn an_append_follows_a_body_that_is_packed_and_reencoded() {
         let settings = PackSettings { age: Duration::ZERO, ..PackSettings::default() };
         (1..=3).for_each(|number| harness.node(number).start_packing(settings));
         harness.sleep_seconds(5).await;
-        let packed = harness
-            .node(1)
-            .catalog
-            .current_body_placement(&harness.bucket, &harness.key)
-            .await
-            .unwrap();
+        let packed =
+            harness.node(1).catalog.body_placement(&harness.bucket, &harness.key).await.unwrap();
         assert!(packed.extents[0].extent.length > packed.size);
 
         let mut expected = [record("0", 64 << 10), record("first", 96)].concat();

@@ -18,7 +18,6 @@ use quorate_catalog::{
     CatalogError, CatalogLimits, DeletionRequest, GcSettings, NewObject, PackSettings, VersionId,
     WriteCondition,
 };
-use quorate_cluster::membership::facts;
 use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_node::Node;
 use quorate_registry::settings::StorageClass;
@@ -236,11 +235,8 @@ impl TestCluster {
     async fn extents(&self) -> Vec<ExtentRef> {
         let mut extents = Vec::new();
         for (number, _) in self.expected.iter().filter(|(_, content)| content.is_some()) {
-            let body = self
-                .node()
-                .catalog
-                .current_body_placement(&self.bucket(), &self.keys[*number])
-                .await;
+            let body =
+                self.node().catalog.body_placement(&self.bucket(), &self.keys[*number]).await;
             extents.push(body.unwrap().extents[0].extent);
         }
         extents
@@ -509,21 +505,6 @@ fn packing_stops_when_the_disks_are_nearly_full() {
 }
 
 #[test]
-fn packing_waits_until_every_member_supports_it() {
-    run(SMALL, async |harness| {
-        let older = harness.cluster.node(harness.replicas().await[1]).unwrap();
-        older.membership.gossip().publish(facts::REVISION, "1".to_owned());
-        harness.sleep(10).await;
-        harness.start_packing();
-        harness.sleep(10).await;
-        harness.assert_unpacked().await;
-        assert!(harness.wait_reason().await.contains("earlier release"));
-        older.membership.gossip().publish(facts::REVISION, facts::CURRENT_REVISION.to_string());
-        harness.wait_for(PACK_STORED).await;
-    });
-}
-
-#[test]
 fn packs_of_a_crashed_packer_are_reclaimed() {
     for point in [PACK_STORED, "pack referenced by some of its members"] {
         run(Setup { objects: 32, ..SMALL }, async |harness| {
@@ -629,11 +610,7 @@ fn packs_of_a_deleted_bucket_are_freed() {
 fn lost_pack_is_reported_by_its_objects_and_forgotten_with_them() {
     run(Setup { nodes: 5, n: 5, ..SMALL }, async |harness| {
         harness.pack().await;
-        let body = harness
-            .node()
-            .catalog
-            .current_body_placement(&harness.bucket(), &harness.keys[0])
-            .await;
+        let body = harness.node().catalog.body_placement(&harness.bucket(), &harness.keys[0]).await;
         for (node, share) in &body.unwrap().extents[0].owners[..2] {
             assert!(matches!(share, Share::Fragment(_)));
             harness.cluster.wipe(*node).unwrap();

@@ -117,12 +117,8 @@ impl TestCluster {
     }
 
     async fn codes(&self, level: Level, number: u32) -> Vec<Option<String>> {
-        let body = self
-            .node()
-            .catalog
-            .current_body_placement(&self.bucket(level), &key(number))
-            .await
-            .unwrap();
+        let body =
+            self.node().catalog.body_placement(&self.bucket(level), &key(number)).await.unwrap();
         body.extents.iter().map(|stored| stored.extent.code.map(|code| code.to_string())).collect()
     }
 

@@ -1375,7 +1375,7 @@ fn node_with_corrupt_values_still_serves_reads_and_writes() {
 
         let (catalog, bucket) = (harness.node(2).catalog.clone(), harness.bucket(2));
         let scan = KvScan { max: 100, ..KvScan::default() };
-        let page = catalog.kv().scan(&bucket, Level::Eventual, &scan).await.unwrap();
+        let page = catalog.kv().list(&bucket, Level::Eventual, scan.into()).await.unwrap();
         assert_eq!(page.entries.len(), 20);
         for number in 0..20 {
             let (key, is_written) = (Key::new(format!("kept/{number}")).unwrap(), number % 2 == 0);

@@ -427,7 +427,7 @@ fn packed_and_erasure_coded_bodies_are_healed() {
                 let node = west.node()?;
                 let bucket = node.registry().bucket(BUCKET).unwrap();
                 for key in &keys[..2] {
-                    let body = Box::pin(node.catalog.current_body_placement(&bucket, key)).await?;
+                    let body = Box::pin(node.catalog.body_placement(&bucket, key)).await?;
                     ensure!(body.extents[0].extent.code.is_some(), "{key:?} is not erasure-coded");
                 }
                 Ok(())

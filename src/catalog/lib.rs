@@ -92,7 +92,7 @@ pub use quorate_base::codec::object_checksum::{
     Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,
 };
 pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
-pub use rows::{ChangeSummary, PendingChange};
+pub use rows::{ChangeSummary, PendingChange, Succession, Withdrawal};
 pub use service::{Catalog, CatalogLimits};
 pub use site_access::PurgeCursor;
 pub use start::CatalogParts;
@@ -105,9 +105,9 @@ pub use usage::contents::BucketContents;
 pub use usage::known_damage::KnownDamage;
 pub use usage::quotas::BucketCounts;
 pub use values::{
-    KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX, KV_VALUE_MAX, KvBase, KvBodyPermit, KvChange,
-    KvConditions, KvData, KvEntry, KvItem, KvPage, KvRead, KvScan, KvState, KvStore, KvTag, KvTags,
-    KvType, KvValueRead, KvWrite, KvWriteError, KvWriteReceipt, kv_after_prefix, kv_context_scope,
+    KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX, KV_VALUE_MAX, KvBase, KvChange, KvConditions, KvData,
+    KvItem, KvRead, KvScan, KvState, KvStore, KvTag, KvTags, KvType, KvValueRead, KvWrite,
+    KvWriteError, KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
 pub use versions::{
     ChangeLock, DeletionRequest, DeletionResult, ListVersions, ListedVersion, VersionEntry,

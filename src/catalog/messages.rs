@@ -31,10 +31,11 @@ pub(super) enum CatalogRequest {
     },
     /// Return the lost writes that this node has recorded for an object.
     Lost { routing: Bytes, sort: Bytes },
-    /// Return the local usage of these index shards, from counts not much older than
-    /// `age_max_millis`.
+    /// Works like `CountSegments` for whole index shards. Version 0.4.0 sends it to a peer whose
+    /// revision it has not heard yet.
     Count { shards: Vec<Bytes>, age_max_millis: u64 },
-    /// Works like `Count` for scan ranges of index shards. It needs the scaling revision.
+    /// Return the local usage of these scan ranges, from counts not much older than
+    /// `age_max_millis`.
     CountSegments { segments: Vec<CountedKeys>, age_max_millis: u64 },
     /// Record a lost write. The receiver is the first replica of the object.
     TakeLost { key: Bytes, lost: Bytes },

@@ -29,11 +29,11 @@ pub struct CatalogParts {
     /// The coordinator of replicated rows.
     pub coordinator: Coordinator,
     /// The registry of buckets and credentials.
-    pub directory: Registry,
+    pub registry: Registry,
     /// The extent store.
     pub blobs: Blobs,
     /// The write hook that is installed on the local replica.
-    pub heads: Arc<CatalogWriteHook>,
+    pub write_hook: Arc<CatalogWriteHook>,
     /// The storage class settings.
     pub classes: StorageClasses,
     /// The size thresholds and concurrency limits.
@@ -57,14 +57,7 @@ impl Catalog {
     /// workers are started.
     #[must_use]
     pub fn new(parts: CatalogParts) -> Self {
-        let CatalogParts {
-            coordinator,
-            directory: registry,
-            blobs,
-            heads: write_hook,
-            classes,
-            limits,
-        } = parts;
+        let CatalogParts { coordinator, registry, blobs, write_hook, classes, limits } = parts;
         write_hook.jobs.open(
             &**coordinator.replica().rows().meta(),
             coordinator.context(),

@@ -350,9 +350,9 @@ impl Node {
         let registry = Registry::new(coordinator.clone(), storage.registry, contents, stale_max)?;
         let catalog = Catalog::new(CatalogParts {
             coordinator: coordinator.clone(),
-            directory: registry.clone(),
+            registry: registry.clone(),
             blobs: blobs.clone(),
-            heads: storage.object_hook,
+            write_hook: storage.object_hook,
             classes: StorageClasses::new(Arc::clone(&gossip)),
             limits: settings.limits,
         });

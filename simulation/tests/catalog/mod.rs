@@ -28,7 +28,7 @@ use quorate_base::types::{Key, NodeId, UploadId};
 use quorate_blob::{EXTENT_BYTES_MAX, STALL_MAX};
 use quorate_catalog::{
     BodyError, BodyMd5, BodySource, CatalogError, CompletedPart, DeletionRequest, GcSettings,
-    KvBase, KvEntry, KvScan, ListObjects, ListVersions, LostWrite, NewObject, ObjectSettings,
+    KvBase, KvListed, KvScan, ListObjects, ListVersions, LostWrite, NewObject, ObjectSettings,
     PutReceipt, VerifiedBody, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::{Level, OperatorCommand, Outcome, RepairSettings};
@@ -1340,13 +1340,16 @@ fn scan_returns_each_prefix_once_and_fills_its_pages() {
         while let Some(start) = from {
             let delimiter = Some("/".into());
             let scan = KvScan { delimiter, from: start, max: 180, ..KvScan::default() };
-            let page = node.catalog.kv().scan(&bucket, Level::Quorum, &scan).await.unwrap();
+            let page = node.catalog.kv().list(&bucket, Level::Quorum, scan.into()).await.unwrap();
             sizes.push(page.entries.len());
-            listed.extend(page.entries);
+            listed.extend(page.entries.into_iter().map(|entry| match entry {
+                KvListed::Prefix(prefix) => prefix,
+                KvListed::Key(key, ..) => panic!("{key:?} is listed without its prefix"),
+            }));
             from = page.next;
         }
 
-        let prefix = |number: usize| KvEntry::Prefix(format!("{number:03}/").into());
+        let prefix = |number: usize| Bytes::from(format!("{number:03}/"));
         assert_eq!(listed, (0..200).map(prefix).collect::<Vec<_>>());
         assert_eq!(sizes, [180, 20]);
     });

@@ -228,7 +228,7 @@ fn a_shrinking_plan_waits_for_the_reencoding_of_every_range() {
         let (bucket, node) = (filled_bucket(&harness, 16, BYTES).await, harness.node(1));
         split(&harness, 3, async || ()).await;
         let is_coded = async |number| {
-            let body = node.catalog.current_body_placement(&bucket, &key(number)).await.unwrap();
+            let body = node.catalog.body_placement(&bucket, &key(number)).await.unwrap();
             body.extents.iter().any(|placed| placed.extent.code.is_some())
         };
         assert!(is_coded(0).await && is_coded(15).await);

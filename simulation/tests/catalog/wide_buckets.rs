@@ -108,16 +108,12 @@ fn serves_with_parity_many_nodes_down(code: &str) {
             node.catalog.uploads().complete(&bucket, &key(name), id, parts.into()).await.unwrap();
         };
         complete("earlier parts").await;
-        let placed = node
-            .catalog
-            .current_body_placement(&bucket, &key("earlier parts"))
-            .await
-            .unwrap()
-            .extents;
+        let placed =
+            node.catalog.body_placement(&bucket, &key("earlier parts")).await.unwrap().extents;
         assert_eq!(placed.iter().map(|it| it.extent.code).collect::<Vec<_>>(), [Some(code); 2]);
         for (size, extents) in [(4 << 10, 0), ((4 << 10) + 1, 1)] {
             put(&node, &bucket, "limit", size).await.unwrap();
-            let body = node.catalog.current_body_placement(&bucket, &key("limit")).await.unwrap();
+            let body = node.catalog.body_placement(&bucket, &key("limit")).await.unwrap();
             assert_eq!(body.extents_count, extents, "{size} bytes");
         }
         harness.sleep(2).await;

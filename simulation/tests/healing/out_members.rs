@@ -13,12 +13,7 @@ const COLD: &str = "cold";
 
 /// Returns the code of the first object in the bucket [`COLD`].
 async fn stored_code(harness: &TestCluster) -> Option<Code> {
-    let body = harness
-        .node(1)
-        .catalog
-        .current_body_placement(&harness.named(COLD), &key(0))
-        .await
-        .unwrap();
+    let body = harness.node(1).catalog.body_placement(&harness.named(COLD), &key(0)).await.unwrap();
     body.extents[0].extent.code
 }
 

@@ -33,7 +33,7 @@ impl TestCluster {
     /// Returns the first extent of a bucket's first object, and its number of reachable fragments.
     async fn fragments(&self, name: &str) -> (ExtentRef, usize) {
         let node = self.node(1);
-        let body = node.catalog.current_body_placement(&self.named(name), &key(0)).await.unwrap();
+        let body = node.catalog.body_placement(&self.named(name), &key(0)).await.unwrap();
         let extent = body.extents[0].extent;
         let routing = bytes::Bytes::copy_from_slice(extent.id.as_bytes());
         let shares = node.blobs.prober().shares(extent, &routing, 3).await.unwrap();

@@ -171,7 +171,7 @@ impl Servers {
         let mut objects = self.written.borrow().clone();
         objects.retain(|(key, size)| *size == LARGE || packed.contains(key));
         while let Some((key, _)) = objects.last() {
-            let body = Box::pin(node.catalog.current_body_placement(&bucket, key)).await.unwrap();
+            let body = Box::pin(node.catalog.body_placement(&bucket, key)).await.unwrap();
             let found = body.extents[0].extent.code;
             if found == code.parse::<Code>().ok() {
                 objects.pop();

@@ -5,7 +5,6 @@ use http::Method;
 
 use quorate_base::types::Key;
 use quorate_catalog::{BodyPlacement, CatalogLimits};
-use quorate_cluster::membership::{Feature, facts};
 use quorate_network::client::s3::S3Request;
 use quorate_registry::CompressionMode;
 use quorate_simulation::cluster::ClusterOptions;
@@ -27,8 +26,7 @@ fn hex_text(seed: u64, size: u64) -> String {
 
 async fn placement(site: &Site, key: &Key) -> Result<BodyPlacement> {
     let node = site.node()?;
-    Ok(Box::pin(node.catalog.current_body_placement(&node.registry().bucket(BUCKET).unwrap(), key))
-        .await?)
+    Ok(Box::pin(node.catalog.body_placement(&node.registry().bucket(BUCKET).unwrap(), key)).await?)
 }
 
 impl Pair {
@@ -103,26 +101,6 @@ fn bodies_are_healed_into_another_form() {
             assert_eq!(pair.compressed_at(east).await?, compressed, "{mode:?}");
         }
         pair.check_ranges(west).await
-    });
-}
-
-#[test]
-fn site_with_an_older_member_does_not_compress() {
-    with_pair(ClusterOptions { nodes: 3, ..one_node() }, async |pair, [east, west]| {
-        pair.create_copy(locked_bucket()).await?;
-        let older = west.cluster.node(west.cluster.members()[2]).unwrap();
-        let revision = Feature::Compression.revision() - 1;
-        older.membership.gossip().publish(facts::REVISION, revision.to_string());
-        pair.sleep(3).await;
-
-        let refusal = west.set_compression(BUCKET, CompressionMode::On).await.unwrap_err();
-        assert!(refusal.to_string().contains("does not support compression"), "{refusal}");
-        east.set_compression(BUCKET, CompressionMode::On).await?;
-        pair.put("key", 9_000).await?;
-
-        assert_eq!(pair.compressed_at(east).await?, 1);
-        assert_eq!(pair.compressed_at(west).await?, 0, "an older member cannot read the record");
-        pair.check(west).await
     });
 }
 

@@ -35,7 +35,8 @@ async fn set_imports(harness: &TestCluster, origins: &[&str]) -> Arc<BucketRecor
 async fn copy(harness: &TestCluster, bucket: &BucketRecord, name: &str) -> bool {
     let object = OriginObject::listed(6, "etag".to_owned(), UnixMillis(1_000));
     let (node, key, mut body) = (harness.node(3), key(name), TextBody::new("origin"));
-    node.catalog.store_imported(bucket, &key, object, &mut body).await.unwrap()
+    let contents = Some((object, &mut body as &mut dyn BodySource));
+    node.catalog.store_imported((bucket, &key), ImportPlace::Only, contents).await.unwrap()
 }
 
 async fn delete(harness: &TestCluster, bucket: &BucketRecord, name: &str) {

@@ -121,7 +121,7 @@ fn a_minority_neither_reads_nor_writes_strong_keys_whatever_the_objects_level() 
         harness.assert_unavailable(catalog.kv().put(&bucket, &name, options(), Bytes::new())).await;
         harness.assert_unavailable(catalog.kv().delete(&bucket, &name, options())).await;
         let scan = KvScan { max: 10, ..KvScan::default() };
-        harness.assert_unavailable(catalog.kv().scan(&bucket, Level::Strong, &scan)).await;
+        harness.assert_unavailable(catalog.kv().list(&bucket, Level::Strong, scan.into())).await;
     });
 }
 
@@ -134,7 +134,7 @@ fn a_bucket_with_strong_keys_is_not_empty_and_lists_them() {
         catalog.kv().put(&bucket, &key("k"), options, Bytes::from_static(b"v")).await.unwrap();
 
         let scan = KvScan { max: 10, ..KvScan::default() };
-        let page = catalog.kv().scan(&bucket, Level::Strong, &scan).await.unwrap();
+        let page = catalog.kv().list(&bucket, Level::Strong, scan.into()).await.unwrap();
         assert_eq!(page.entries.len(), 1);
         let rejected = catalog.registry().delete_bucket(&bucket).await;
         assert!(matches!(rejected, Err(RegistryError::BucketNotEmpty)), "{rejected:?}");

@@ -42,7 +42,7 @@ impl AdminBackend {
     pub(super) fn bytes_report(
         &self,
         query: HistoryQuery,
-        (placement, pack_offset): (BodyPlacement, Option<u64>),
+        placement: BodyPlacement,
     ) -> BytesReport {
         let names = self.node.names();
         let share = |(node, share): (NodeId, Share)| ExtentReplica {
@@ -65,7 +65,7 @@ impl AdminBackend {
             key: query.key,
             size: placement.size,
             copies: placement.copies,
-            pack_offset,
+            pack_offset: placement.pack_offset,
             extents_count: placement.extents_count,
             extents: placement.extents.into_iter().map(extent).collect(),
         }

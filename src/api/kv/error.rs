@@ -166,7 +166,6 @@ impl From<KvWriteError> for KvError {
             KvWriteError::Catalog(error) => return error.into(),
             KvWriteError::WrongType { .. } => Kind::WrongType,
             KvWriteError::LimitExceeded { .. } => Kind::LimitExceeded,
-            KvWriteError::NotReplicated => Kind::NotImplemented,
         };
         Self::new(kind, error.to_string()).outcome(Outcome::None)
     }

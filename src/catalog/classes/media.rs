@@ -1,6 +1,6 @@
 //! The assignment of storage classes to media. This module performs no I/O.
 //!
-//! Each node gossips its settings under a key of their own, which earlier releases ignore. A class
+//! Each node gossips its settings under a key of their own. A class
 //! uses fast disks only if all live members assign it to them. While the members disagree, new
 //! objects go to regular disks and stored objects stay where they are.
 

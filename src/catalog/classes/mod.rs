@@ -78,7 +78,7 @@ impl ClassSettings {
 }
 
 /// The classes whose code follows the layout. They are gossiped as text, for example
-/// `STANDARD=auto`. An earlier release publishes none, and therefore disagrees.
+/// `STANDARD=auto`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutomaticClasses(pub BTreeSet<StorageClass>);
 

@@ -1,4 +1,4 @@
-//! Peer requests about encryption keys, and their responses. Nodes of earlier releases reject them.
+//! Peer requests about encryption keys, and their responses.
 
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ pub(crate) enum KeyReply {
 pub(crate) enum KeyCallError {
     #[error("is down")]
     Down,
-    #[error("rejected the request; upgrade it if it runs an earlier release ({0})")]
+    #[error("rejected the request: {0}")]
     Rejected(String),
     #[error("failed: {0}")]
     Failed(String),

@@ -2,8 +2,7 @@
 //! encryption context.
 //!
 //! # Invariants
-//! 1. No attribute is needed to decrypt the object. An older release drops the attributes when it
-//!    rewrites the record, and the object must remain readable.
+//! 1. No attribute is needed to decrypt the object.
 //! 2. A stored context has a MAC under the object's data key. A context that was altered or moved
 //!    to another object is therefore detected whenever the key is unwrapped. Rewrapping does not
 //!    change the data key, so the MAC stays valid.

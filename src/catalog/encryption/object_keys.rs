@@ -4,8 +4,6 @@
 use quorate_base::cipher::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WrappingKey};
 use quorate_base::env::log;
 use quorate_base::types::{BucketId, Key};
-use quorate_cluster::membership::Feature;
-use quorate_cluster::tables::{Coordinator, Outcome};
 use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, KeyName, NamedKey, Registry};
 
@@ -46,8 +44,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`EncryptionError::NoSuchKey`] if the named key does not exist. Returns
-    /// [`CatalogError::Unavailable`] if a member does not support encryption, or if the cluster has
-    /// no key yet and cannot create one.
+    /// [`CatalogError::Unavailable`] if the cluster has no key yet and cannot create one.
     #[boxed]
     pub async fn new_encryption(
         &self,
@@ -55,7 +52,6 @@ impl Catalog {
         key: &Key,
         requested: &NewEncryption,
     ) -> Result<Encryption, CatalogError> {
-        require_encryption_support(&self.coordinator)?;
         let (master_key_ref, secret) = match requested {
             NewEncryption::Client(secret) => (MasterKeyRef::Client, secret.clone()),
             NewEncryption::Cluster => {
@@ -263,12 +259,4 @@ fn missing_key(registry: &Registry, key: KeyGeneration) -> EncryptionError {
         true => EncryptionError::Retired(key),
         false => EncryptionError::NotLoaded(key),
     }
-}
-
-/// Returns an error if a member runs a release without encryption support.
-pub(crate) fn require_encryption_support(coordinator: &Coordinator) -> Result<(), CatalogError> {
-    let Some(name) = coordinator.member_without(Feature::StorageClasses)? else { return Ok(()) };
-    let reason =
-        format!("node {name} runs a release that does not support encryption; upgrade it first");
-    Err(CatalogError::Unavailable { outcome: Outcome::None, reason })
 }

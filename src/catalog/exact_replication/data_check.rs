@@ -27,7 +27,6 @@ use quorate_base::codec::{decode_format, encode_message};
 use quorate_base::env::Monotonic;
 use quorate_base::types::Key;
 use quorate_blob::{Availability, ExtentRef, RoutedExtent};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     ReadDetail, Record as _, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
@@ -194,12 +193,6 @@ fn scan_of(bucket: &BucketRecord, table: TableId, prefix: Bytes) -> ScanQuery {
 type Listed = (DataCursor, LocalBody);
 
 impl Catalog {
-    /// Returns whether every member can search for damaged data and heal it.
-    #[must_use]
-    pub fn supports_data_checks(&self) -> bool {
-        self.coordinator.supports(Feature::DataChecks)
-    }
-
     /// Searches for about a second, and then pauses for as long as it has worked.
     ///
     /// # Errors

@@ -252,7 +252,7 @@ impl Incoming {
             missed.hold.take_if(|_| seen.hold.covers(&local.hold));
         }
         match missed.check_deletion(Bypass::Nothing, self.lock_time) {
-            // An older release sends no origin, and would not restore the version.
+            // Only a sender that names the origin can restore the version.
             Err(_) if is_deletion && self.is_from_site() && self.change.origin.is_some() => {
                 let stamps = Stamps {
                     survived: Some(received.data),
@@ -273,7 +273,7 @@ impl Incoming {
     pub(super) fn relay(&self, amended: Option<&StoredObject>) -> Relay {
         match amended.and_then(|object| object.stamps.as_deref()) {
             Some(merged) if merged.metadata != self.change.stamps.metadata => Relay::Echo,
-            // An older release passes an expiry on as an ordinary deletion.
+            // A deletion without an origin may be an expiry.
             None if self.change.state == SourceState::Deleted
                 && (self.change.stamps.is_replica || self.change.origin.is_none()) =>
             {

@@ -131,7 +131,7 @@ impl Incoming {
             ),
             hold: merge_lock((local.hold, &ours.hold), (source.hold, &theirs.hold), stronger_hold),
         };
-        // An older release sends no vectors, so only the kind of its change shows a deliberate release.
+        // Stored stamps may lack vectors. Only the kind of the change then shows a deliberate release.
         match self.change.kind {
             _ if received.fields.is_some() || !is_latest => merged,
             EventKind::PutLegalHold => ObjectLock { hold: source.hold, ..merged },

@@ -15,7 +15,6 @@ use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -81,8 +80,7 @@ impl Catalog {
     /// Returns the handler for a request of another cluster.
     ///
     /// # Errors
-    /// Returns an error if the bucket is not strong, or if a member runs an older release, whose
-    /// garbage collection would free the data of replicas.
+    /// Returns an error if the bucket is not strong.
     pub fn replica_receiver<'a>(
         &self,
         bucket: &'a BucketRecord,
@@ -94,7 +92,6 @@ impl Catalog {
                  with 'quorate bucket set NAME --level strong'",
             ));
         }
-        self.registry.require(Feature::Outbox, "exact replicas").map_err(CatalogError::from)?;
         let requester = self.context.as_ref().and_then(|context| context.requester.clone());
         let context = WriteContext { requester, ..WriteContext::of(sender.source()) };
         let catalog = self.with_context(context);
@@ -162,10 +159,6 @@ impl ReplicaReceiver<'_> {
         }
         if let Some(mark) = change.withdrawal.as_mut().filter(|_| self.retains_versions) {
             mark.received = Some(context.now());
-        }
-        let withdraws = matches!(change.state, SourceState::Withdrawn { .. });
-        if (withdraws || change.withdrawal.is_some()) && !self.catalog.supports_withdrawals() {
-            return Err(ReplicaError::Unready("a node runs an older release; finish the upgrade"));
         }
         Ok(self.incoming(change, now)?)
     }

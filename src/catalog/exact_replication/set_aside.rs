@@ -2,7 +2,6 @@
 //! ciphertext as a replica under another name.
 
 use quorate_base::types::Key;
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::EventKind;
@@ -18,8 +17,7 @@ impl Catalog {
     /// Stores the SSE-C object of `change` as `key` in the bucket `store`, without its locks.
     ///
     /// # Errors
-    /// Returns an error if the object does not use SSE-C, if a member runs an older release, or if
-    /// too few replicas respond.
+    /// Returns an error if the object does not use SSE-C, or if too few replicas respond.
     #[boxed]
     pub async fn save_ciphertext(
         &self,
@@ -27,11 +25,6 @@ impl Catalog {
         mut change: ReplicaChange,
         ciphertext: &mut dyn BodySource,
     ) -> Result<(), ReplicaError> {
-        if !self.coordinator.supports(Feature::SavedCiphertext) {
-            return Err(ReplicaError::Unready(
-                "cannot save an SSE-C write while a node runs an older release; upgrade it",
-            ));
-        }
         let SourceState::Object(object) = &mut change.state else {
             return Err(ReplicaError::Invalid("it was deleted"));
         };

@@ -21,7 +21,6 @@ use crate::service::Catalog;
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
 use quorate_base::types::{Cut, Key};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -76,12 +75,6 @@ impl VersionRows {
 }
 
 impl Catalog {
-    /// Returns whether all members understand withdrawals and blind deletions.
-    #[must_use]
-    pub fn supports_withdrawals(&self) -> bool {
-        self.coordinator.supports(Feature::Withdrawals)
-    }
-
     /// Returns the version that is current after the version `deleted` was deleted, if any is left.
     #[boxed]
     pub(crate) async fn read_survivor(

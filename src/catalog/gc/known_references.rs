@@ -60,7 +60,7 @@ impl GarbageCollector {
         }
         match call_peer(coordinator, node, &CatalogRequest::References { queries }).await {
             Ok(CatalogReply::References { extents }) => extents,
-            // The node is unavailable, or its release does not know this request.
+            // The node is unavailable.
             _ => Vec::new(),
         }
     }

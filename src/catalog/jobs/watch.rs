@@ -100,11 +100,6 @@ impl<P: PartialEq> FormWatch<P> {
         self.policies = policies;
     }
 
-    /// Makes the next refresh report a new assignment, because the job has dropped its state.
-    pub(crate) fn forget_assignment(&mut self) {
-        self.assignment = None;
-    }
-
     /// Returns the changes since the last successful call. They are visible in the index.
     pub(crate) async fn refresh(
         &mut self,

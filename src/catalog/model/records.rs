@@ -50,8 +50,8 @@ pub struct NewObject {
     pub headers: Vec<(String, String)>,
     /// The checksum algorithm and type that a multipart upload was created with.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// The field that a stored upload uses instead of `checksum` if older releases cannot decode
-    /// the algorithm. Use [`NewObject::begun_with`] to read either field.
+    /// The field that a stored upload uses instead of `checksum` for all but the five original
+    /// algorithms. Use [`NewObject::begun_with`] to read either field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The object lock settings.
@@ -98,8 +98,7 @@ impl NewObject {
         }
     }
 
-    /// Converts to the form that is stored in an upload. Releases that know only the original
-    /// checksum algorithms can decode this form.
+    /// Converts to the form that is stored in an upload.
     pub(crate) fn into_stored(self) -> Self {
         match self.checksum {
             Some((algorithm, _)) if !algorithm.is_original() => {

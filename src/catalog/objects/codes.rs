@@ -15,7 +15,6 @@ use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{FragmentPlacement, Layout};
 use quorate_base::types::{Code, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
-use quorate_cluster::membership::Feature;
 use quorate_registry::settings::{SettingsChange, StorageClass};
 use quorate_registry::{BucketRecord, bucket_of};
 
@@ -89,12 +88,7 @@ impl Catalog {
             None if is_automatic => placements.automatic_code(bucket),
             _ => default_code(class, &both, usize::from(bucket.n)),
         };
-        // A member that runs an older release could not read erasure-coded data.
-        match code.is_some() && self.coordinator.member_without(Feature::StorageClasses)?.is_some()
-        {
-            true => Ok(None),
-            false => Ok(code),
-        }
+        Ok(code)
     }
 
     /// Checks that the cluster has enough nodes for the code of a storage class.
@@ -114,15 +108,12 @@ impl Catalog {
     }
 
     /// Returns the number of disks whose loss every new body survives on a sole server, which is the
-    /// parity of the class `STANDARD`. It is zero in other clusters, before the upgrade is final, and for
-    /// a bucket that has chosen fewer than three `replicas`.
+    /// parity of the class `STANDARD`. It is zero in other clusters, and for a bucket that has
+    /// chosen fewer than three `replicas`.
     #[must_use]
     pub fn disks_survived(&self, replicas: usize) -> usize {
         let Ok(layout) = self.coordinator.layout() else { return 0 };
-        if replicas < DEFAULT_REPLICATION_FACTOR
-            || layout.server_replicas().is_none()
-            || !self.coordinator.supports(Feature::ServerProtection)
-        {
+        if replicas < DEFAULT_REPLICATION_FACTOR || layout.server_replicas().is_none() {
             return 0;
         }
         let (agreement, placements) =
@@ -139,9 +130,7 @@ impl Catalog {
         let code =
             self.classes.agreement_in(layout).code(class, &layout.fragment_placement(), replicas);
         let protection = Protection::of(layout, code, replicas);
-        let is_uniform = layout.server_replicas().is_some()
-            && self.coordinator.supports(Feature::ServerProtection);
-        if is_uniform { protection.made_uniform() } else { protection }
+        if layout.server_replicas().is_some() { protection.made_uniform() } else { protection }
     }
 
     /// Returns the medium for new extents of `class`.

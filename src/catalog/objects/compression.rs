@@ -12,7 +12,6 @@ use crate::encryption::{Encryption, MasterKeyRef};
 use crate::service::Catalog;
 use quorate_base::compression::Compression;
 use quorate_base::env::{PerNode, metrics, probe};
-use quorate_cluster::membership::Feature;
 use quorate_registry::{BucketRecord, CompressionMode};
 
 static BYTES: PerNode<IntCounterVec> = PerNode::new(|| {
@@ -37,11 +36,10 @@ impl Catalog {
         bucket: &BucketRecord,
         encryption: Option<&Encryption>,
     ) -> bool {
-        let is_selected = match self.registry.compression_of(&bucket.name) {
+        match self.registry.compression_of(&bucket.name) {
             CompressionMode::Off => false,
             CompressionMode::On => encryption.is_none(),
             CompressionMode::All => encryption.is_none_or(|it| it.kept_by != MasterKeyRef::Client),
-        };
-        is_selected && self.coordinator.supports(Feature::Compression)
+        }
     }
 }

@@ -45,7 +45,7 @@ impl ListEntry {
 impl Catalog {
     /// Stores a copy of the origin's object with its ETag and date. Returns `false`, and changes
     /// nothing, if the key is not vacant or the import has ended. In a versioned bucket, the copy
-    /// is the `null` version.
+    /// at [`ImportPlace::Only`] is the `null` version. A delete marker has no `contents`.
     ///
     /// If the object has parts, `body` must end after each part, and continue with the next part
     /// after each verification.
@@ -54,21 +54,6 @@ impl Catalog {
     /// Returns the errors of [`Catalog::put_object`].
     #[boxed]
     pub async fn store_imported(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        object: OriginObject,
-        body: &mut dyn BodySource,
-    ) -> Result<bool, CatalogError> {
-        self.store_imported_at((bucket, key), ImportPlace::Only, Some((object, body))).await
-    }
-
-    /// Works like [`Catalog::store_imported`] for any version. A delete marker has no `contents`.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Catalog::put_object`].
-    #[boxed]
-    pub async fn store_imported_at(
         &self,
         (bucket, key): (&BucketRecord, &Key),
         place: ImportPlace,

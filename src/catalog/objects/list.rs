@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::error::CatalogError;
+use crate::model::pagination::{page_start, scan_nonempty_page};
 use crate::model::records::ObjectRecord;
 use crate::origin::import_of;
 use crate::rows::{ObjectRow, VersionId};
@@ -12,7 +13,6 @@ use quorate_base::types::Key;
 use quorate_cluster::tables::{
     ScanEntry, ScanGaps, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
-use quorate_cluster::tables::{page_start, scan_nonempty_page};
 use quorate_macros::boxed;
 use quorate_registry::{BucketRecord, shards};
 

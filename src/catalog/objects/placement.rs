@@ -33,6 +33,8 @@ pub struct BodyPlacement {
     pub extents_count: usize,
     /// The first extents, at most 64.
     pub extents: Vec<ExtentPlacement>,
+    /// The offset of a packed body in its pack.
+    pub pack_offset: Option<u64>,
 }
 
 /// The maximum number of extents whose replicas are queried.
@@ -52,22 +54,12 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`] if the key does not exist, or an error if the record or
     /// its manifest cannot be read.
-    pub async fn current_body_placement(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<BodyPlacement, CatalogError> {
-        Ok(self.body_placement(bucket, key).await?.0)
-    }
-
-    /// Works like [`Catalog::current_body_placement`], and also returns the offset of a packed body
-    /// in its pack.
     #[boxed]
     pub async fn body_placement(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-    ) -> Result<(BodyPlacement, Option<u64>), CatalogError> {
+    ) -> Result<BodyPlacement, CatalogError> {
         let object = self.find_version(bucket, key, None, ReadDetail::Record).await?.object;
         let all = self.extents_of(bucket, &object.body).await?;
         let is_attached = matches!(object.body, BodyLocation::Attached(_));
@@ -86,6 +78,6 @@ impl Catalog {
             BodyLocation::Packed(packed) => Some(packed.offset),
             _ => None,
         };
-        Ok((BodyPlacement { size, copies, extents_count, extents }, pack_offset))
+        Ok(BodyPlacement { size, copies, extents_count, extents, pack_offset })
     }
 }

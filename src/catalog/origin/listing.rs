@@ -17,11 +17,11 @@ use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, shards};
 
 use crate::error::CatalogError;
+use crate::model::pagination::scan_nonempty_page;
 use crate::model::records::ObjectRecord;
 use crate::origin::{OriginEntry, OriginObject, OriginPage, OriginQuery, import_of, is_vacant};
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
-use quorate_cluster::tables::scan_nonempty_page;
 
 /// The number of entries in a full page.
 const PAGE_ENTRIES: usize = 1000;

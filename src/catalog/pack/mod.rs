@@ -21,9 +21,7 @@
 //!    replicas of that row.
 //! 5. Only the location of a body changes. The stored bytes are copied unchanged, so no encryption
 //!    key is needed.
-//! 6. No pack is written while a member of the cluster runs a release without packing, or while
-//!    this node is short of space. The records of a pack and of its members have format numbers
-//!    that such a release rejects.
+//! 6. No pack is written while this node is short of space.
 //!
 //! # Failure cases
 //! - *The packer crashes before or while it updates the records.* Each member references either its

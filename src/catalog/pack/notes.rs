@@ -65,7 +65,7 @@ pub(crate) struct PackNote {
 
 impl Format for PackNote {
     const NAME: &'static str = "pack note";
-    /// The other entries of the queue have format 1, and earlier releases skip any other format.
+    /// The other entries of the queue have format 1.
     const NUMBER: u16 = 2;
 }
 

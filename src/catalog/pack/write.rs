@@ -16,7 +16,6 @@ use quorate_base::env::{Monotonic, probe};
 use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, Code, Medium, SortedMap, invariant};
 use quorate_blob::{BlobWriteParams, ExtentRef};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, Outcome, Repair};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{StorageAmount, StorageClass};
@@ -42,9 +41,6 @@ fn unavailable(reason: String) -> CatalogError {
 impl Catalog {
     /// Returns the reason why this node must not pack or repack now, if there is one.
     pub(crate) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
-        if let Ok(Some(node)) = self.coordinator.member_without(Feature::Packs) {
-            return Some(format!("node {node} runs an earlier release: upgrade it"));
-        }
         if repair.progress().paused {
             return Some("repair is paused: run 'quorate repair resume'".to_owned());
         }
@@ -115,8 +111,7 @@ impl Catalog {
         code_of: &(dyn Fn(StorageClass) -> Option<Code> + Sync),
     ) -> Result<StorageAmount, CatalogError> {
         let _buffer = self.packing.buffer.lock().await;
-        let may_pack = bucket.level == Level::Strong
-            && self.coordinator.member_without(Feature::Packs)?.is_none();
+        let may_pack = bucket.level == Level::Strong;
         let (bodies, failure) = self.load_from_pack(pack, members).await;
         let mut by_form: SortedMap<(Option<Code>, Medium), Vec<LoadedBody>> = SortedMap::new();
         for body in bodies {

@@ -18,7 +18,7 @@ use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics
 use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ScanRange};
 use quorate_base::types::{NodeId, SortSmall, SortedMap};
-use quorate_cluster::membership::{Feature, facts};
+use quorate_cluster::membership::facts;
 use quorate_cluster::tables::{Level, Repair, ReplicaSet};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
@@ -268,22 +268,6 @@ impl Reencoder {
     /// Creates a task for each scan range that has suspects or that a plan waits for.
     fn assign(&mut self, assignment: &Assignment, mut changes: WatchChanges, now: Monotonic) {
         let layout = &**assignment.layout();
-        // A member whose release is too old to read erasure codes would change the meaning of every
-        // class. A member that is down and declared lost is ignored, because a new node may never
-        // have learned its release.
-        let is_behind = |node: NodeId| {
-            let is_gone =
-                layout.rebalance().lost.contains(&node) && !self.catalog.coordinator.is_live(node);
-            !is_gone
-                && !layout.rebalance().is_out(node)
-                && !self.catalog.coordinator.peer_supports(node, Feature::StorageClasses)
-        };
-        if layout.members().iter().any(|member| is_behind(member.node)) {
-            self.tasks.clear();
-            self.finished.clear();
-            self.watch.forget_assignment();
-            return;
-        }
         let plan = shrinking_plan(layout);
         changes.is_reassigned |= plan.is_some();
         let (mut before, mut finished) = match changes.is_reassigned {

@@ -20,7 +20,6 @@ use crate::rows::VersionId;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, log};
 use quorate_base::types::{BucketId, NodeId, SortedMap};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{LocalRow, Outcome, ReplicaSet, Revision};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -93,7 +92,7 @@ impl<'a> KeyRotation<'a> {
         let members = storage_members(&self.catalog.coordinator)?;
         let mut done = RewrapResult::default();
         let next = if after.is_empty() {
-            done.left = self.prepare_rewrap(&members).await?;
+            done.left = self.prepare_rewrap(&members).await;
             members.first().copied().map(RewrapPosition::start_of)
         } else {
             let RewrapPosition { node, from } = RewrapPosition::parse(&after)?;
@@ -111,14 +110,7 @@ impl<'a> KeyRotation<'a> {
     /// Switches every member to the latest Vault key versions, so that no member uses an outdated
     /// version for a row that the rewrap has already passed. Returns one message per member that
     /// failed.
-    async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
-        // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not
-        // converge.
-        if let Some(older) = self.catalog.coordinator.member_without(Feature::EncryptionChanges)? {
-            let reason =
-                format!("cannot rewrap: node {older} runs an earlier release; upgrade it first");
-            return Err(CatalogError::Refused { reason });
-        }
+    async fn prepare_rewrap(&self, members: &[NodeId]) -> Vec<String> {
         let refresh = |node: &NodeId| self.run_key_request(*node, KeyRequest::RefreshVaultKeys);
         let mut failures = Vec::new();
         for (node, reply) in members.iter().zip(join_all(members.iter().map(refresh)).await) {
@@ -131,7 +123,7 @@ impl<'a> KeyRotation<'a> {
                 }
             }
         }
-        Ok(failures)
+        failures
     }
 
     async fn rewrap_page_on(&self, node: NodeId, bucket: BucketId, from: RowCursor) -> RewrapPage {

@@ -8,6 +8,7 @@ mod stamps;
 mod upload;
 mod version;
 mod version_state;
+mod withdrawal;
 
 pub(super) use super::model::version_name::{
     VersionId, VersionName, parse_version_key, version_row_of, versions_of_key, versions_prefix,
@@ -18,11 +19,11 @@ pub use object::{
 };
 pub use outbox::{ChangeSummary, PendingChange};
 pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
-pub(super) use quorate_registry::backup::{Succession, Withdrawal};
 pub(super) use stamps::{ChangeStamp, SourceStamps, Stamps};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};
+pub use withdrawal::{Succession, Withdrawal};
 
 #[cfg(test)]
 mod tests;

@@ -71,7 +71,7 @@ pub struct StoredObject {
     pub(crate) headers: Vec<(String, String)>,
     #[serde(rename = "c")]
     pub(crate) checksums: Vec<Checksum>,
-    /// Checksums of algorithms that older releases cannot decode. See
+    /// Checksums of all but the five original algorithms. See
     /// `object_checksum::split_by_compatibility`.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) later_checksums: Vec<Checksum>,
@@ -92,8 +92,7 @@ pub struct StoredObject {
     /// that write.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     pub(crate) data_write: Option<VersionOrder>,
-    /// The storage class. Releases without storage classes drop this field, which resets it to
-    /// `STANDARD`.
+    /// The storage class.
     #[serde(rename = "g", default, skip_serializing_if = "StorageClass::is_standard")]
     pub(crate) class: StorageClass,
     /// The encryption metadata, or `None` for a plaintext object.

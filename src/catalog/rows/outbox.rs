@@ -25,8 +25,7 @@ use super::VersionName;
 use super::Withdrawal;
 use super::stamps::Stamps;
 
-/// The format number of a row that has an outbox. Older releases reject it instead of dropping the
-/// outbox.
+/// The format number of a row that has an outbox.
 pub(crate) const OUTBOX_FORMAT: u16 = 4;
 /// The number of entries at which a writer must first move them to an overflow row.
 const ENTRIES_MAX: usize = 16;

@@ -59,8 +59,8 @@ pub(crate) struct SourceStamps {
     pub(crate) metadata: ChangeStamp,
 }
 
-/// The stamps of an object or of a deletion. Older releases drop the fields after `is_replica`, so
-/// every rule must tolerate their absence.
+/// The stamps of an object or of a deletion. Stored stamps may lack the fields after `is_replica`,
+/// so every rule must tolerate their absence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamps {
     /// The stamp of the write that stored or deleted the data. It matters only for unversioned
@@ -104,7 +104,7 @@ impl Stamps {
         Self { data, ..Self::default() }
     }
 
-    /// Returns the stamps of the metadata fields, which an older release does not record.
+    /// Returns the stamps of the metadata fields, which stored stamps may lack.
     pub(crate) fn fields(&self) -> FieldStamps {
         self.fields
             .as_deref()

@@ -81,7 +81,7 @@ pub(crate) enum UploadKind {
         size: u64,
         etag: String,
         checksums: Vec<Checksum>,
-        /// Checksums of algorithms that older releases cannot decode. See
+        /// Checksums of all but the five original algorithms. See
         /// `object_checksum::split_by_compatibility`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         later_checksums: Vec<Checksum>,

@@ -22,7 +22,6 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 
 use crate::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
-use crate::encryption::object_keys::require_encryption_support;
 use crate::error::CatalogError;
 use crate::model::records::{LateKey, NewObject, PartSummary, UploadSummary};
 use crate::model::row_keys::upload_row;
@@ -31,7 +30,6 @@ use crate::objects::ByteStream;
 use crate::rows::{UploadKind, UploadState};
 use quorate_base::cipher::Salt;
 use quorate_base::types::{Key, UploadId};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -76,15 +74,6 @@ impl<'a> Uploads<'a> {
         bucket: &BucketRecord,
         UploadSummary { key, upload, initiated, object }: UploadSummary,
     ) -> Result<UploadSummary, CatalogError> {
-        require_encryption_support(&self.catalog.coordinator)?;
-        if bucket.level.is_sloppy() {
-            // An older node could complete the upload from a stale row, and serve the encrypted
-            // bytes as they are.
-            self.catalog.registry.require(
-                Feature::EncryptionChanges,
-                "copying an encrypted part into an unencrypted upload",
-            )?;
-        }
         let seed = match object.late_key {
             Some(LateKey::Seed(seed)) => seed,
             // An older release created the upload.

@@ -14,7 +14,6 @@ use crate::error::CatalogError;
 use crate::rows::{UploadKind, UploadRow};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{HeldBy, NewWrite, ReplicationError, RowKey, ServiceLevel};
 use quorate_registry::BucketRecord;
 
@@ -55,12 +54,9 @@ impl Uploads<'_> {
         }
     }
 
-    /// Returns whether the write of an `intent` proves that no abort can succeed. The aborts of older
-    /// releases do not keep the invariant.
+    /// Returns whether the write of an `intent` proves that no abort can succeed.
     pub(super) fn excludes_abort(&self, bucket: &BucketRecord, intent: &ObservedUpload) -> bool {
-        intent.held_by == HeldBy::Quorum
-            && self.sloppy_level(bucket).is_none()
-            && self.catalog.coordinator.supports(Feature::OrderedAborts)
+        intent.held_by == HeldBy::Quorum && self.sloppy_level(bucket).is_none()
     }
 
     /// Returns whether `abort` proves that every completion reads the upload again.

@@ -72,8 +72,7 @@ impl CountedKeys {
         Self { routing, start, end, n }
     }
 
-    /// Returns the keys of a whole shard. Earlier releases request them without the replication
-    /// factor.
+    /// Returns the keys of a whole shard. A request for them lacks the replication factor.
     pub(super) const fn of_shard(routing: Bytes) -> Self {
         Self { routing, start: Bytes::new(), end: None, n: u8::MAX }
     }
@@ -139,13 +138,12 @@ impl CountResult {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ShardUsage {
     pub(super) amount: StorageAmount,
-    /// Older nodes do not count uploads.
     #[serde(default)]
     pub(super) open_uploads: OpenUploads,
-    /// The part of `amount` that belongs to the key-value API. Older nodes do not count it.
+    /// The part of `amount` that belongs to the key-value API.
     #[serde(default)]
     pub(super) values: StorageAmount,
-    /// The size of the object versions of each storage class. Older nodes do not count it.
+    /// The size of the object versions of each storage class.
     #[serde(default)]
     pub(super) class_bytes: [u64; 8],
     /// The compressed versions, and the part of their size that is not stored.

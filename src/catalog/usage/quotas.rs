@@ -25,7 +25,6 @@ use futures_util::future::join_all;
 
 use quorate_base::env::{Monotonic, PerNode, log, metrics, probe};
 use quorate_base::types::{NodeId, SortedMap, boxed_future};
-use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_registry::settings::{ChangeSource, Quota, StorageAmount, Usage};
 use quorate_registry::{BucketRecord, bucket_of, call_peer};
@@ -257,21 +256,9 @@ impl Catalog {
         age_max: Duration,
     ) -> Result<Vec<CountResult>, CatalogError> {
         let age_max_millis = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
-        // No shard is split while a member runs an earlier release.
-        let is_earlier = !self.coordinator.peer_supports(node, Feature::Splits)
-            && scan_ranges.iter().all(CountedKeys::is_whole_shard);
-        let request = match is_earlier {
-            true => {
-                let shards = scan_ranges.iter().map(CountedKeys::routing).collect();
-                CatalogRequest::Count { shards, age_max_millis }
-            }
-            false => CatalogRequest::CountSegments { segments: scan_ranges, age_max_millis },
-        };
+        let request = CatalogRequest::CountSegments { segments: scan_ranges, age_max_millis };
         match call_peer(&self.coordinator, node, &request).await? {
             CatalogReply::CountedSegments { counted } => Ok(counted),
-            CatalogReply::Counted { counted } => {
-                Ok(counted.into_iter().map(CountResult::Counted).collect())
-            }
             CatalogReply::Failed { error } => Err(error.into()),
             other => {
                 Err(CatalogError::Internal { reason: format!("unexpected response: {other:?}") })

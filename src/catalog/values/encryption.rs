@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use crate::encryption::error::EncryptionError;
-use crate::encryption::object_keys::{cluster_key, require_encryption_support};
+use crate::encryption::object_keys::cluster_key;
 use crate::error::CatalogError;
 use quorate_base::cipher::{CannotDecrypt, Salt, WrappingKey};
 use quorate_base::codec::Crc32c;
@@ -45,7 +45,6 @@ impl KvStore<'_> {
         if !self.registry.encrypts_all() {
             return Ok(None);
         }
-        require_encryption_support(self.coordinator)?;
         Ok(Some(self.registry.default_key().await?))
     }
 

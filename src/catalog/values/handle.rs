@@ -3,7 +3,6 @@
 use crate::service::Catalog;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Coordinator;
 use quorate_registry::{BucketRecord, Registry};
 
@@ -30,13 +29,6 @@ impl KvStore<'_> {
     /// Returns the time by which values count as expired.
     pub(super) fn expiry_time(self) -> UnixMillis {
         self.coordinator.context().confirmed_time().get()
-    }
-
-    /// Returns whether every member can read lifetimes and replicated entries.
-    pub fn supports_replication(self) -> bool {
-        // Once another node has started to queue the existing entries, no write may go unrecorded.
-        self.coordinator.supports(Feature::EntryReplication)
-            || !self.registry.document_names(ENTRY_COVERAGE_PREFIX).is_empty()
     }
 }
 

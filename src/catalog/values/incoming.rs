@@ -152,9 +152,6 @@ impl<'a> KvStore<'a> {
     ) -> Result<EntryOutcome, CatalogError> {
         let (name, source, now) = ((bucket, key), &entry.source, self.start());
         check_entry_write(bucket, source)?;
-        if !self.supports_replication() {
-            return Ok(EntryOutcome::Deferred("a node runs an older release; upgrade it"));
-        }
         let mut state = match admit_entry(&entry, bucket.settings.kv, self.now()) {
             Ok(state) => state,
             Err(outcome) => return Ok(outcome),

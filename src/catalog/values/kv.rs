@@ -3,8 +3,6 @@
 //! A bucket's [`KvMode`] is fixed at creation. [`siblings`](super::siblings) implements buckets with
 //! siblings, and [`registers`](super::registers) implements buckets with one value per key.
 
-use std::marker::PhantomData;
-
 use bytes::Bytes;
 
 use crate::error::CatalogError;
@@ -19,7 +17,6 @@ use quorate_registry::settings::KvMode;
 use quorate_store::next_prefix;
 
 use super::handle::{KeyInBucket, KvStore};
-use super::listing::{KvListed, KvListing};
 use super::state::{KeyRecord, KvState};
 use super::write::{KvChange, KvWrite};
 
@@ -109,42 +106,6 @@ pub struct KvScan {
     pub max: usize,
 }
 
-/// One entry of a scan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KvEntry {
-    /// A key that has at least one value.
-    Key {
-        /// The key.
-        key: Key,
-        /// The number of values.
-        siblings: usize,
-        /// The total size of the values, in bytes.
-        bytes: u64,
-        /// The HLC timestamp of the latest write.
-        stamp: Stamp,
-    },
-    /// A common prefix, including the delimiter.
-    Prefix(Bytes),
-}
-
-/// One page of a scan, in key order.
-#[derive(Clone, Debug)]
-pub struct KvPage {
-    /// The keys and common prefixes.
-    pub entries: Vec<KvEntry>,
-    /// The [`KvScan::from`] of the next page, or `None` on the last page.
-    pub next: Option<Bytes>,
-    /// The consistency level that the scan achieved.
-    pub served: ServiceLevel,
-}
-
-/// A permit for one request body in flight. Dropping it releases the permit.
-#[derive(Debug)]
-pub struct KvBodyPermit<'a> {
-    _permit: Permit<()>,
-    _store: PhantomData<&'a ()>,
-}
-
 /// Returns the scope that binds a causal context to its bucket and key.
 #[must_use]
 pub fn kv_context_scope(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
@@ -158,7 +119,7 @@ pub fn kv_after_prefix(prefix: &[u8]) -> Option<Bytes> {
     next_prefix(prefix).map(Bytes::from)
 }
 
-impl<'a> KvStore<'a> {
+impl KvStore<'_> {
     /// Reads a key.
     ///
     /// # Errors
@@ -243,35 +204,13 @@ impl<'a> KvStore<'a> {
         Ok(KvWriteReceipt::of(&self.write(bucket, key, write).await?, 0))
     }
 
-    /// Scans one page of keys in byte order. Consecutive pages do not form a snapshot.
-    ///
-    /// # Errors
-    /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
-    pub async fn scan(
-        self,
-        bucket: &BucketRecord,
-        level: Level,
-        scan: &KvScan,
-    ) -> Result<KvPage, CatalogError> {
-        let listing = KvListing { scan: scan.clone(), ..KvListing::default() };
-        let page = self.list(bucket, level, listing).await?;
-        let entry = |listed| match listed {
-            KvListed::Prefix(prefix) => KvEntry::Prefix(prefix),
-            KvListed::Key(key, it, _) => {
-                KvEntry::Key { key, siblings: it.items, bytes: it.bytes, stamp: it.stamp }
-            }
-        };
-        let entries = page.entries.into_iter().map(entry).collect();
-        Ok(KvPage { entries, next: page.next, served: page.served })
-    }
-
     /// Acquires a permit for one request body. Hold it while writing the value, but not while
     /// waiting for the client to send it.
     ///
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if no permit is available.
-    pub fn reserve_body(self) -> Result<KvBodyPermit<'a>, CatalogError> {
-        Ok(KvBodyPermit { _permit: self.catalog.bodies.try_acquire()?, _store: PhantomData })
+    pub fn reserve_body(self) -> Result<Permit<()>, CatalogError> {
+        self.catalog.bodies.try_acquire()
     }
 }
 

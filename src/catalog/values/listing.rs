@@ -13,7 +13,6 @@ use futures_util::stream::{self, StreamExt as _};
 use crate::error::CatalogError;
 use crate::versions::ListVersions;
 use quorate_base::types::Key;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{
     Level, ReadDetail, ScanEntry, ScanGaps, ScanPage, ScanQuery, ScanVisibility, ServiceLevel,
     TableId,
@@ -70,6 +69,13 @@ pub struct KvListedPage {
     pub next: Option<Bytes>,
     /// The consistency level at which the page was read.
     pub served: ServiceLevel,
+}
+
+impl From<KvScan> for KvListing {
+    /// Returns an ascending listing without values.
+    fn from(scan: KvScan) -> Self {
+        Self { scan, ..Self::default() }
+    }
 }
 
 impl KvListing {
@@ -159,7 +165,6 @@ impl<'a> KvStore<'a> {
         mut query: ScanQuery,
         listing: &KvListing,
     ) -> Result<ScanPage, CatalogError> {
-        self.registry.require(Feature::ValueAttributes, "scans in reverse")?;
         let start = self.catalog.estimate_page_start(bucket, &query, listing).await?;
         let mut next = start.filter(|start| *start > query.from);
         query.from = next.clone().unwrap_or(query.from);

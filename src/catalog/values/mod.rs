@@ -32,8 +32,8 @@ pub use data_types::{KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX};
 pub use handle::{ENTRY_COVERAGE_PREFIX, KvStore};
 pub use incoming::{EntryOutcome, ReceivedEntry};
 pub use kv::{
-    KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvValueRead,
-    KvWriteReceipt, kv_after_prefix, kv_context_scope,
+    KV_VALUE_MAX, KvBase, KvRead, KvScan, KvValueRead, KvWriteReceipt, kv_after_prefix,
+    kv_context_scope,
 };
 pub use outgoing::{ENTRY_BYTES_MAX, EntryDelivery, LostEntry, OutgoingEntry};
 pub use state::{KeyRecord, KvData, KvItem, KvState, KvTag};

@@ -39,7 +39,8 @@ pub(crate) struct SiblingUpdate {
     /// The gateway's time, at which expired siblings are removed.
     #[serde(rename = "t")]
     pub(super) now: UnixMillis,
-    /// Whether an expired counter or set stays in the row. This needs every member to know lifetimes.
+    /// Whether an expired counter or set stays in the row. Only a gateway of version 0.4.0
+    /// that does not know the revisions of all members sends `false`.
     #[serde(rename = "l", default)]
     pub(super) has_lifetimes: bool,
 }

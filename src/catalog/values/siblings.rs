@@ -18,7 +18,7 @@ use quorate_base::causality::{CausalContext, Dot, HybridTime};
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_cluster::membership::{ConfirmedTime, Feature};
+use quorate_cluster::membership::ConfirmedTime;
 use quorate_cluster::tables::{
     Level, NewWrite, Outcome, ReadDetail, ReplicationError, ServiceLevel,
 };
@@ -114,9 +114,8 @@ impl KvStore<'_> {
             write.base = write.context().cloned().or(context).into();
         }
         let mut context = write.context().cloned().unwrap_or_default();
-        let overwrites = write.overwrites && self.coordinator.supports(Feature::Overwrites);
         // A value that the versioning replica lacks would reappear when the new one expires.
-        if write.overwrites && (!overwrites || write.ttl.is_some()) {
+        if write.overwrites && write.ttl.is_some() {
             let read = match Box::pin(self.read_sibling_row(name, level)).await {
                 Err(CatalogError::Unavailable { .. }) if level == Level::Eventual => None,
                 read => read?.0,
@@ -131,7 +130,7 @@ impl KvStore<'_> {
             _ => None,
         };
         let request = KvRow::from_request((bucket.id, bucket.epoch), context, value.clone());
-        let request = KvRow { overwrites, ..request };
+        let request = KvRow { overwrites: write.overwrites, ..request };
         let written = match self.send(name, request, (level, self.start())).await {
             Err(refusal @ CatalogError::Refused { .. }) => {
                 Box::pin(self.write_without_hidden(name, &write, value)).await?.ok_or(refusal)?
@@ -171,9 +170,7 @@ impl KvStore<'_> {
         });
         let mut removed: BTreeSet<Dot> = copies.map(|copy| copy.dot).collect();
         let has_hidden = !removed.is_empty() || !row.disposable(now).is_empty();
-        if !has_hidden
-            || self.registry.require(Feature::ValueAttributes, "merging siblings").is_err()
-        {
+        if !has_hidden {
             return Ok(None);
         }
         let context = write.context().cloned().unwrap_or_default();
@@ -207,12 +204,6 @@ impl KvStore<'_> {
             read = Box::pin(self.read_siblings(name, Level::Eventual)).await;
         }
         let (row, now) = match read {
-            // Without lifetimes, the update removes the expired siblings, so a majority must agree.
-            Ok((Some(row), _, now))
-                if row.renewable_expiry(now).is_some() && !self.supports_replication() =>
-            {
-                (Box::pin(self.read_sibling_row(name, Level::Strict)).await?.0, now)
-            }
             Ok((Some(row), _, now)) if now == ConfirmedTime::EPOCH.get() => {
                 let expiry = || row.live(now).filter_map(|it| it.expires).min();
                 let time = self.coordinator.context().time_for_update(expiry);
@@ -293,7 +284,7 @@ impl KvStore<'_> {
     ) -> Result<ServedRow, CatalogError> {
         let (row, n) = (kv_row(bucket, key), usize::from(bucket.n));
         if let Some(update) = &mut request.update {
-            update.has_lifetimes = self.supports_replication();
+            update.has_lifetimes = true;
         }
         let mut fresh: Option<Box<BucketRecord>> = None;
         loop {

@@ -5,7 +5,6 @@ use serde::de::IgnoredAny;
 
 use crate::error::CatalogError;
 use quorate_base::types::Key;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
@@ -90,23 +89,7 @@ impl KvStore<'_> {
             ChangeSource::Replication => it.purpose() == Purpose::Site,
             _ => true,
         };
-        let selected = bucket
-            .settings
-            .subscriptions
-            .iter()
-            .filter(|it| selects_entry(it, key) && self.supports_replication());
+        let selected = bucket.settings.subscriptions.iter().filter(|it| selects_entry(it, key));
         selected.filter(is_passed_on).map(|it| it.id).collect()
-    }
-
-    /// Returns whether this site and all other sites can exchange entries, as far as is known.
-    pub fn can_replicate_to_all_sites(self) -> bool {
-        self.supports_replication()
-            && self.coordinator.sites_without(Feature::EntryReplication).is_empty()
-    }
-
-    pub(super) fn can_replicate_to_copies(self, bucket: &BucketRecord) -> bool {
-        let older = self.coordinator.sites_without(Feature::EntryReplication);
-        self.supports_replication()
-            && bucket.settings.subscriptions.of(Purpose::Site).all(|it| !older.contains(&it.target))
     }
 }

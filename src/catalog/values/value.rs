@@ -9,8 +9,7 @@ use quorate_base::env::UnixMillis;
 
 /// The format number of a row with an encrypted value.
 const ENCRYPTED_FORMAT: u16 = 2;
-/// The format number of a row with [`Attributes`]. An older release must reject such a row, because
-/// it would serve expired values and misread counters and sets.
+/// The format number of a row with [`Attributes`].
 pub(super) const ATTRIBUTES_FORMAT: u16 = 3;
 /// The format number of a row with lifetimes or with the state of its replication.
 pub(super) const MERGE_FORMAT: u16 = crate::rows::OUTBOX_FORMAT;

@@ -12,7 +12,6 @@ use crate::usage::quota_ledger::QuotaReservation;
 use quorate_base::causality::CausalContext;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, boxed_future};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{KvMode, StorageAmount};
@@ -152,12 +151,6 @@ pub enum KvWriteError {
         /// The limit and the remedy.
         reason: String,
     },
-    /// A site that stores the bucket cannot replicate entries. Nothing was changed.
-    #[error(
-        "the bucket has copies at other sites, and key-value data is not replicated until all of \
-         its sites are upgraded; upgrade them, or use a bucket without copies"
-    )]
-    NotReplicated,
 }
 
 impl From<KvWriteError> for CatalogError {
@@ -193,10 +186,6 @@ impl<'a> KvStore<'a> {
         key: &Key,
         write: KvWrite,
     ) -> Result<KvState, KvWriteError> {
-        // A change of the home would lose the value.
-        if bucket.settings.has_site_copies() && !self.can_replicate_to_copies(bucket) {
-            return Err(KvWriteError::NotReplicated);
-        }
         check_client_write(bucket)?;
         let attributes = self.attributes_of(&write).await?;
         let is_limited = write.change != KvChange::Delete
@@ -221,18 +210,8 @@ impl<'a> KvStore<'a> {
     /// Returns the attributes of the values that `write` stores.
     async fn attributes_of(self, write: &KvWrite) -> Result<Attributes, CatalogError> {
         let kind = write.change.kind();
-        if kind != KvType::Bytes || write.ttl.is_some() {
-            self.registry
-                .require(Feature::ValueAttributes, "expiring values, counters and sets")?;
-        }
-        // Most HTTP clients always send a content type, so their writes must not fail during an
-        // upgrade. The type is dropped until then, as the older release does.
         let content_type = match &write.change {
-            KvChange::Put { content_type: Some(content_type), .. } => self
-                .registry
-                .require(Feature::ValueAttributes, "content types")
-                .ok()
-                .map(|()| content_type),
+            KvChange::Put { content_type, .. } => content_type.clone(),
             _ => None,
         };
         let mut expires = None;
@@ -241,7 +220,7 @@ impl<'a> KvStore<'a> {
             let start = self.coordinator.context().period_start().await?;
             expires = Some(UnixMillis(start.0.saturating_add(millis)));
         }
-        Ok(Attributes { kind, content_type: content_type.cloned(), expires, lifetimes: Vec::new() })
+        Ok(Attributes { kind, content_type, expires, lifetimes: Vec::new() })
     }
 
     /// Reserves the amount by which `write` enlarges the bucket. A write that adds nothing is allowed

@@ -11,7 +11,6 @@ use crate::rows::{ObjectRow, OutboxRow, VersionId, VersionName, VersionRow, Vers
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::types::Key;
-use quorate_cluster::membership::Feature;
 use quorate_registry::BucketRecord;
 
 use super::remove::DeletionRequest;
@@ -54,9 +53,7 @@ impl Catalog {
         if row.and_then(|row| row.outbox).is_some_and(|outbox| outbox.deleted.is_some()) {
             return Ok(());
         }
-        let can_record = id != VersionId::Null
-            && deletion.condition.is_always()
-            && self.coordinator.member_without(Feature::Withdrawals)?.is_none();
+        let can_record = id != VersionId::Null && deletion.condition.is_always();
         let failed = bucket.settings.placement.as_deref().and_then(|it| it.failed.keys().next());
         if let Some(site) = failed.filter(|_| !can_record || bucket.lock.is_some()) {
             let reason = format!(

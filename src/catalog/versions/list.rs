@@ -6,6 +6,7 @@ use bytes::Bytes;
 use crate::error::CatalogError;
 use crate::jobs::scan_ranges::slices_of;
 use crate::model::condition::WriteCondition;
+use crate::model::pagination::page_start;
 use crate::model::records::ObjectRecord;
 use crate::origin::history::{HistoryPage, OriginVersion};
 use crate::origin::{OriginEntry, OriginQuery, import_of};
@@ -19,7 +20,6 @@ use quorate_base::env::UnixMillis;
 use quorate_base::ring::ScanRange;
 use quorate_base::types::Lifetime;
 use quorate_base::types::{Key, SortSmall};
-use quorate_cluster::tables::page_start;
 use quorate_cluster::tables::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
 };

@@ -5,9 +5,9 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
+use quorate_catalog::Succession;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteVersion, S3Client, S3Request, XmlElement};
-use quorate_registry::backup::Succession;
 use quorate_registry::settings::Tags;
 use quorate_registry::settings::lifecycle::{
     DAY, LifecycleRule, LifecycleSubject, VersionPosition, is_expired,

@@ -44,7 +44,6 @@ mod repair;
 mod replica;
 
 pub use paxos::VOTER_SYNC_AGE_MAX;
-pub use paxos::pagination::{page_start, scan_nonempty_page};
 pub use paxos::{
     ChangeOutcome, Coordinator, NewRow, OperationKind, PaxosOperation, PaxosReceipt, Resolution,
     RowChange, RowDecision, RowToChange, TURN_SERVICE, max_registry_staleness,

@@ -145,9 +145,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        CURRENT_REVISION as NEW, LocalRevision, PREVIOUS_REVISION as OLD, UpgradeHold,
-    };
+    use super::{CURRENT_REVISION as NEW, LocalRevision, PREVIOUS_REVISION as OLD, UpgradeHold};
 
     #[test]
     fn a_hold_applies_only_until_the_new_formats_have_started() {

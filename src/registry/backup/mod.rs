@@ -1,9 +1,8 @@
-//! The records of backups: the plan at their source, and the history of versions at their destination.
+//! The records of backups: the plan at their source, and the arrivals at their destination.
 
 mod arrival;
 mod gaps;
 mod plan;
-mod withdrawal;
 
 pub use arrival::Arrival;
 pub use gaps::Gaps;
@@ -11,4 +10,3 @@ pub use plan::{
     ARCHIVE_PREFIX, BackupCopy, BackupPlan, BackupTest, COPY_PREFIX, CopyStage, EXACT_PREFIX,
     HISTORY_BUCKET, INVENTORY_BUCKET, SavedManifest, TargetRole, backup_label,
 };
-pub use withdrawal::{Succession, Withdrawal};

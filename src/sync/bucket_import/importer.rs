@@ -233,7 +233,7 @@ impl Importer {
                 catalog.uploads().import_in_chunks((bucket, key), place, object, &mut body).await?
             }
             false => {
-                catalog.store_imported_at((bucket, key), place, Some((object, &mut body))).await?
+                catalog.store_imported((bucket, key), place, Some((object, &mut body))).await?
             }
         };
         metrics::COPIED_BYTES.inc_by(if is_stored { size } else { 0 });

@@ -67,8 +67,7 @@ impl Run {
                     found => found?.0.class,
                 };
                 let expected = if class.is_standard() { Medium::Fast } else { Medium::Regular };
-                let extents =
-                    Box::pin(node.catalog.current_body_placement(&bucket, &key)).await?.extents;
+                let extents = Box::pin(node.catalog.body_placement(&bucket, &key)).await?.extents;
                 ensure!(
                     extents.iter().all(|it| Medium::of(it.extent.id) == expected),
                     "{key:?} is in {class} at {}, but not on {expected} disks",

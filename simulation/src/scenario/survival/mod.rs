@@ -14,7 +14,8 @@ use anyhow::{Context, bail, ensure};
 use futures_util::future::{join, join_all};
 use http::Method;
 use quorate_admin::admin_api::{StorageReport, StorageSummary};
-use quorate_cluster::membership::{Feature, facts};
+use quorate_catalog::AutomaticClasses;
+use quorate_cluster::membership::facts;
 
 use super::{Plan, Report, RunOptions};
 use crate::cluster::server::{BUCKET, Mount, ServerOptions, Servers};
@@ -59,7 +60,7 @@ pub const SHAPES: [Shape; 16] = [
 /// The time within which a server must notice a disk that is gone.
 const DETECTION_MILLIS: u64 = 2_000;
 
-/// The number of small bodies from before an upgrade. Four random disks of twelve include all three
+/// The number of small bodies without a code. Four random disks of twelve include all three
 /// replicas of a body in one of 55 cases.
 const OLD_BODIES: usize = 150;
 
@@ -116,7 +117,7 @@ impl Run {
         ensure!(promised == self.shape.promised, "the status promises {promised} disks");
         Ledger::prepare(&self.client).await?;
         if summary.protection.is_some() && self.seed.of("upgrade").happens(500) {
-            self.write_before_upgrade().await?;
+            self.write_replicated_bodies().await?;
         }
         if summary.protection.is_some() && self.seed.of("rare forms").happens(250) {
             self.write_rare_forms().await?;
@@ -225,21 +226,26 @@ impl Run {
         join(failure, join_all(KINDS.map(writer))).await.0
     }
 
-    /// Writes bodies as the previous release does, and waits until the status counts none of them.
-    async fn write_before_upgrade(&self) -> anyhow::Result<()> {
+    /// Writes bodies without a code, and waits until the status counts none of them.
+    async fn write_replicated_bodies(&self) -> anyhow::Result<()> {
         let node = self.servers.all[0].gateway_nodes().pop().context("the server has no node")?;
-        let announce =
-            |revision: u32| node.membership.gossip().publish(facts::REVISION, revision.to_string());
-        announce(Feature::ServerProtection.revision() - 1);
+        let gossip = node.membership.gossip();
+        let own = gossip.peers().into_iter().find(|it| it.node == node.coordinator.context().node);
+        let own = own.context("the node does not gossip")?;
+        // While one node disagrees about the class, all nodes replicate their bodies.
+        gossip.publish(facts::CLASSES, "STANDARD=copies".to_owned());
+        gossip.publish(AutomaticClasses::FACT, String::new());
         self.sleep(10_000).await;
-        ensure!(self.summary().await?.protection.is_none(), "a held upgrade makes the promise");
+        ensure!(self.summary().await?.protection.is_none(), "replicated bodies make the promise");
         for _ in 0..3 {
             self.ledger.write_each_kind(&self.client).await?;
         }
         for _ in 0..OLD_BODIES {
             self.ledger.write(&self.client, Kind::Object(20_000)).await?;
         }
-        announce(facts::CURRENT_REVISION);
+        for fact in [facts::CLASSES, AutomaticClasses::FACT] {
+            gossip.publish(fact, own.facts.get(fact).cloned().unwrap_or_default());
+        }
         for _ in 0..300 {
             self.sleep(1_000).await;
             if self.summary().await?.protection.is_some_and(|it| it.weaker_objects == Some(0)) {

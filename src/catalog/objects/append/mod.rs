@@ -48,8 +48,7 @@ use quorate_base::codec::encode_format;
 use quorate_base::codec::object_checksum::{Checksum, split_by_compatibility};
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, invariant};
-use quorate_cluster::membership::Feature;
-use quorate_cluster::tables::{Level, Outcome, ReadDetail};
+use quorate_cluster::tables::{Level, ReadDetail};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageAmount};
@@ -161,7 +160,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`AppendError::Unsupported`] if the bucket is versioned or not `strong`. Returns an
-    /// unavailability error if too few replicas respond or if a member runs an older release.
+    /// unavailability error if too few replicas respond.
     #[boxed]
     pub async fn append_target(
         &self,
@@ -169,14 +168,6 @@ impl Catalog {
         key: &Key,
     ) -> Result<Option<AppendTarget>, AppendError> {
         check_bucket(bucket)?;
-        let older =
-            self.coordinator.member_without(Feature::Appends).map_err(CatalogError::from)?;
-        if let Some(name) = older {
-            let reason = format!(
-                "node {name} runs a release that does not support appends; upgrade it first"
-            );
-            return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
-        }
         self.fetch_from_origin(bucket, key).await?;
         let target = self.read_append_target(bucket, key).await?;
         let is_subscribed = |purpose| bucket.settings.subscriptions.of(purpose).next().is_some();

@@ -30,7 +30,6 @@ mod driver;
 mod offers;
 mod operation;
 mod outcome;
-pub(super) mod pagination;
 mod registry_sync;
 mod resolve;
 mod response;

@@ -293,7 +293,7 @@ impl Importer {
                 }
                 Err(_) if index > 0 => continue,
                 // A delete marker keeps an older version from passing for the lost one.
-                Err(_) => self.migrator().store_imported_at((bucket, key), place, None).await?,
+                Err(_) => self.migrator().store_imported((bucket, key), place, None).await?,
                 Ok(is_stored) => is_stored,
             };
             if !is_stored {
@@ -312,7 +312,7 @@ impl Importer {
         place: ImportPlace,
     ) -> Result<bool, ImportError> {
         let Some((_, data)) = &version.object else {
-            return Ok(self.migrator().store_imported_at((bucket, key), place, None).await?);
+            return Ok(self.migrator().store_imported((bucket, key), place, None).await?);
         };
         let downloaded = data.download((bucket, key), Arc::clone(self.clock())).await?;
         let (object, body) =

@@ -7,7 +7,7 @@ use http::Method;
 
 use quorate_base::codec::Md5;
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, EntryDelivery, KvEntry, KvScan};
+use quorate_catalog::{Catalog, EntryDelivery, KvListed, KvScan};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ArchiveArea, ListQuery, S3Client, S3Request};
@@ -77,7 +77,8 @@ impl EntryComparison<'_> {
             while let Some(start) = from.take_if(|_| local.is_empty()) {
                 let scan = KvScan { from: start, max: PAGE_KEYS, ..KvScan::default() };
                 let page =
-                    Box::pin(self.catalog.kv().scan(self.bucket, Level::Strict, &scan)).await?;
+                    Box::pin(self.catalog.kv().list(self.bucket, Level::Strict, scan.into()))
+                        .await?;
                 local.extend(page.entries.into_iter().filter_map(key_of));
                 from = page.next;
             }
@@ -135,9 +136,9 @@ impl EntryComparison<'_> {
     }
 }
 
-fn key_of(entry: KvEntry) -> Option<Key> {
+fn key_of(entry: KvListed) -> Option<Key> {
     match entry {
-        KvEntry::Key { key, .. } => Some(key),
-        KvEntry::Prefix(_) => None,
+        KvListed::Key(key, ..) => Some(key),
+        KvListed::Prefix(_) => None,
     }
 }

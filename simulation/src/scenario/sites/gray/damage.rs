@@ -120,8 +120,7 @@ impl GrayRound<'_> {
         let node = self.cluster.node(self.healthy[0]).context("a healthy node is down")?;
         let bucket = node.registry().bucket(&self.bucket(STRONG)).context("no bucket")?;
         let body =
-            Box::pin(node.catalog.current_body_placement(&bucket, &Key::new(key.to_owned())?))
-                .await?;
+            Box::pin(node.catalog.body_placement(&bucket, &Key::new(key.to_owned())?)).await?;
         Ok(body.extents.iter().any(|it| it.extent.code.is_some()))
     }
 

@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Dated;
-
-use crate::settings::lifecycle::VersionPosition;
+use quorate_registry::settings::lifecycle::VersionPosition;
 
 /// The mark of a withdrawn version. Such a version is current only if all versions of its key are
 /// withdrawn, and it has the greatest mark.

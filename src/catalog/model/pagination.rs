@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorate_macros::boxed;
 use quorate_store::next_prefix;
 
-use crate::tables::{
+use quorate_cluster::tables::{
     Coordinator, ReadDetail, ReplicationError, ScanEntry, ScanGaps, ScanPage, ScanQuery,
 };
 
@@ -17,8 +17,7 @@ const REFILL_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the first key of the page that follows `after`. If `after` is a common prefix of the
 /// listing, all keys with that prefix are skipped.
-#[must_use]
-pub fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Bytes) -> Bytes {
+pub(crate) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Bytes) -> Bytes {
     if after.is_empty() {
         return prefix.clone();
     }
@@ -48,7 +47,7 @@ pub fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Bytes) -> B
 /// # Errors
 /// Returns an error if too few replicas respond.
 #[boxed]
-pub async fn scan_nonempty_page(
+pub(crate) async fn scan_nonempty_page(
     coordinator: &Coordinator,
     mut query: ScanQuery,
     gaps: Option<&ScanGaps>,
