@@ -235,7 +235,7 @@ e2e: build ## Run the end-to-end tests with real S3 clients (E2E_ARGS="test_list
 soak: programs ## Run fresh simulation seeds and the slow tests that have waited longest (FOR=20m)
 	@scripts/soak.sh "$(if $(filter file,$(origin FOR)),20m,$(FOR))"
 
-upgrade-test: build ## Test rolling upgrades under load from every supported version
+upgrade-test: build ## Test a rolling upgrade from the previous release, and a rollback, under load
 	tests/e2e/run.sh -m upgrade $(E2E_ARGS)
 
 install-test: deps ## Install HEAD with cargo and store an object with it (PROGRAM=FILE tests that binary instead)
@@ -281,7 +281,7 @@ package-test: ## Install the packages of dist/ into a temporary root, and store 
 
 release-test: deps package-test image-test ## Test dist/: the packages, the images, real clients, and an upgrade with a rollback (needs root)
 	export QUORATE_BIN="$(CURDIR)/dist/quorate-linux-$$(uname -m)" && tests/e2e/run.sh --suite essential && \
-		tests/e2e/run.sh --suite all test_release.py test_cpu.py test_upgrade_40a4383.py
+		tests/e2e/run.sh --suite all test_release.py test_cpu.py test_upgrade_cdb732a.py
 
 image-test: ## Test the container image with bubblewrap instead of a container engine (needs root)
 	QUORATE_IMAGE="$(CURDIR)/dist/quorate-image-$$(uname -m).tar" \

@@ -35,7 +35,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-          # The rolling upgrades build earlier commits.
+          # The rolling upgrades build the previous release.
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:

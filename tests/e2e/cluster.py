@@ -172,9 +172,14 @@ token = "{self.cluster.token}"
         """Starts the node, which must exit because a newer release has written its data directory."""
         self.start(wait=None)
         until(lambda: not self.alive(), 10, self.tail)
-        # The second wording is that of e5f7cb7.
-        refusals = ("unsupported format version", "is not one that this release reads (1): upgrade this node")
-        assert any(it in self.tail() for it in refusals), self.tail()
+        assert "unsupported format version" in self.tail(), self.tail()
+
+    def switch_to(self, binary: str) -> None:
+        """Restarts the node with another release, and waits until its peers use it again."""
+        self.stop()
+        self.binary = binary
+        self.start(wait="ready")
+        self.cluster.wait_until_connected()
 
     def await_new_formats(self) -> None:
         identity = self.data_dir / "identity.json"

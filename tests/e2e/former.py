@@ -2,7 +2,7 @@
 
 Run with that commit's program (`former.sh`), it makes the fixture anew:
 
-    python former.py target/former/release/quorate
+    python former.py target/former-7b597d4/release/quorate
 """
 
 import datetime

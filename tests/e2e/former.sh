@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds a commit whose data and peers this one must understand, as DIR/release/quorate. The default is the oldest one.
+# Builds an earlier commit as DIR/release/quorate. The default is the previous release.
 set -euo pipefail
 
-COMMIT=${2:-7b597d4}
+COMMIT=${2:-cdb732a}
 target=${1:?usage: former.sh DIR [COMMIT]}
 
 [[ ! -x $target/release/quorate ]] || exit 0

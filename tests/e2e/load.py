@@ -6,6 +6,7 @@ import time
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from cluster import until
 from content import KIB, MIB, data
 
 SIZES = [0, 1, 3 * KIB, 16 * KIB + 1, 300 * KIB, MIB + 1, 6 * MIB]
@@ -150,3 +151,8 @@ class Worker:
         body = answer["Body"].read()
         value = (answer["Metadata"]["seed"], len(body))
         return value if body == data(*value) else f"damaged bytes of {value}"
+
+
+def wait_for_requests(load: Load, count: int) -> None:
+    target = load.done + count
+    until(lambda: load.done >= target, 120, lambda: load.failures)

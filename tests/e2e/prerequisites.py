@@ -14,14 +14,8 @@ from collections.abc import Generator
 import pytest
 
 HERE = pathlib.Path(__file__).parent
-# For each earlier commit: the variable that names an existing binary, and the directory in which to build one.
-FORMER_COMMITS = {
-    "7b597d4": ("QUORATE_FORMER_BIN", "former"),
-    "e5f7cb7": ("QUORATE_E5F7CB7_BIN", "former-e5f7cb7"),
-    "0e08512": ("QUORATE_0E08512_BIN", "former-0e08512"),
-    "e010cb8": ("QUORATE_E010CB8_BIN", "former-e010cb8"),
-    "40a4383": ("QUORATE_40A4383_BIN", "former-40a4383"),
-}
+# For the previous release: the variable that names an existing binary, and the directory in which to build one.
+FORMER_COMMITS = {"cdb732a": ("QUORATE_CDB732A_BIN", "former-cdb732a")}
 # A test that uses one of these fixtures needs the prerequisite of the same name.
 FIXTURES = {"chromium", "minio"}
 ERRORS = pytest.StashKey[dict[str, str | None]]()

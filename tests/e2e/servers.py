@@ -122,7 +122,7 @@ class Server:
             until(lambda: not any(map(is_running, nodes)), 10, lambda: f"orphans among {nodes}")
 
     def children(self) -> list[int]:
-        """Returns the supervisor's children: the server process, or the nodes of version 0.3.0."""
+        """Returns the process IDs of the supervisor's children."""
         assert self.process
         found = []
         for process in pathlib.Path("/proc").glob("[0-9]*"):

@@ -198,23 +198,15 @@ def test_a_response_from_a_cache_is_rejected(cluster: Cluster, service: Intercep
     assert "bypass that cache" in cluster.nodes[0].cli("target", "test", copy, check=False).stdout
 
 
-@pytest.mark.parametrize(
-    ("commit", "mode"),
-    [
-        pytest.param(commit, mode, marks=pytest.mark.upgrade(commit))
-        for commit, mode in {"7b597d4": "plain", "e5f7cb7": "plain", "0e08512": "exact", "e010cb8": "exact"}.items()
-    ],
-)
-def test_an_earlier_release_confirms_deliveries(
-    cluster: Cluster, s3: Any, bucket: str, new_cluster: Any, commit: str, mode: str
-) -> None:
-    node, remote = cluster.nodes[0], new_cluster(1, binary=former_binary(commit)).nodes[0]
+@pytest.mark.upgrade("cdb732a")
+def test_the_previous_release_confirms_deliveries(cluster: Cluster, s3: Any, bucket: str, new_cluster: Any) -> None:
+    node, remote = cluster.nodes[0], new_cluster(1, binary=former_binary("cdb732a")).nodes[0]
     copy = new_bucket(remote.s3())
     replicate(s3, bucket, rule(add_target(node, remote.endpoint, copy, remote.cluster.key)))
     for key in ("kept", "deleted"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"data")
     found = await_state(node, bucket, has_tried)
-    assert (found["mode"], found["last_error"]) == (mode, None)
+    assert (found["mode"], found["last_error"]) == ("exact", None)
 
     s3.delete_object(Bucket=bucket, Key="deleted")
 

@@ -8,14 +8,13 @@ from typing import Any
 
 import pytest
 
-from cluster import Cluster, Node
+from cluster import BINARY, Cluster, Node
 from iam_accounts import Account, Key, allow, client, deny, policy, session_key, trust
 from kv import Kv
 from prerequisites import former_binary
 from refusals import refused, send
 from site_pair import SitePair, eventually
 from test_minio_admin import PREFIX, call, unique
-from test_upgrade import upgrade
 
 NewCluster = Callable[..., Cluster]
 ALL = "arn:aws:s3:::*"
@@ -217,7 +216,7 @@ def test_the_dialect_survives_an_edit_an_export_and_a_full_account(
     source.s3().create_bucket(Bucket="kept")
     (tmp_path / "policy.json").write_text(policy(*NO_DELETES))
     source.cli("policy", "update", key[0], str(tmp_path / "policy.json"), "--account", root[0])
-    # These policies fit into an account only without their fallbacks for older releases.
+    # These policies almost fill the account.
     large = json.loads(policy(allow("s3:GetObject", "arn:aws:s3:::" + "a" * 20_000)))
     for number in range(60):
         assert call(source, root, "PUT", f"add-canned-policy?name=large{number}", large) == (200, None)
@@ -230,10 +229,10 @@ def test_the_dialect_survives_an_edit_an_export_and_a_full_account(
     assert writes_but_cannot_delete(fresh, key, "kept") and shown(fresh, root, key[0]) == NO_DELETES
 
 
-def check_beside_older_release(new: Node, old: Node, root: Key) -> Key:
+def check_beside_previous_release(new: Node, old: Node, root: Key) -> None:
     """Stores a policy through `new`, lets `old` rewrite the account, and checks the denial on both."""
     key = minio_user(new, root, *NO_DELETES)
-    eventually(lambda: shown(old, root, key[0]), "the older release has the policy")
+    eventually(lambda: shown(old, root, key[0]), "the previous release has the policy")
     client(old, "iam", root).create_user(UserName="later")
     iam = client(new, "iam", root)
     eventually(lambda: "later" in str(iam.list_users()), "the change has arrived")
@@ -242,39 +241,18 @@ def check_beside_older_release(new: Node, old: Node, root: Key) -> Key:
         assert writes_but_cannot_delete(node, key, bucket)
     assert shown(new, root, key[0]) == NO_DELETES
 
-    named = {**deny("s3:GetObject"), "Principal": {"AWS": iam.get_user(UserName="later")["User"]["Arn"]}}
-    new.s3(root).put_bucket_policy(Bucket="at-new", Policy=policy(named))
-    with refused("ValidationError"):
-        iam.update_user(UserName="later", NewUserName="renamed")
-    return key
+
+@pytest.mark.upgrade("cdb732a")
+def test_policies_keep_their_effect_beside_a_node_of_the_previous_release(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(3, binary=former_binary("cdb732a"))
+    cluster.nodes[0].switch_to(BINARY)
+    check_beside_previous_release(cluster.nodes[0], cluster.nodes[1], cluster.key)
 
 
-@pytest.mark.upgrade("0e08512")
-def test_policies_keep_their_effect_during_a_rolling_upgrade(new_cluster: NewCluster) -> None:
-    cluster = new_cluster(3, binary=former_binary("0e08512"))
-    (first, *others), root = cluster.nodes, cluster.key
-    # This condition key is no longer accepted in a new policy.
-    unfilled = {**deny("s3:PutObject", ALL), "Condition": {"StringEquals": {"ldap:department": "a"}}}
-    earlier = minio_user(first, root, allow("s3:*", ALL), deny("s3:DeleteObject", ALL), unfilled)
-    tls = json.loads(policy({**deny("s3:*", ALL), "Condition": {"NumericLessThan": {"s3:TlsVersion": 1.3}}}))
-    upgrade(first)
-    eventually(lambda: call(first, root, "PUT", "update-group-members", {"group": "a"})[0] == 200, "changes work")
-
-    key = check_beside_older_release(first, others[0], root)
-    assert call(first, root, "PUT", "add-canned-policy?name=tls", tls)[0] == 503
-
-    for node in others:
-        assert writes_but_cannot_delete(first, earlier, "at-new")
-        upgrade(node)
-    eventually(lambda: call(first, root, "PUT", "add-canned-policy?name=tls", tls)[0] == 200, "the key is accepted")
-    assert all(writes_but_cannot_delete(others[0], it, "at-old") for it in (earlier, key))
-    assert shown(others[0], root, key[0]) == NO_DELETES
-
-
-@pytest.mark.upgrade("0e08512")
-def test_policies_keep_their_effect_at_an_older_site(new_cluster: NewCluster) -> None:
-    with contextlib.closing(SitePair(new_cluster(1), new_cluster(1, binary=former_binary("0e08512")))) as sites:
-        check_beside_older_release(sites.east, sites.west, sites.east.cluster.key)
+@pytest.mark.upgrade("cdb732a")
+def test_policies_keep_their_effect_at_a_site_of_the_previous_release(new_cluster: NewCluster) -> None:
+    with contextlib.closing(SitePair(new_cluster(1), new_cluster(1, binary=former_binary("cdb732a")))) as sites:
+        check_beside_previous_release(sites.east, sites.west, sites.east.cluster.key)
 
 
 @pytest.mark.lengthy

@@ -11,7 +11,7 @@ import urllib3
 from playwright.sync_api import sync_playwright
 
 from browser import Tab, launch
-from cluster import Cluster
+from cluster import BINARY, Cluster
 from iam_accounts import Account, Key, allow, client, deny, policy, session_key, trust
 from issuer import (
     CLIENT_ID,
@@ -27,7 +27,6 @@ from prerequisites import former_binary
 from refusals import refused
 from session_probe import Condition, Probe, write_outcome
 from site_pair import SitePair, eventually
-from test_upgrade import upgrade
 
 NewCluster = Callable[..., Cluster]
 SECRET = f'console_client_secret = "{CLIENT_SECRET}"'
@@ -341,19 +340,13 @@ def test_only_the_configured_self_signed_issuer_is_trusted(new_cluster: NewClust
             world.session()
 
 
-@pytest.mark.upgrade("0e08512")
-def test_sessions_and_revocations_reach_a_site_of_an_earlier_release(new_cluster: NewCluster) -> None:
-    east, west = (new_cluster(1, binary=former_binary("0e08512")) for _ in range(2))
+@pytest.mark.upgrade("cdb732a")
+def test_sessions_and_revocations_reach_a_site_of_the_previous_release(new_cluster: NewCluster) -> None:
+    east, west = (new_cluster(1, binary=former_binary("cdb732a")) for _ in range(2))
     with contextlib.closing(Issuer()) as issuer, contextlib.closing(SitePair(east, west)) as sites:
         world = World(east, issuer)
         ada, bob = [world.session(), world.session(world.web_role)], world.session(sub="bob")
-        guest = world.session(client_id="guest")
-        guests = [guest, world.chain(guest), world.session(world.web_role, client_id="guest")]
-        upgrade(sites.east)
-        of_guests: list[Condition] = [{"StringEquals": {"jwt:client_id": "guest"}}]
-        for key in (*guests, world.chain(guest)):
-            assert world.denying(key, of_guests) == of_guests
-        assert world.denying(guest, [{"StringEquals": {it: "x"}} for it in ("jwt:email", "ldap:groups")]) == []
+        sites.east.switch_to(BINARY)
         world.create_policy("custom", allow("s3:*"))
         ada += [world.session(policy="custom"), world.chain(world.session())]
         client(sites.west, "s3", world.account.key).create_bucket(Bucket="in-west")
@@ -361,13 +354,13 @@ def test_sessions_and_revocations_reach_a_site_of_an_earlier_release(new_cluster
         def in_west(*keys: Key) -> set[str]:
             return {write_outcome(client(sites.west, "s3", key), "in-west") for key in keys}
 
-        eventually(lambda: in_west(*ada, bob) == {"ok"}, "the earlier release accepts the sessions")
+        eventually(lambda: in_west(*ada, bob) == {"ok"}, "the previous release accepts the sessions")
         assert {world.write(key) for key in ada} == {"ok"}
 
         world.revoke("--person", "ada")
 
         assert ({world.write(key) for key in ada}, world.write(bob)) == ({"InvalidToken"}, "ok")
-        eventually(lambda: in_west(*ada) == {"InvalidToken"}, "the earlier release rejects the sessions")
-        upgrade(sites.west)
+        eventually(lambda: in_west(*ada) == {"InvalidToken"}, "the previous release rejects the sessions")
+        sites.west.switch_to(BINARY)
         eventually(lambda: in_west(bob) == {"ok"}, "the upgraded site accepts other people")
         assert in_west(*ada) == {"InvalidToken"}

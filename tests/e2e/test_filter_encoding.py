@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cluster import BINARY, Cluster, Node, until
+from cluster import BINARY, Cluster, Node
 from prerequisites import former_binary
 from receivers import Webhook, configure, rule, target
 
@@ -54,24 +54,21 @@ def test_encoded_filters_fire_and_are_read_as_written(cluster: Cluster, hook: We
     assert NOTICE not in node.cli("status", check=False).stdout
 
 
-@pytest.mark.upgrade("40a4383")
+@pytest.mark.upgrade("cdb732a")
 def test_filters_keep_their_meaning_across_releases(new_cluster: Callable[..., Cluster], hook: Webhook) -> None:
-    former = former_binary("40a4383")
-    node = new_cluster(1, binary=former).nodes[0]
-
-    def restart(binary: Any) -> None:
-        node.stop()
-        node.binary = binary
-        node.start(wait="ready")
-
-    old = subscribe(node, hook, {"prefix": "a+b/"})
-    node.cli("upgrade", "hold")
-    restart(BINARY)
-    until(lambda: NOTICE in node.cli("status", check=False).stdout, 30, node.tail)
-    new = subscribe(node, hook, {"prefix": "a+b/"})
-
+    former = former_binary("cdb732a")
+    node, buckets = new_cluster(1, binary=former).nodes[0], []
     for binary in (BINARY, former, BINARY):
-        restart(binary)
-        for bucket, selected, ignored in ((old, "a+b/k", "a b/k"), (new, "a b/k", "a+b/k")):
-            assert_selects(node, hook, bucket, [selected], [ignored])
-            write_back(node.s3(), bucket)
+        buckets.append(subscribe(node, hook, {"prefix": "a+b/"}, {"prefix": "%c3%a9%2f"}))
+        patterns = subscribe(node, hook)
+        mc, arn = node.s3(user_agent="MinIO (linux; amd64)"), target(node, "info", patterns)["arn"]
+        configure(mc, patterns, rule(arn, prefix="c+d/*", suffix="*.jpg"))
+
+        node.switch_to(binary)
+
+        for bucket in buckets:
+            assert_selects(node, hook, bucket, ["a b/k", "é/k"], ["a+b/k"])
+            assert write_back(node.s3(), bucket) == {"a+b/", "%c3%a9%2f"}
+        assert_selects(node, hook, patterns, ["c+d/k.jpg"], ["c d/k.jpg"])
+        assert write_back(node.s3(), patterns) == {"c+d/*", "*.jpg"}
+        assert NOTICE not in node.cli("status", check=False).stdout

@@ -4,15 +4,12 @@ import secrets
 from collections.abc import Callable
 
 import pytest
-from botocore.exceptions import ClientError
 
 from cluster import Cluster, until
 from iam_accounts import Account, allow, client, deny, policy, session_key
 from kv import Kv
 from refusals import refused
 from test_secret_rotation import await_members, restart
-from test_upgrade import upgrade
-from test_upgrade_e5f7cb7 import OLD_BINARY, needs_old_binary
 
 NewCluster = Callable[..., Cluster]
 
@@ -130,33 +127,6 @@ def test_users_survive_a_secret_rotation_and_older_tokens_do_not(new_cluster: Ne
     client(node, "s3", after).list_buckets()
     with refused("InvalidToken"):
         client(node, "s3", before).list_buckets()
-
-
-@needs_old_binary
-def test_a_node_of_an_older_release_never_accepts_a_user(new_cluster: NewCluster) -> None:
-    cluster = new_cluster(3, binary=OLD_BINARY)
-    first, second, third = cluster.nodes
-    upgrade(first)
-    iam = client(first, "iam", cluster.key)
-    with refused("ServiceUnavailable", status=503):
-        iam.create_user(UserName="ann")
-    with refused("ServiceUnavailable", status=503):
-        client(first, "sts", cluster.key).get_session_token()
-    upgrade(second)
-    upgrade(third)
-
-    def create_user() -> bool:
-        try:
-            return bool(iam.create_user(UserName="ann"))
-        except ClientError:
-            return False
-
-    until(create_user, 30, first.tail)
-    third.await_new_formats()
-
-    third.stop()
-    third.binary = OLD_BINARY
-    third.assert_refuses_its_data()
 
 
 def test_hiding_a_built_in_policy_needs_permission_to_change_policies(account: Account) -> None:

@@ -10,7 +10,6 @@ import pytest
 from cluster import Node
 from iam_accounts import Account, allow, policy
 from kv import Kv
-from prerequisites import former_binary
 from replicas import ENABLED, add_target, await_state, catch_up, replicate, rule, verify
 from site_pair import SitePair, eventually, read, report
 from test_kv_features import MODES, create_bucket, fill, put, update
@@ -170,20 +169,3 @@ def test_failback_merges_siblings_and_sets_a_register_aside(sites: SitePair) -> 
     saved = conflict["saved_bucket"], conflict["saved_key"]
     sites.west.cli("key", "grant", sites.east.cluster.key[0], saved[0], "--read")
     eventually(lambda: read(sites.west.s3(), *saved) == b"105", "the write is saved")
-
-
-@pytest.mark.upgrade("0e08512")
-def test_older_release_receives_no_entries_and_no_report_hides_that(new_cluster: Any) -> None:
-    east, west = new_cluster(1), new_cluster(1, binary=former_binary("0e08512"))
-    node, remote = east.nodes[0], west.nodes[0]
-    source, backup = create_bucket(east, "strong"), create_bucket(west, "strong")
-    write_entries(node, source)
-    replicate(node.s3(), source, rule(add_target(node, remote.endpoint, backup, west.key)))
-    assert_left_out(node, source, "older release")
-
-    pair = SitePair(east, new_cluster(1, binary=former_binary("0e08512")))
-    try:
-        assert Kv(node).put(pair.new_bucket("--copies", "west"), "k", b"v").status == 501
-        assert "key-value data" in node.cli("bucket", "set", source, "--copies", "west", check=False).stderr
-    finally:
-        pair.close()

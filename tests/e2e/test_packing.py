@@ -10,8 +10,6 @@ from botocore.exceptions import ClientError
 from cluster import FEW_PARTITIONS, until
 from content import KIB, MIB, data
 from test_reencoding import CUSTOMER_KEY, cli_json, findings, kill, state, total
-from test_upgrade import upgrade
-from test_upgrade_e5f7cb7 import OLD_BINARY, needs_old_binary
 
 COLD = "STANDARD_IA"
 BUCKET = "packed"
@@ -204,29 +202,3 @@ def test_packing_can_be_switched_off(new_cluster):
     node = new_cluster(1, more_config="[packing]\nenabled = false\n").nodes[0]
     workers = {worker["name"] for worker in json.loads(node.cli("workers", "-o", "json").stdout)["workers"]}
     assert "pack collector" in workers and "packer" not in workers
-
-
-@needs_old_binary
-def test_attached_bodies_of_an_older_release_are_packed_and_that_release_rejects_them(new_cluster):
-    cluster = new_cluster(3, more_config=HASTY + TWO_PLUS_ONE, binary=OLD_BINARY)
-    first, _, last = cluster.nodes
-    sizes = {f"object/{number}": 512 * KIB for number in range(32)}
-    first.s3().create_bucket(Bucket=BUCKET)
-    put_all(first.s3(), sizes)
-    for node in cluster.nodes:
-        if node is last:
-            until(lambda: "earlier release" in str(packing(first)), PATIENCE, lambda: str(packing(first)))
-            assert total(cluster, "quorate_packs_written_total") == 0
-        node.config.write_text(node.config.read_text() + PACKING)
-        upgrade(node)
-    until(lambda: all(is_packed(first, key) for key in sizes), PATIENCE, lambda: str(packing(first)))
-    assert_readable(first.s3(), sizes)
-
-    # The older release would free the packs as orphans if it could read their rows.
-    last.await_new_formats()
-    last.stop()
-    last.binary = OLD_BINARY
-    last.config.write_text(last.config.read_text().replace(PACKING, ""))
-    last.assert_refuses_its_data()
-    upgrade(last)
-    assert_readable(last.s3(), sizes)

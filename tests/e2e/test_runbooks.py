@@ -12,7 +12,7 @@ import pytest
 from cluster import BINARY, Cluster, Node
 from content import KIB, MIB, data
 from kv import Kv
-from manual import Procedure, section
+from manual import Procedure
 from membership import (
     admin,
     destroy,
@@ -242,40 +242,30 @@ def test_rolling_restart(small_cluster: NewCluster) -> None:
     wait_until_healthy(cluster.nodes[0])
 
 
-@pytest.mark.upgrade("0e08512")
+@pytest.mark.upgrade("cdb732a")
 def test_upgrading_and_rolling_back(small_cluster: NewCluster) -> None:
-    cluster = small_cluster(3, ZONES, binary=former_binary("0e08512"))
-    first, second, third = cluster.nodes
+    cluster = small_cluster(3, ZONES, binary=former_binary("cdb732a"))
+    first, _, third = cluster.nodes
     photos = Photos(first)
 
-    def install(node: Node, binary: str) -> None:
-        node.stop()
-        node.binary = binary
-        node.start("ready")
-        cluster.wait_until_connected()
-
-    first.variables |= re.findall(r"Environment=(\w+)=(\w+)", section(UPGRADING, "The first upgrade with a hold"))
-    Procedure(UPGRADING, "The first upgrade with a hold", first).wait("quorate status")
-    install(first, BINARY)
-    wait_for(first, lambda: report(first, "upgrade", "status")["held"])
     with Procedure(UPGRADING, "Upgrading", first) as steps:
         steps.run("upgrade hold")
-        for node in (second, third):
+        for node in cluster.nodes:
             steps.names["ZONE"] = ZONES[node.number]
             steps.run("ok-to-stop")
-            install(node, BINARY)
+            node.switch_to(BINARY)
         photos.write(third, "held")
 
-        install(third, cluster.binary)
+        third.switch_to(cluster.binary)
         photos.check(third)
-        install(third, BINARY)
+        third.switch_to(BINARY)
 
-        wait_for(first, lambda: report(first, "upgrade", "status")["stage"] == "awaiting_finalization")
+        wait_for(first, lambda: report(first, "upgrade", "status")["held"])
         steps.run("upgrade status")
         steps.run("upgrade finalize")
         steps.wait("quorate status", gone=("UPGRADE_HELD",))
 
-    wait_for(first, lambda: report(first, "upgrade", "status")["stage"] == "current")
+    wait_for(first, lambda: not report(first, "upgrade", "status")["held"])
     photos.check(*cluster.nodes)
 
 

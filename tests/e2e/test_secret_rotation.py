@@ -9,15 +9,13 @@ import urllib.request
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import BINARY, FEW_PARTITIONS, until
+from cluster import FEW_PARTITIONS, until
 from content import KIB, MIB, data, digest
 from kv import Kv
 from load import Load
-from prerequisites import former_binary
 from test_start import Bare
 
 PREVIOUS = "QUORATE_CLUSTER__PREVIOUS_SECRET"
-FORMER_BIN = former_binary("7b597d4")
 ENCRYPTION = {
     "plain": {},
     "default-key": {"ServerSideEncryption": "AES256"},
@@ -27,7 +25,6 @@ ENCRYPTION = {
 
 def restart(node, secret, previous=None):
     node.stop()
-    node.binary = BINARY
     node.write_config(secret=secret)
     node.variables = {PREVIOUS: previous} if previous else {}
     node.start()
@@ -160,22 +157,6 @@ def test_swapping_the_secrets_reverses_a_rotation_after_its_rewrap(new_cluster):
         restart(node, old)
         await_members(cluster.nodes)
     stored.check()
-
-
-@pytest.mark.upgrade("7b597d4")
-def test_a_node_with_two_secrets_works_with_nodes_of_an_older_release(new_cluster):
-    cluster = new_cluster(3, binary=FORMER_BIN)
-    first, second, _ = cluster.nodes
-    second.s3().create_bucket(Bucket="kept")
-
-    restart(first, secrets.token_hex(32), cluster.secret)
-    first.wait("cluster")
-    first.wait("ready")
-
-    first.s3().put_object(Bucket="kept", Key="k", Body=data("k", 2 * MIB))
-    assert second.s3().get_object(Bucket="kept", Key="k")["Body"].read() == data("k", 2 * MIB)
-    cluster.create_key("known-to-all")
-    assert secret_status(first)["stage"] == "unknown"
 
 
 def test_one_node_with_a_wrong_secret_is_named_by_itself_and_by_its_peers(new_cluster):

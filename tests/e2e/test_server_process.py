@@ -280,7 +280,7 @@ def test_two_copies_between_buckets_fit_into_half_a_gibibyte(tmp_path: pathlib.P
         assert peak and int(peak[1]) * KIB < 512 * MIB
 
 
-@pytest.mark.upgrade("40a4383")
+@pytest.mark.upgrade("cdb732a")
 def test_three_servers_are_upgraded_and_rolled_back_one_at_a_time(tmp_path: pathlib.Path) -> None:
     servers = [Server(tmp_path, f"s{number}", disks=2) for number in (1, 2, 3)]
     urls = " ".join(f"http://{it.host}:{S3_PORT}{it.arguments.pop()}" for it in servers)
@@ -299,7 +299,7 @@ def test_three_servers_are_upgraded_and_rolled_back_one_at_a_time(tmp_path: path
 
     with contextlib.ExitStack() as stack:
         for server in servers:
-            server.binary = former_binary("40a4383")
+            server.binary = former_binary("cdb732a")
             server.env.update(shared)
             stack.push(server).launch()
         for server in servers:
@@ -308,5 +308,5 @@ def test_three_servers_are_upgraded_and_rolled_back_one_at_a_time(tmp_path: path
         servers[0].cli("upgrade", "hold")
         for server in servers:
             restart(server, BINARY)
-        restart(servers[1], former_binary("40a4383"))
+        restart(servers[1], former_binary("cdb732a"))
         assert all(read(server.s3(), "large-0") == LARGE for server in servers)

@@ -13,10 +13,9 @@ from typing import Any
 
 import pytest
 
-from cluster import BINARY, PATIENCE_SECONDS, Cluster, Node, clean_environment, free_port, until
+from cluster import BINARY, PATIENCE_SECONDS, Cluster, Node, clean_environment, free_port
 from content import MIB, data
 from membership import admin, small_cluster, status, wait_for, wait_until_down
-from prerequisites import former_binary
 
 __all__ = ["small_cluster"]
 
@@ -183,20 +182,3 @@ def test_a_report_has_no_secrets_and_survives_the_loss_of_a_quorum(
     configure(first, LOG_REQUESTS)
     run = first.cli("config", "reload")
     assert run.returncode == 3 and "n1: applied log.filter\nn2: reload not confirmed: the node is down" in run.stdout
-
-
-@pytest.mark.lengthy
-@pytest.mark.upgrade("0e08512")
-def test_nodes_of_the_previous_release_are_named_as_missing(small_cluster: Clusters, tmp_path: pathlib.Path) -> None:
-    new, old = small_cluster(2, binary=former_binary("0e08512")).nodes
-    new.stop()
-    # The second node keeps running, so only its CLI changes.
-    new.binary = old.binary = BINARY
-    new.start(wait="ready")
-    expected = "n2: reload not confirmed: the node runs an earlier release"
-    until(lambda: expected in new.cli("config", "reload").stdout, PATIENCE_SECONDS, new.tail)
-
-    for via, other in ((new, "n2"), (old, "n1")):
-        summary, files = report(via, tmp_path / f"{via.number}.zip")
-        assert nodes_with_metrics(files) == [f"n{via.number}"] and len(summary["nodes"]) == 2
-        assert any(part.startswith(f"metrics of {other}") for part in summary["missing"])

@@ -1,4 +1,4 @@
-"""The control plane of sites after a restore, a network partition or a removal, and with a site of commit 0e08512."""
+"""The control plane of sites after a restore, a network partition or a removal, and with a site of version 0.4.0."""
 
 import contextlib
 import json
@@ -17,11 +17,11 @@ from kv import Kv
 from prerequisites import former_binary
 from refusals import refused
 from site_pair import SitePair, contents, copy_states, eventually, placement, read, report
-from test_site_registry import add, findings, names, new_key, site, works
+from test_site_registry import findings, names, new_key, works
 
 NewCluster = Callable[..., Cluster]
-OLD_BINARY = former_binary("0e08512")
-UPGRADE = pytest.mark.upgrade("0e08512")
+OLD_BINARY = former_binary("cdb732a")
+UPGRADE = pytest.mark.upgrade("cdb732a")
 
 
 @pytest.fixture
@@ -168,33 +168,7 @@ def test_a_disabled_key_is_not_forwarded(sites: SitePair) -> None:
 
 @UPGRADE
 @pytest.mark.parametrize("old", ["east", "west"])
-def test_a_removal_replaces_the_key_at_a_site_of_0e08512(new_cluster: NewCluster, old: str) -> None:
-    east, west, north = (
-        new_cluster(1, binary=OLD_BINARY if name == old else BINARY).nodes[0] for name in ("east", "west", "north")
-    )
-    add(east, "west", west, "--local-name", "east")
-    add(east, "north", north)
-    north.stop()
-    upgraded = west if old == "east" else east
-    if old == "west":
-        west.stop()
-
-    upgraded.cli("site", "remove", "north")
-
-    if old == "west":
-        west.start("ready")
-    key = new_key(east)
-    eventually(lambda: works(west, key), "the remaining sites synchronize")
-    upgraded.stop()
-    north.start("ready")
-    assert "not signed with this cluster's site key" in site(north, old)["error"]
-    upgraded.start("ready")
-    eventually(lambda: not report(north, "site", "list")["sites"], "the removed site has left")
-
-
-@UPGRADE
-@pytest.mark.parametrize("old", ["east", "west"])
-def test_a_site_of_0e08512_replicates_switches_and_fails_over(new_cluster: NewCluster, old: str) -> None:
+def test_a_site_of_the_previous_release_replicates_switches_and_fails_over(new_cluster: NewCluster, old: str) -> None:
     clusters = [new_cluster(1, binary=OLD_BINARY if name == old else BINARY) for name in ("east", "west")]
     with contextlib.closing(SitePair(*clusters)) as sites:
         east, west = sites.east.s3(), sites.west.s3()

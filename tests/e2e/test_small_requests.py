@@ -1,15 +1,11 @@
-"""Batches and Paxos offers take effect on real nodes, and offers wait for the last upgrade."""
+"""Batches and Paxos offers take effect on real nodes."""
 
 import re
 import urllib.request
-from collections.abc import Callable
 
-import pytest
 
 from cluster import Cluster, Node, until
-from prerequisites import former_binary
 from refusals import refused
-from test_upgrade import upgrade
 
 OFFERS = "quorate_strong_offers_total"
 
@@ -64,16 +60,3 @@ def test_concurrent_requests_share_batches(cluster: Cluster, bucket: str) -> Non
     assert len(s3.delete_objects(Bucket=bucket, Delete={"Objects": keys})["Deleted"]) == len(keys)
 
     assert saved_sends() - before >= len(keys) / 4
-
-
-@pytest.mark.upgrade("0e08512")
-def test_no_offer_is_sent_to_an_older_replica(new_cluster: Callable[..., Cluster]) -> None:
-    cluster = new_cluster(3, binary=former_binary("0e08512"))
-    cluster.nodes[0].s3().create_bucket(Bucket="mixed")
-    for node in cluster.nodes:
-        swap_through(cluster.nodes, "mixed")
-        assert [it.metric(OFFERS) for it in cluster.nodes] == [0, 0, 0]
-        upgrade(node)
-        cluster.wait_until_connected()
-
-    swap_until_offered(cluster, "mixed")

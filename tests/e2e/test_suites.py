@@ -53,7 +53,7 @@ def names(outcome: str, output: str) -> list[str]:
 
 
 def test_shares_contain_each_test_once_fit_the_budget_and_need_one_commit() -> None:
-    commits = {f"test_{n % 17}.py::test_{n}": ("", "", "", "7b597d4", "e5f7cb7")[n % 5] for n in range(300)}
+    commits = {f"test_{n % 17}.py::test_{n}": ("", "", "", "1111111", "2222222")[n % 5] for n in range(300)}
     durations = {test: n * 7 % 90 for n, test in enumerate(commits) if n % 11}
 
     shares = divide(commits, durations)
@@ -67,7 +67,7 @@ def test_the_quick_suite_and_consecutive_shares_run_every_test_once(project: Pro
     project.add("new")
     project.add("slow", "lengthy", "essential")
     project.add("timed", "alone")
-    project.add("upgrade", "upgrade('e5f7cb7')")
+    project.add("upgrade", "upgrade('cdb732a')")
     project.add("huge", "manual('needs a large disk')")
 
     shares = [names("PASSED", project.run("--suite", "rotation", E2E_ROTATION=day)) for day in ("10", "11")]
@@ -82,7 +82,7 @@ def test_soak_runs_the_tests_that_waited_longest_and_repeats_a_failure(project: 
     for name in ("recent", "old", "never"):
         project.add(name, "lengthy")
     project.add("failing", "lengthy", body="assert False")
-    project.add("unbuilt", "upgrade('e5f7cb7')")
+    project.add("unbuilt", "upgrade('cdb732a')")
     record = '{"test_old.py::test_it": "2001-01-01T00:00Z", "test_recent.py::test_it": "2002-01-01T00:00Z"}'
     (project.directory / "last_passed.json").write_text(record)
 
@@ -104,12 +104,12 @@ def test_the_share_follows_the_commit_date(project: Project) -> None:
 def test_only_prerequisites_of_selected_tests_are_installed(project: Project) -> None:
     project.add("selected", "needs('mc')")
     project.add("omitted", "needs('kafka')")
-    project.add("upgrade", "upgrade('e5f7cb7')")
+    project.add("upgrade", "upgrade('cdb732a')")
 
     project.run("-k", "not omitted")
     assert project.installed() == {"mc"}
     project.run("-m", "upgrade")
-    assert project.installed() == {"mc", "target/former-e5f7cb7 e5f7cb7"}
+    assert project.installed() == {"mc", "target/former-cdb732a cdb732a"}
 
 
 def test_undeclared_skips_fail_in_ci_and_in_suites(project: Project) -> None:

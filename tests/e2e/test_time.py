@@ -8,9 +8,8 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import BINARY, FEW_PARTITIONS, until
+from cluster import FEW_PARTITIONS, until
 from kv import Kv
-from prerequisites import former_binary
 from test_kv_features import create_bucket
 
 DAY = 86_400
@@ -98,23 +97,20 @@ def test_sole_node_pauses_deletions_until_the_operator_confirms_its_time(new_clu
     assert Kv(node).get(leases, "lease").status == 404
 
 
-@pytest.mark.upgrade("e010cb8")
-def test_future_date_of_an_earlier_release_ends_with_the_next_write(new_cluster):
-    cluster = new_cluster(binary=former_binary("e010cb8"), partitions=FEW_PARTITIONS)
-    first, _, wrong = cluster.nodes
+@pytest.mark.lengthy
+def test_future_date_ends_with_the_next_write(new_cluster):
+    (node,) = new_cluster(1, partitions=FEW_PARTITIONS).nodes
     where = {"Bucket": "dated", "Key": "k"}
-    first.s3().create_bucket(Bucket="dated")
-    restart_with_clock(wrong, DECADE)
-    # The earlier release accepts signatures only after it has read the clocks of both peers.
-    until(lambda: "node n3" in str(findings(wrong, "CLOCK_SKEW")), 60, lambda: "n3 has not noticed its clock")
-    wrong.s3().put_object(**where, Body=b"old")
-    future = first.s3().head_object(**where)["LastModified"]
+    node.s3().create_bucket(Bucket="dated")
+    # Signatures tolerate a difference of 15 minutes.
+    restart_with_clock(node, 840)
+    node.s3().put_object(**where, Body=b"old")
+    future = node.s3().head_object(**where)["LastModified"]
     assert not is_recent(future)
 
-    # The upgraded node takes its time from two nodes of the earlier release.
-    wrong.binary = BINARY
-    restart_with_clock(wrong, DECADE)
-    wrong.s3().put_object(**where, Body=b"new")
+    restart_with_clock(node, 0)
+    node.cli("cluster", "confirm-time", "--force")
+    node.s3().put_object(**where, Body=b"new")
 
-    assert all(is_recent(node.s3().head_object(**where)["LastModified"]) for node in cluster.nodes)
-    assert wrong.s3().get_object(**where, IfModifiedSince=future)["Body"].read() == b"new"
+    assert is_recent(node.s3().head_object(**where)["LastModified"])
+    assert node.s3().get_object(**where, IfModifiedSince=future)["Body"].read() == b"new"

@@ -1,27 +1,21 @@
-"""The data directories of commit 0e08512 open completely, and its sites can be upgraded one node at a time."""
+"""The data directories of commit 0e08512 open completely, and get the indexes that they lack."""
 
 import contextlib
 import pathlib
+import urllib.request
 from collections.abc import Callable, Iterator
 from types import ModuleType
 
 import pytest
-from botocore.exceptions import ClientError
 
 import data_0e08512 as stored
 import former
 from cluster import Cluster, Node, until
-from iam_accounts import allow, client, deny, policy
-from load import Load
-from prerequisites import former_binary
-from receivers import Webhook, subscribe
-from refusals import refused
-from site_pair import Writers, contents, copy_states, eventually
-from test_members import Race, must_be_rare
-from test_upgrade import upgrade
-from test_upgrade_e5f7cb7 import wait_for_requests
+from receivers import Webhook
+from site_pair import contents, eventually, report
+from test_members_down import FAST_PURGES
 
-OLD_BINARY = former_binary("0e08512")
+PURGED = "quorate_tombstones_purged_total"
 Unpacked = tuple[Cluster, Cluster, stored.Facts]
 
 
@@ -91,81 +85,43 @@ def test_the_fixture_delivers_its_pending_changes_and_its_sites_still_replicate(
     stored.check_identities(remote, facts)
 
 
-@pytest.mark.upgrade("0e08512")
-def test_the_nodes_of_two_sites_are_upgraded_one_at_a_time_under_load(
-    new_cluster: Callable[..., Cluster], new_webhook: Callable[[], Webhook]
-) -> None:
-    config = stored.CLASSES + stored.EAGER
-    east, west = (new_cluster(count, more_config=config, binary=OLD_BINARY) for count in stored.NODES.values())
-    facts = stored.fill(east, west)
-    (first, second, last), (remote,) = east.nodes, west.nodes
-    # The writes to this bucket must reach both a webhook and the other site.
-    webhook = new_webhook()
-    followed = subscribe(first, webhook.url)
-    first.cli("bucket", "set", followed, "--copies", "west", "--stale-reads", "true")
-    eventually(lambda: copy_states(remote, followed) == ["ready"], "the copy is ready")
-    first.s3().create_bucket(Bucket="raced")
-    race, loads, acknowledged = Race([first.s3()], "raced"), [], {}
-
-    # In this order, each release at one site exchanges changes with the other release at the other site.
-    for step, node in enumerate((first, remote, second, last)):
-        clients = [other.s3() for other in east.nodes if other is not node]
-        name = f"step-{step}"
-        clients[0].create_bucket(Bucket=name)
-        writers = Writers(clients, followed, pause=0.2)
-        with Load(clients, name, threads=3) as load, race.through(clients), writers:
-            wait_for_requests(load, 30)
-            upgrade(node)
-            wait_for_requests(load, 60)
-            writers.await_more(5)
-        assert writers.failures == []
-        loads.append(load)
-        acknowledged |= writers.etags()
-        for reader in (first, last):
-            stored.check(reader, facts)
-            key = f"{name}-{reader.number}"
-            stored.check_copies(reader, remote, key, stored.write_at_homes(reader, remote, key))
-        stored.check_identities(remote, facts)
-
-    stored.deliver_pending_events(first, new_webhook())
-    eventually(lambda: {it["key"] for it in webhook.objects()} == set(acknowledged), "every write has its event")
-    eventually(lambda: contents(remote.s3(), followed) == acknowledged, "every write has reached the other site")
-    race.must_be_right(first.s3())
-    for load in loads:
-        assert load.wrong == []
-        assert load.audit([first.s3()]) == []
-    failures = [failure for load in loads for failure in load.failures]
-    must_be_rare(failures + race.failures, sum(load.done for load in loads))
-    until(lambda: first.cli("status", check=False).returncode == 0, 180, lambda: first.cli("status").stdout)
+def differing_leaves(nodes: list[Node], how: str) -> float:
+    series, lines = f'quorate_repair_differing_leaves_total{{how="{how}"}} ', []
+    for node in nodes:
+        with urllib.request.urlopen(f"{node.admin_url}/metrics", timeout=5) as response:
+            lines += response.read().decode().splitlines()
+    return sum(float(line.removeprefix(series)) for line in lines if line.startswith(series))
 
 
-@pytest.mark.upgrade("0e08512")
-def test_a_denial_that_older_nodes_cannot_parse_waits_for_the_last_upgrade(new_cluster: Callable[..., Cluster]) -> None:
-    cluster = new_cluster(3, binary=OLD_BINARY)
-    first, *others = cluster.nodes
-    upgrade(first)
-    iam, sts = client(first, "iam", cluster.key), client(first, "sts", cluster.key)
-    action = "s3:PutBucketDefaultStorageClass"
-    denial = policy(deny(action))
-    changes = [
-        lambda: iam.put_user_policy(UserName="ann", PolicyName="inline", PolicyDocument=denial),
-        lambda: iam.create_policy(PolicyName="managed", PolicyDocument=denial),
-        lambda: sts.assume_role(RoleArn="arn:xxx:xxx:xxx:xxxx", RoleSessionName="session", Policy=denial),
-    ]
+@pytest.mark.lengthy
+def test_the_rows_of_the_fixture_are_counted_repaired_without_a_scan_and_purged(tmp_path: pathlib.Path) -> None:
+    def purge_quickly(node: Node) -> None:
+        node.config.write_text(node.config.read_text() + FAST_PURGES)
 
-    def succeeds(change: Callable[[], object]) -> bool:
-        with contextlib.suppress(ClientError):
-            return bool(change())
-        return False
+    with open_fixture(stored, tmp_path, purge_quickly) as (east, _, _):
+        first, second, third = east.nodes
+        keys, size, _ = stored.OBJECTS["split"]
 
-    until(lambda: succeeds(lambda: iam.create_user(UserName="ann")), 30, first.tail)
-    iam.put_user_policy(UserName="ann", PolicyName="grant", PolicyDocument=policy(allow(action)))
-    for change in changes:
-        with refused("ServiceUnavailable", status=503):
-            change()
+        def await_usage(count: int) -> None:
+            def usages() -> list[object]:
+                return [report(node, "bucket", "info", "split").get("holds") for node in east.nodes]
 
-    for node in others:
-        upgrade(node)
-    until(lambda: succeeds(changes[0]), 30, first.tail)
-    for change in changes[1:]:
-        change()
+            until(lambda: usages() == [{"bytes": count * size, "objects": count}] * 3, 60, usages)
+
+        await_usage(len(keys))
+        first.cli("repair", "start", "--wait")
+        third.kill()
+        scanned = differing_leaves([first, second], "scan")
+        purged = {node: 0 if node is third else node.metric(PURGED) for node in east.nodes}
+        deleted = first.s3().delete_objects(Bucket="split", Delete={"Objects": [{"Key": key} for key in keys[:30]]})
+        assert "Errors" not in deleted
+        third.start(wait="ready")
+        first.cli("repair", "start", "--wait")
+
+        assert differing_leaves(east.nodes, "journal") > 0
+        assert differing_leaves(east.nodes, "scan") == scanned
+        eventually(lambda: all(it.metric(PURGED) >= purged[it] + 30 for it in east.nodes), "the tombstones are purged")
+        await_usage(len(keys) - 30)
+        for node in east.nodes:
+            assert list(contents(node.s3(), "split")) == keys[30:]
+            assert node.metric("quorate_extents_missing") == 0

@@ -1,23 +1,16 @@
-"""The data directories of commit e5f7cb7 open completely, and its nodes can be upgraded one at a time."""
+"""The data directories of commit e5f7cb7 open completely, and their buckets can be split and widened."""
 
 import json
-import shutil
 import tarfile
 
 import pytest
-from botocore.exceptions import ClientError
 
 import data_e5f7cb7 as stored
-from cluster import BINARY, Cluster, until
-from load import Load
-from membership import findings
-from prerequisites import former_binary
+from cluster import Cluster, Node, until
+from content import KIB, data
+from membership import admin, findings, kill_and_wait, wait_for, wait_until_moved
 from test_disks import configure, listed
-from test_members import Race, members, must_be_rare
-from test_upgrade import upgrade
-
-OLD_BINARY = former_binary("e5f7cb7")
-needs_old_binary = pytest.mark.upgrade("e5f7cb7")
+from test_members import members
 
 
 @pytest.fixture
@@ -74,123 +67,37 @@ def test_the_fixture_survives_the_rotation_of_all_its_keys(unpacked):
     stored.complete_uploads(first, names)
 
 
-@needs_old_binary
-def test_no_generation_is_retired_while_a_peer_runs_the_old_release(new_cluster):
-    cluster = new_cluster(3, binary=OLD_BINARY)
-    upgraded = cluster.nodes[0]
-    upgraded.s3().create_bucket(Bucket="kept")
-    upgraded.s3().put_object(Bucket="kept", Key="k", Body=b"kept", ServerSideEncryption="AES256")
-    upgraded.cli("encryption", "rotate")
-    upgrade(upgraded)
+@pytest.mark.lengthy
+def test_the_buckets_of_the_fixture_are_split_and_widened(unpacked):
+    cluster, names = unpacked
+    first = cluster.nodes[0]
 
-    for command in (["rewrap"], ["retire", "default", "1"]):
-        refused = upgraded.cli("encryption", *command, check=False)
-        assert refused.returncode == 1 and "earlier release" in refused.stderr, refused
-
-    assert "default" in upgraded.cli("encryption", "list").stdout
-    assert upgraded.s3().get_object(Bucket="kept", Key="k")["Body"].read() == b"kept"
-
-
-@needs_old_binary
-def test_rate_limits_are_rejected_while_a_peer_runs_the_old_release(new_cluster):
-    cluster = new_cluster(2, binary=OLD_BINARY)
-    upgraded, old = cluster.nodes
-    upgraded.s3().create_bucket(Bucket="limited")
-    upgrade(upgraded)
-    commands = [["bucket", "set", "limited", "--read-rate=5"], ["key", "set", cluster.key[0], "--read-rate=5"]]
-
-    for command in commands:
-        result = upgraded.cli(*command, check=False)
-        assert result.returncode == 1 and "does not support rate limits" in result.stderr, result
-
-    upgrade(old)
-    for command in commands:
-        until(lambda command=command: "5 reads/s" in upgraded.cli(*command, check=False).stdout, 30, upgraded.tail)
-
-
-@needs_old_binary
-def test_access_logging_is_rejected_while_a_peer_runs_the_old_release(new_cluster):
-    upgraded, old = new_cluster(2, binary=OLD_BINARY).nodes
-    for name in ("source", "logs"):
-        upgraded.s3().create_bucket(Bucket=name)
-    # The old release has no service principal, so the policy allows everyone.
-    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::logs/*"}
-    upgraded.s3().put_bucket_policy(Bucket="logs", Policy=json.dumps({"Statement": [statement]}))
-    upgrade(upgraded)
-
-    def failure():
-        status = {"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": ""}}
-        try:
-            upgraded.s3().put_bucket_logging(Bucket="source", BucketLoggingStatus=status)
-        except ClientError as error:
-            return str(error)
-        return ""
-
-    assert "node n2 runs a release that does not support server access logging" in failure()
-    upgrade(old)
-    until(lambda: not failure(), 30, failure)
-
-
-@needs_old_binary
-def test_nodes_are_upgraded_one_at_a_time_under_load(new_cluster):
-    cluster = new_cluster(stored.NODES, more_config=stored.CONFIG, binary=OLD_BINARY)
-    names = stored.fill(cluster)
-    nodes = list(cluster.nodes)
-    nodes[0].s3().create_bucket(Bucket="raced")
-    race, loads = Race([nodes[0].s3()], "raced"), []
-
-    for node in nodes:
-        clients = [other.s3() for other in nodes if other is not node]
-        bucket = f"load-{node.number}"
-        clients[0].create_bucket(Bucket=bucket)
-        with Load(clients, bucket, threads=3) as load, race.through(clients):
-            wait_for_requests(load, 30)
-            upgrade(node)
-            wait_for_requests(load, 60)
-        loads.append(load)
-        # The last node is upgraded last, so both releases write here, and both read what the other wrote.
-        for writer in (node, nodes[-1]):
-            bucket = f"written-{node.number}-{writer.number}"
-            writer.s3().create_bucket(Bucket=bucket)
-            stored.write_objects(writer, bucket)
-            for reader in (node, nodes[-1]):
-                stored.check_objects(reader, bucket)
-        for reader in (node, nodes[-1]):
-            stored.check(reader, names)
-
-    first = nodes[0]
-    stored.complete_uploads(first, names)
-    race.must_be_right(first.s3())
-    for load in loads:
-        assert load.wrong == []
-        assert load.audit([first.s3()]) == []
-    failures = [failure for load in loads for failure in load.failures]
-    must_be_rare(failures + race.failures, sum(load.done for load in loads))
-
-    def remedies():
-        return {code: finding["next"] for code, finding in findings(first).items()}
+    def redundancy(bucket):
+        return admin(first, f"buckets/{bucket}")[1]["redundancy"]
 
     # 2+2 survives two failures, but a majority of four nodes survives only one.
-    until(lambda: remedies() == {"METADATA_NARROW": "add a storage node"}, 180, remedies)
+    wait_for(first, lambda: findings(first).get("METADATA_NARROW", {}).get("next") == "add a storage node")
+    sixth = Node(cluster, 6)
+    sixth.folder.mkdir()
+    sixth.write_config()
+    sixth.start()
+    cluster.nodes.append(sixth)
+    cluster.change(first, "add", "n6")
+    wait_for(first, lambda: all(redundancy(it)["metadata_replicas"] == 5 for it in stored.BUCKETS))
+    wait_until_moved(first)
 
+    for node in cluster.nodes:
+        node.stop()
+        node.variables["QUORATE_INDEX__SPLIT_SIZE"] = "16KiB"
+    cluster.restart()
+    before, s3 = redundancy("strong")["ranges"], first.s3()
+    for number in range(160):
+        s3.put_object(Bucket="strong", Key=f"more/{number}", Body=data(number, 3 * KIB))
+    wait_for(first, lambda: redundancy("strong")["ranges"] > before)
+    wait_until_moved(first)
+    stored.check(first, names)
 
-def wait_for_requests(load, count):
-    target = load.done + count
-    until(lambda: load.done >= target, 120, lambda: load.failures)
-
-
-@needs_old_binary
-def test_a_rebuild_can_be_approved_while_a_peer_runs_the_old_release(new_cluster):
-    cluster = new_cluster(3, binary=OLD_BINARY)
-    _, upgraded, lost = cluster.nodes
-    upgraded.s3().create_bucket(Bucket="kept")
-    upgraded.s3().put_object(Bucket="kept", Key="k", Body=b"kept")
-    upgrade(upgraded)
-    lost.kill()
-    shutil.rmtree(lost.data_dir)
-    lost.binary = BINARY
-
-    until(lambda: upgraded.cli("node", "rebuild", "n3", check=False).returncode == 0, 60, upgraded.tail)
-    lost.start(wait="ready")
-
-    assert lost.s3().get_object(Bucket="kept", Key="k")["Body"].read() == b"kept"
+    first.cli("repair", "start", "--wait")
+    kill_and_wait(*cluster.nodes[1:3])
+    for bucket in stored.BUCKETS:
+        stored.check_objects(first, bucket)

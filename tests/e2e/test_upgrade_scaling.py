@@ -1,4 +1,4 @@
-"""A bucket of commit e5f7cb7 is split, widened and packed while clients use it and nodes are killed."""
+"""A bucket of the previous release is split, widened and packed during an upgrade, under load and with kills."""
 
 import itertools
 import random
@@ -8,17 +8,16 @@ from typing import Any
 
 import pytest
 
-from cluster import Cluster, Node, until
+from cluster import BINARY, Cluster, Node, until
 from content import KIB, data
-from load import ABSENT, Load, Worker
+from load import ABSENT, Load, Worker, wait_for_requests
 from membership import admin, small_cluster, wait_for, wait_until_down, wait_until_moved
+from prerequisites import former_binary
 from test_packing import BUCKET, COLD, HASTY, PACKING, PATIENCE, for_each, retried
 from test_reencoding import CODED, codes
-from test_upgrade import upgrade
-from test_upgrade_e5f7cb7 import OLD_BINARY, needs_old_binary, wait_for_requests
 
 __all__ = ["small_cluster"]  # Marks the imported fixture as used.
-pytestmark = [pytest.mark.lengthy, needs_old_binary]
+pytestmark = pytest.mark.upgrade("cdb732a")
 
 SHARDS = 16
 SPLITTING = '[index]\nsplit_size = "32KiB"\n'
@@ -148,18 +147,16 @@ def outstanding(node: Node, unpacked: set[str]) -> list[str]:
 def test_old_bucket_is_split_widened_and_packed_under_load_while_nodes_are_killed(
     small_cluster: Callable[..., Cluster],
 ) -> None:
-    cluster = small_cluster(6, more_config=HASTY + CODED, binary=OLD_BINARY)
+    cluster = small_cluster(6, more_config=HASTY, binary=former_binary("cdb732a"))
     first, last = cluster.nodes[0], cluster.nodes[-1]
     load, unpacked = fill(cluster), set(TO_PACK)
+    assert outstanding(first, unpacked) == ["split", "widened", "packed"] and unpacked == set(TO_PACK)
 
     with load:
         for node in cluster.nodes:
             check_progress(load)
-            if node is last:
-                assert outstanding(first, unpacked) == ["split", "widened", "packed"]
-                assert unpacked == set(TO_PACK) and admin(first, "ring/partitions")[1]["ranges"] == []
-            node.config.write_text(node.config.read_text() + PACKING + SPLITTING)
-            upgrade(node)
+            node.config.write_text(node.config.read_text() + CODED + PACKING + SPLITTING)
+            node.switch_to(BINARY)
 
         deadline, pauses = time.monotonic() + PATIENCE, random.Random(1)
         for kills, victim in enumerate(itertools.cycle(cluster.nodes), 1):

@@ -1,16 +1,13 @@
 """A cluster with unequal zones survives the loss of its largest zone, as `bucket info` promises."""
 
 import time
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from cluster import Cluster, Node
 from membership import admin, fill, findings, kill_and_wait, read_all, small_cluster, wait_for  # noqa: F401
-from prerequisites import former_binary
 from site_pair import report
-from test_upgrade import upgrade
 
 ZONES = {1: "a", 2: "a", 3: "b", 4: "c"}
 # The lowest value of `cluster.auth_stale_max`.
@@ -57,21 +54,16 @@ def test_a_code_that_ends_the_zone_tolerance_of_its_bucket_is_reported(request: 
     assert redundancy(first)["survives"]["available"]["zones"] == 0
 
 
-@pytest.mark.upgrade("e010cb8")
-def test_an_existing_cluster_reports_crowded_voters_and_spreads_them(request: pytest.FixtureRequest) -> None:
-    create: Callable[..., Cluster] = request.getfixturevalue("small_cluster")
-    cluster = create(4, ZONES, binary=former_binary("e010cb8"))
-    first, *others = cluster.nodes
-    bodies = fill(first, "kept", count=8)
-
-    upgrade(first)
-    assert "without zone a" in findings(first)["VOTERS_ZONE_UNSAFE"]["summary"]
-    wait_for(first, lambda: "metadata voters" in redundancy(first)["limited_by"])
-    assert redundancy(first)["survives"]["available"]["zones"] == 0
-
-    for node in others:
+@pytest.mark.lengthy
+def test_the_survivors_of_a_zone_keep_authenticating(request: pytest.FixtureRequest) -> None:
+    cluster: Cluster = request.getfixturevalue("small_cluster")(4, ZONES)
+    bodies = fill(cluster.nodes[0], "kept", count=8)
+    for node in cluster.nodes:
+        node.stop()
         node.variables["QUORATE_CLUSTER__AUTH_STALE_MAX"] = f"{STALE_SECONDS}s"
-        upgrade(node)
+    cluster.restart()
+
     lose_zone_a(cluster, bodies)
+
     time.sleep(STALE_SECONDS)
-    assert read_all(others[-1], "kept", bodies) == {200}
+    assert read_all(cluster.nodes[-1], "kept", bodies) == {200}
