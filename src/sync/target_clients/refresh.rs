@@ -122,7 +122,7 @@ impl RefreshedCredentials {
     /// Returns new credentials and their remaining lifetime.
     async fn obtain(&self) -> Result<(Signer, Duration), CredentialError> {
         let text = self.connector.read_credential_file(&self.path).await?;
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = text.trim();
         let IssuedKey { access_key_id, secret_access_key, session_token, expiration } =
             match &self.source {
                 Source::Profile(profile) => credentials_file::parse(text, profile)?,

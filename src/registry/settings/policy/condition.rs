@@ -3,10 +3,8 @@
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-
 use quorate_base::types::Network;
+use quorate_network::signature::dates;
 
 use super::MalformedPolicy;
 use super::condition_key::{ConditionContext, ConditionKey, GROUPS_KEY};
@@ -307,9 +305,8 @@ fn parse_date(text: &str) -> Option<f64> {
         return Some(seconds);
     }
     let timestamp = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.to_owned() };
-    let date = OffsetDateTime::parse(&timestamp, &Rfc3339).ok()?;
     // An `f64` represents milliseconds exactly for many thousands of years.
-    Some((date.unix_timestamp_nanos() / 1_000_000) as f64 / 1000.0)
+    Some(dates::parse_rfc3339(&timestamp)? as f64 / 1000.0)
 }
 
 impl Comparison {
