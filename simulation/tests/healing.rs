@@ -3,6 +3,7 @@
 
 mod absence;
 mod hints;
+mod older_peers;
 mod out_members;
 mod reserved_slots;
 mod servers;
@@ -17,7 +18,6 @@ use futures_util::TryStreamExt;
 use quorate_base::ring::{Layout, ShardRange};
 use quorate_base::types::{Key, NodeId, Zone};
 use quorate_catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
-use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
@@ -297,20 +297,6 @@ fn member_that_fails_while_ranges_are_widened_is_marked_out() {
 }
 
 #[test]
-fn node_of_an_older_release_cannot_join_an_upgraded_cluster() {
-    with_cluster(3, None, async |harness| {
-        harness.start(4).await;
-        harness.node(4).membership.gossip().publish(facts::REVISION, "1".to_owned());
-        harness.sleep(10).await;
-
-        let request = StageRequest { wishes: vec![StagedChange::Add { node: id(4).to_string() }] };
-        let error = harness.node(1).topology.stage(&request).await.unwrap_err();
-
-        assert!(error.to_string().ends_with("upgrade it first"), "{error}");
-    });
-}
-
-#[test]
 fn returned_member_hands_off_its_data_while_it_stays_out() {
     with_cluster(4, None, async |harness| {
         harness.lose(4).await;
@@ -347,7 +333,7 @@ fn cancelled_plan_does_not_start_again_until_the_maintenance_is_ended() {
         harness.cluster.crash(id(4));
         harness.until("the member is out", || harness.is_out(4)).await;
 
-        harness.node(1).topology.cancel().await.unwrap();
+        harness.node(1).topology.cancel(DangerPolicy::Refused).await.unwrap();
 
         harness.assert_held(4, "maintenance").await;
         let name = id(4).to_string();
@@ -403,41 +389,6 @@ fn zone_outage_marks_no_member_out_even_when_it_ends_unevenly() {
 }
 
 #[test]
-fn member_stays_in_if_an_erasure_code_needs_it() {
-    with_cluster(4, Some("2+2"), async |harness| {
-        // An earlier release rejects a layout with reserved slots.
-        harness
-            .node(1)
-            .membership
-            .gossip()
-            .publish(facts::REVISION, Feature::SelfHealing.revision().to_string());
-        harness.cluster.crash(id(4));
-
-        harness.assert_held(4, "no_spare_node").await;
-        assert!(harness.health_codes().await.contains(&"HEALING_BLOCKED".to_owned()));
-    });
-}
-
-#[test]
-fn member_stays_in_if_it_holds_the_only_replica() {
-    with_cluster(4, None, async |harness| {
-        // An earlier release cannot record that the bucket's rows wait for the member.
-        harness
-            .node(1)
-            .membership
-            .gossip()
-            .publish(facts::REVISION, Feature::SelfHealing.revision().to_string());
-        harness.create_bucket("single", 1).await;
-        let layout = harness.layout();
-        let holder = (2..=4).find(|it| layout.owned_by(id(*it), 1).count() > 0).unwrap();
-
-        harness.cluster.crash(id(holder));
-
-        harness.assert_held(holder, "too_few_sources").await;
-    });
-}
-
-#[test]
 fn member_stays_in_if_its_data_does_not_fit() {
     with_cluster(5, None, async |harness| {
         let (mut members, layout) = (harness.layout().members().to_vec(), harness.layout());
@@ -464,40 +415,6 @@ fn member_stays_in_while_an_operator_changes_the_layout() {
         harness.assert_held(4, "operator_plan").await;
         harness.node(1).topology.commit(DangerPolicy::Refused).await.unwrap();
         harness.assert_held(4, "operator_plan").await;
-    });
-}
-
-#[test]
-fn member_stays_in_until_all_members_are_upgraded() {
-    with_cluster(4, None, async |harness| {
-        harness.node(3).membership.gossip().publish(facts::REVISION, "1".to_owned());
-
-        harness.cluster.crash(id(4));
-
-        harness.assert_held(4, "older_release").await;
-    });
-}
-
-#[test]
-fn staged_node_of_an_older_release_cannot_join_after_the_last_upgrade() {
-    with_cluster(3, None, async |harness| {
-        let set_revision = async |number, revision: u32| {
-            harness.node(number).membership.gossip().publish(facts::REVISION, revision.to_string());
-            harness.sleep(10).await;
-        };
-        let topology = harness.node(1).topology.clone();
-        let request = StageRequest { wishes: vec![StagedChange::Add { node: id(4).to_string() }] };
-        harness.start(4).await;
-        set_revision(4, 1).await;
-        set_revision(3, 1).await;
-        topology.stage(&request).await.unwrap();
-
-        set_revision(3, facts::CURRENT_REVISION).await;
-        let refusal = topology.commit(DangerPolicy::Accepted).await.unwrap_err().to_string();
-        assert!(refusal.contains("cannot read this cluster's data"), "{refusal}");
-
-        set_revision(4, facts::CURRENT_REVISION).await;
-        topology.commit(DangerPolicy::Refused).await.unwrap();
     });
 }
 

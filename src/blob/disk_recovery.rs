@@ -1,5 +1,5 @@
 //! Disk recovery for nodes with several disks. It drains a disk that is offline or retiring, and
-//! converts the chunk index once the upgrade can no longer be rolled back.
+//! converts the chunk index from its first format.
 //!
 //! # Failure handling
 //! - *A disk is offline.* The rows of all its extents are flagged as missing. The flag queues each
@@ -22,7 +22,6 @@ use quorate_base::env::{
     Monotonic, NextStep, PerNode, Step, Worker, deadline_in, log, metrics, probe,
 };
 use quorate_base::types::{ExtentId, SortedMap};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{DrainingDisk, Family, StoreError, StoredExtent};
 
@@ -138,7 +137,6 @@ impl DiskRecovery {
 
     fn is_conversion_due(&self) -> bool {
         !self.context.segments.is_index_converted()
-            && self.context.coordinator.supports(Feature::ChunkIndex)
     }
 
     /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next

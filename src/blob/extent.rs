@@ -71,8 +71,7 @@ impl ObjectName {
     }
 }
 
-/// Returns the format number of the records of an extent that belongs to `object`. A release without
-/// packing must reject the records of a pack, because it would free the pack as an orphan.
+/// Returns the format number of the records of an extent that belongs to `object`.
 pub(super) fn format_number(object: Option<&ObjectName>) -> u16 {
     if object.is_some_and(ObjectName::is_pack) { 2 } else { 1 }
 }

@@ -4,7 +4,6 @@
 //! # Failure handling
 //! - *A peer does not respond.* The state of each extent on that peer is reported as unknown, never
 //!   as absent.
-//! - *A peer runs a release without batched probes.* It is queried one extent at a time.
 //! - *An extent moves during the probe.* Data moves from former replicas to current ones, so a
 //!   second pass queries the former replicas first.
 
@@ -297,11 +296,7 @@ impl ExtentProber {
             return vec![LocalState::Absent; extents.len()];
         }
         for batch in extents.chunks(PROBE_EXTENTS_MAX).filter(|_| is_up) {
-            let found = match self.probe_batch(node, batch).await {
-                Some(found) => Some(found),
-                None => self.probe_one_by_one(node, batch).await,
-            };
-            let Some(found) = found else { break };
+            let Some(found) = self.probe_batch(node, batch).await else { break };
             states.extend(found);
         }
         states.resize(extents.len(), LocalState::Unknown);
@@ -320,23 +315,6 @@ impl ExtentProber {
             BlobReply::Probed { states } if states.len() == extents.len() => Some(states),
             _ => None,
         }
-    }
-
-    async fn probe_one_by_one(
-        &self,
-        node: NodeId,
-        extents: &[ExtentId],
-    ) -> Option<Vec<LocalState>> {
-        let mut states = Vec::with_capacity(extents.len());
-        for &extent in extents {
-            states.push(match node_has_extent(&self.context, node, extent).await.ok()? {
-                true => LocalState::Intact(
-                    query_fragment(&self.context, node, extent, None).await.ok()?.unwrap_or(0),
-                ),
-                false => LocalState::Absent,
-            });
-        }
-        Some(states)
     }
 
     /// Returns the local state of each of `extents`, or `None` if the node is shutting down.

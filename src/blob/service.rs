@@ -31,7 +31,7 @@ use super::release::{discard_extents, free_extent};
 use super::scrubber::Scrubber;
 use super::segment_check::SegmentCheck;
 use super::server::BlobServer;
-use super::small_body::{PlaceBy, put_small_body};
+use super::small_body::put_small_body;
 use super::stranded::{BlockedOperation, Reference, StrandedExtent, StrandedSet};
 use super::writer::BlobWriter;
 
@@ -189,8 +189,8 @@ impl Blobs {
 
     /// Starts writing a body of unknown length.
     #[must_use]
-    pub fn writer(&self, params: impl Into<BlobWriteParams>) -> BlobWriter {
-        BlobWriter::new(&self.inner.context, &self.inner.reader, params.into())
+    pub fn writer(&self, params: BlobWriteParams) -> BlobWriter {
+        BlobWriter::new(&self.inner.context, &self.inner.reader, params)
     }
 
     /// Writes a small body in one message to each replica, as an extent whose own id selects its
@@ -200,24 +200,11 @@ impl Blobs {
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
     pub async fn put_small(
         &self,
-        params: impl Into<BlobWriteParams>,
+        params: BlobWriteParams,
         body: Bytes,
     ) -> Result<ExtentRef, BlobError> {
         let Components { context, late_bodies, .. } = &*self.inner;
-        put_small_body(context, late_bodies, PlaceBy::ExtentId, params.into(), body).await
-    }
-
-    /// Writes a small body to the replicas of its object record, as earlier releases did.
-    ///
-    /// # Errors
-    /// Returns an error if fewer replicas stored the body than the consistency level requires.
-    pub async fn put_attached(
-        &self,
-        params: impl Into<BlobWriteParams>,
-        body: Bytes,
-    ) -> Result<ExtentRef, BlobError> {
-        let Components { context, late_bodies, .. } = &*self.inner;
-        put_small_body(context, late_bodies, PlaceBy::Object, params.into(), body).await
+        put_small_body(context, late_bodies, params, body).await
     }
 
     /// Permanently marks an extent as deleted by writing a tombstone to `row`. `object` is the

@@ -94,14 +94,6 @@ impl Payload for SmallBody {
     }
 }
 
-/// The key by which a small body is placed.
-#[derive(Clone, Copy)]
-pub(super) enum PlaceBy {
-    ExtentId,
-    /// The routing key of the object record, which makes the body an attached one.
-    Object,
-}
-
 /// Writes a small body as one extent.
 ///
 /// # Errors
@@ -110,28 +102,17 @@ pub(super) enum PlaceBy {
 pub(super) async fn put_small_body(
     context: &Arc<BlobContext>,
     late_permits: &Arc<Semaphore>,
-    place_by: PlaceBy,
     params: BlobWriteParams,
     body: Bytes,
 ) -> Result<ExtentRef, BlobError> {
-    let (id, routing, plan) = match place_by {
-        PlaceBy::ExtentId => {
-            let placement = Placement::new(context, &params, None)?;
-            let quorum =
-                placement.protective_quorum(context, &params, 1).max(placement.plan.writes());
-            let Placement { id, mut plan } = placement;
-            if params.awaits_protection() && params.level != Level::All {
-                let level = Level::Numbers { r: 1, w: u8::try_from(quorum).unwrap_or(u8::MAX) };
-                plan = context.plan_at(id.as_bytes(), params.replicas(), level)?;
-            }
-            (id, Bytes::copy_from_slice(id.as_bytes()), plan)
-        }
-        PlaceBy::Object => {
-            let plan = context.plan_at(&params.object.routing, params.n, params.level)?;
-            let id = params.medium.extent_id(context.coordinator.context().entropy.next_id());
-            (id, params.object.routing.clone(), plan)
-        }
-    };
+    let placement = Placement::new(context, &params, None)?;
+    let quorum = placement.protective_quorum(context, &params, 1).max(placement.plan.writes());
+    let Placement { id, mut plan } = placement;
+    if params.awaits_protection() && params.level != Level::All {
+        let level = Level::Numbers { r: 1, w: u8::try_from(quorum).unwrap_or(u8::MAX) };
+        plan = context.plan_at(id.as_bytes(), params.replicas(), level)?;
+    }
+    let routing = Bytes::copy_from_slice(id.as_bytes());
     let (length, is_protected) = (body.len() as u64, params.awaits_protection());
     let delay = if is_protected { DISK_FALLBACK_DELAY } else { FALLBACK_DELAY };
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();

@@ -26,20 +26,12 @@ pub(crate) enum BlobRequest {
     /// Writes an extent. Its chunks and then its seal follow on the stream.
     Put { extent: ExtentId },
     /// Behaves like `Put`, for a stream that passes its chunks in memory. Only a node in the same
-    /// process receives this request, so no earlier release does.
+    /// process receives this request.
     PutInMemory { extent: ExtentId },
     /// Reads chunks `first` to `last` (inclusive) of an extent with the routing key `routing`. The
     /// server may send the chunks numbered below `room` immediately, and must wait for a
     /// [`ChunkCredit`] message before it sends the others.
-    Get {
-        extent: ExtentId,
-        first: u32,
-        last: u32,
-        #[serde(default = "for_all")]
-        room: u32,
-        #[serde(default)]
-        routing: Bytes,
-    },
+    Get { extent: ExtentId, first: u32, last: u32, room: u32, routing: Bytes },
     /// Writes a small extent. The data is the message's attachment, and `checksums` has one entry
     /// per chunk.
     PutWhole { extent: ExtentId, checksums: Vec<Crc32c>, record: Bytes },
@@ -106,11 +98,6 @@ pub(crate) enum BlobReply {
     Keeps { fragment: u8 },
     /// The state of each probed extent, in the order of the request.
     Probed { states: Vec<LocalState> },
-}
-
-/// Returns the default credit, which covers all chunks.
-const fn for_all() -> u32 {
-    u32::MAX
 }
 
 /// A flow control message from a reader, which grants credit for all chunks below this number. To

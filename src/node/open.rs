@@ -12,12 +12,10 @@ use quorate_store::{
 };
 
 use super::cluster::join::PeerLinks;
-use super::config::Config;
 use super::process::secrets::Secrets;
 use super::serve::ServeOptions;
 use super::start::{NodeEnvironment, StoredState};
 use super::startup::rejoin::{ProcessEnvironment, adopt_identity, find_former_member};
-use super::storage::media::MediaSettings;
 use super::storage::sizes;
 
 /// A node that has its storage, its identity and its links to the peers, but serves nothing yet.
@@ -33,8 +31,7 @@ pub struct OpenedNode {
 impl OpenedNode {
     /// Combines the parts of a node whose storage and peer port are simulated.
     #[must_use]
-    pub fn simulated(config: &Config, mut stored_state: StoredState, links: PeerLinks) -> Self {
-        stored_state.media = MediaSettings::of(config);
+    pub const fn simulated(stored_state: StoredState, links: PeerLinks) -> Self {
         Self { stored_state, links, has_real_disk: false }
     }
 
@@ -54,7 +51,6 @@ impl OpenedNode {
         stored_state.previous_secret =
             secrets.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
         stored_state.revision.is_hold_requested = options.upgrade_hold;
-        stored_state.media = MediaSettings::of(config);
         let siblings = supervision.shared().map(|shared| &shared.siblings);
         let interval = supervision.gossip_interval();
         let links = PeerLinks::open(config, &secrets, &stored_state, siblings, interval).await?;

@@ -32,6 +32,7 @@ use super::services::start_background_work;
 use super::start::{Node, NodeSettings, StoredState};
 use super::startup::layout_overrides::warn_about_overrides;
 use super::startup::provisioning::ProvisioningTask;
+use super::storage::media::MediaSettings;
 
 static STARTED: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
@@ -237,6 +238,7 @@ fn settings(config: &Config, secrets: &Secrets, bodies_max: usize) -> NodeSettin
             ..GcSettings::default()
         },
         classes: config.classes.schemes.clone(),
+        media: MediaSettings::of(config),
         hints: HintLimits { bytes_max: config.hints.bytes_max, age_max: config.hints.age_max },
         repair: RepairSettings {
             interval: config.repair.interval,

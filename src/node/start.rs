@@ -18,7 +18,7 @@ use quorate_catalog::{
 };
 use quorate_cluster::membership::{
     ClusterClock, Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
-    MembershipState, Witness, initial_facts,
+    MembershipState, OlderPeer, RefusingGossip, Witness, facts, initial_facts,
 };
 use quorate_cluster::tables::{
     Coordinator, CoordinatorParts, HYBRID_TIME_KEY, HintLimits, Hints, NodeContext, PeerView,
@@ -36,6 +36,7 @@ use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::WatchHub;
 use quorate_topology::Topology;
 
+use super::cluster::older_peers::Refusing;
 use super::cluster::peers::GossipPeerView;
 use super::cluster::rpc_dispatcher::RpcDispatcher;
 use super::cluster::upgrade::LocalRevision;
@@ -82,6 +83,8 @@ pub struct NodeSettings {
     pub collection: GcSettings,
     /// The storage class settings from the configuration.
     pub classes: ClassSettings,
+    /// The media of the disks and of the storage classes.
+    pub media: MediaSettings,
 }
 
 impl NodeSettings {
@@ -143,6 +146,9 @@ pub enum StartError {
     /// The stored records could not be loaded.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
+    /// A member runs an older release, to which this data directory can still return.
+    #[error(transparent)]
+    OlderMember(#[from] OlderPeer),
     /// Key derivation from the cluster secret failed.
     #[error("cannot derive keys from the cluster secret")]
     Secrets,
@@ -164,8 +170,6 @@ pub struct StoredState {
     /// Key material like [`NodeSettings::secret`], but derived from the previous cluster secret. It
     /// is set only during a rotation.
     pub(super) previous_secret: Option<[u8; 32]>,
-    /// The settings for media, which the exported [`NodeSettings`] cannot hold.
-    pub media: MediaSettings,
     /// The commits of this node and of its peers.
     pub(super) witness: Arc<Witness>,
     /// The request to hold an upgrade.
@@ -223,7 +227,6 @@ impl StoredState {
             holder,
             memory: membership_state,
             previous_secret: None,
-            media: MediaSettings::default(),
             revision: LocalRevision::default(),
         })
     }
@@ -235,8 +238,7 @@ pub struct Node {
     pub(super) parts: NodeParts,
     /// Membership and the layout.
     pub membership: Arc<Membership>,
-    /// Use [`Node::registry`] instead.
-    pub directory: Registry,
+    registry: Registry,
     /// The catalog of objects and key-value entries.
     pub catalog: Catalog,
     /// The store for extents.
@@ -249,8 +251,7 @@ pub struct Node {
     pub repair: Arc<Repair>,
     /// Membership changes and rebalancing.
     pub topology: Topology,
-    /// Use [`Node::environment`] instead.
-    pub seams: NodeEnvironment,
+    environment: NodeEnvironment,
     /// The settings that the node was started with.
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
@@ -293,13 +294,13 @@ impl Node {
     /// Returns the registry of buckets and credentials.
     #[must_use]
     pub const fn registry(&self) -> &Registry {
-        &self.directory
+        &self.registry
     }
 
     /// Returns the injected dependencies.
     #[must_use]
     pub const fn environment(&self) -> &NodeEnvironment {
-        &self.seams
+        &self.environment
     }
 
     /// Waits briefly for the time and the registry of the peers, so that the first clients of a
@@ -321,21 +322,28 @@ impl Node {
     /// background worker runs until the wiring is complete.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the on-disk state cannot be recovered.
+    /// Returns a [`StartError`] if the on-disk state cannot be recovered, or if this is the first start
+    /// after an older release and a member still runs one.
     #[boxed]
     pub async fn start(
         settings: NodeSettings,
-        stored_state: StoredState,
+        mut stored_state: StoredState,
         transport: Arc<dyn Transport>,
         gossip: Arc<dyn Gossip>,
     ) -> Result<Arc<Self>, StartError> {
+        // Peers that check the revisions of the members need not wait for this node's recovery.
+        gossip.publish(facts::REVISION, facts::PREVIOUS_REVISION.to_string());
+        stored_state.bar_older_releases(&*gossip).await?;
+        let gossip: Arc<dyn Gossip> = Arc::new(RefusingGossip(gossip));
         let storage = LocalStorage::open(&settings, &stored_state).await?;
-        stored_state.media.publish(&*gossip, &settings.disks.home);
+        settings.media.publish(&*gossip, &settings.disks.home);
         let StoredState { seams: environment, identity, holder, memory: membership_state, .. } =
             stored_state;
         let sources = (Arc::clone(&gossip), Arc::clone(&membership_state.book));
         let (clock, tasks) = (Arc::clone(&environment.clock), &environment.tasks);
         let peers = GossipPeerView::follow(sources, Arc::clone(&transport), clock, tasks);
+        let transport: Arc<dyn Transport> =
+            Arc::new(Refusing { inner: transport, refused: Arc::clone(&peers.refused) });
         let coordinator = Coordinator::new(CoordinatorParts {
             replica: storage.replica,
             kept: storage.hint_ledger,
@@ -397,7 +405,7 @@ impl Node {
             watch_hub: WatchHub::new(parts.coordinator.clone()),
             tracer: Tracer::new(&environment.clock),
             membership: Arc::clone(&parts.membership),
-            directory: parts.registry.clone(),
+            registry: parts.registry.clone(),
             catalog: parts.catalog.clone(),
             blobs: parts.blobs.clone(),
             coordinator: parts.coordinator.clone(),
@@ -407,7 +415,7 @@ impl Node {
             workers: Workers::new(Arc::clone(&environment.clock), Arc::clone(&environment.tasks))
                 .resting_without(Arc::clone(parts.coordinator.context().activity())),
             parts,
-            seams: environment,
+            environment,
             settings,
             peer_queries: QueryServer::default(),
             disk_probes: DiskProbes::default(),
@@ -458,28 +466,22 @@ impl Node {
         }
         let cluster = self.membership.identity().cluster;
         gossip.publish(
-            quorate_cluster::membership::facts::CLUSTER,
+            facts::CLUSTER,
             cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
         );
         if self.coordinator.replica().local_status().rebuilt.is_under_way() {
             // Publish the rebuild immediately, before the partition count is known, so that peers
             // do not rely on this node's data.
-            gossip.publish(quorate_cluster::membership::facts::REBUILDING, "0/0".to_owned());
+            gossip.publish(facts::REBUILDING, "0/0".to_owned());
         }
         let started = self.environment().clock.wall().0.to_string();
         gossip.publish("started", started);
-        gossip.publish(
-            quorate_cluster::membership::facts::CLASSES,
-            self.settings.classes.to_string(),
-        );
-        gossip.publish(quorate_cluster::membership::facts::ZONE_UNSAFE, "0".to_owned());
-        let mut facts = initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib));
-        facts.insert(
-            quorate_cluster::membership::facts::REVISION,
-            self.choose_first_revision().to_string(),
-        );
-        for (fact, value) in facts {
-            let is_layout = fact == quorate_cluster::membership::facts::LAYOUT;
+        gossip.publish(facts::CLASSES, self.settings.classes.to_string());
+        gossip.publish(facts::ZONE_UNSAFE, "0".to_owned());
+        let mut initial = initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib));
+        initial.insert(facts::REVISION, self.choose_first_revision().to_string());
+        for (fact, value) in initial {
+            let is_layout = fact == facts::LAYOUT;
             if !is_layout || self.membership.holder().current().is_none() {
                 gossip.publish(fact, value);
             }

@@ -13,7 +13,7 @@ use super::outlook::PlanPreview;
 use super::plan::{DangerPolicy, Plan};
 use super::proposal::TopologyError;
 use super::range_planner::is_placement_plan;
-use super::report::{LayoutInfo, PlanReport, StagedInfo};
+use super::report::{LayoutInfo, StagedInfo};
 use super::service::Topology;
 
 impl Topology {
@@ -39,11 +39,6 @@ impl Topology {
     ///
     /// # Errors
     /// Returns [`TopologyError::Refused`] if no plan is running.
-    pub fn cancel_plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
-        Ok(self.preview_cancellation(layout)?.report)
-    }
-
-    /// Works like [`cancel_plan`](Self::cancel_plan), and adds the effect on space and redundancy.
     pub fn preview_cancellation(&self, layout: &Layout) -> Result<PlanPreview, TopologyError> {
         let plan = self.cancellation(layout)?;
         let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();
@@ -60,21 +55,13 @@ impl Topology {
         Ok(PlanPreview { report, outlook: self.plan_outlook(layout, &plan) })
     }
 
-    /// Restores the members from before the running plan, unless that is dangerous.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`cancel_with`](Self::cancel_with).
-    pub async fn cancel(&self) -> Result<LayoutInfo, TopologyError> {
-        self.cancel_with(DangerPolicy::Refused).await
-    }
-
     /// Restores the members from before the running plan.
     ///
     /// # Errors
     /// Returns [`TopologyError::Refused`] if no plan is running, or [`TopologyError::Dangerous`] if
     /// the cancellation has dangers that the caller did not accept.
     #[boxed]
-    pub async fn cancel_with(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
+    pub async fn cancel(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
         let cancel = |layout: &Layout| {
             let plan = self.cancellation(layout)?;
             let dangers = self.dangers(layout, &plan);

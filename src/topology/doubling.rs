@@ -8,8 +8,7 @@
 use std::borrow::Cow;
 
 use quorate_base::reconfiguration::{SplitBuilder, SplitError};
-use quorate_base::ring::{Layout, LayoutDraft, MemberChange, Splits};
-use quorate_cluster::membership::Feature;
+use quorate_base::ring::{Layout, LayoutDraft, Splits};
 use quorate_macros::boxed;
 
 use super::outlook::PlanPreview;
@@ -72,16 +71,6 @@ impl Topology {
     fn doubled(&self, layout: &Layout) -> Result<Layout, TopologyError> {
         let refuse =
             |cause| TopologyError::Refused(format!("cannot double the partitions: {cause}"));
-        let added = layout.rebalance().staged.iter().map(MemberChange::node);
-        // A member that is out runs a release that can double, even if this node has never seen it.
-        let members = layout.members().iter().map(|member| member.node);
-        let mut nodes = members.filter(|node| !layout.rebalance().is_out(*node)).chain(added);
-        if let Some(node) =
-            nodes.find(|node| !self.coordinator.peer_supports(*node, Feature::Splits))
-        {
-            let name = self.name(node);
-            return Err(refuse(format!("{name} runs an earlier release; upgrade it first")));
-        }
         let builder = SplitBuilder::new(layout, self.layout_nonce());
         let mut next =
             builder.and_then(SplitBuilder::double_ring).map_err(|error| match error {

@@ -13,7 +13,6 @@ use quorate_base::reconfiguration::{
 };
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 
 use super::catch_up::is_rebalancing;
@@ -112,8 +111,7 @@ impl Topology {
         }
         let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
         let input = StepInput { told: &reports, copies: &replication_factors, word: nonce };
-        let kept = if self.may_shrink_voters() { 0 } else { layout.voters().nodes.len() };
-        let limits = StepLimits { length_min, voters_min: self.widest_bucket().max(kept) };
+        let limits = StepLimits { length_min, voters_min: self.widest_bucket() };
         let Some(next) = advance_within(layout, &input, limits) else {
             return Ok(false);
         };
@@ -124,12 +122,6 @@ impl Topology {
         }
         self.propose_layout(layout, next).await?;
         Ok(true)
-    }
-
-    /// Returns false while a member runs a release that does not catch up when the voter set shrinks
-    /// to an even size.
-    pub(super) fn may_shrink_voters(&self) -> bool {
-        self.coordinator.supports(Feature::EvenVoterSets)
     }
 
     /// Returns the highest replication factor of a bucket.

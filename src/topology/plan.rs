@@ -11,7 +11,7 @@ use quorate_base::ring::{
     Rebalance,
 };
 use quorate_base::types::{ByteCount, NodeId, SortSmall, Zone};
-use quorate_cluster::membership::{Feature, Liveness, PeerState, facts};
+use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 
@@ -132,10 +132,13 @@ impl Topology {
                 "more than one node is named {name}; specify the node by its ID, or rename one \
                  of them"
             ))),
-            (None, _) => Err(reject(format!(
-                "no running node is named {name}; start it with this cluster's cluster.peers and \
-                 cluster.secret"
-            ))),
+            (None, _) => {
+                self.check_release(name)?;
+                Err(reject(format!(
+                    "no running node is named {name}; start it with this cluster's cluster.peers \
+                     and cluster.secret"
+                )))
+            }
         }
     }
 
@@ -179,7 +182,6 @@ impl Topology {
                 "{name} belongs to another cluster; restart it with a new, empty data directory"
             )));
         }
-        self.check_newcomer_revision(layout, &peer)?;
         Ok(MemberChange::Put(joining_member(&peer, members, &self.membership.gossip().peers())))
     }
 
@@ -250,9 +252,6 @@ impl Topology {
         layout: &Layout,
         request: &StageRequest,
     ) -> Result<LayoutDraft, TopologyError> {
-        let peers = self.membership.gossip().peers().into_iter();
-        let mut members = peers.filter(|peer| layout.member(peer.node).is_some());
-        members.try_for_each(|peer| self.check_release(&peer))?;
         let mut staged = layout.rebalance().staged.clone();
         let expanded = request.wishes.iter().map(|change| self.node_changes(layout, change));
         for requested in &expanded.collect::<Result<Vec<_>, _>>()?.concat() {
@@ -307,11 +306,7 @@ impl Topology {
         let abandoned = leaving_nodes.filter(|node| !self.is_up(*node)).collect();
         // A member stops being out when it is removed or is given a capacity.
         out.retain(|node, _| target.member(*node).is_some_and(|it| !it.capacity.owns()));
-        // An earlier release rejects a layout with reserved slots.
-        let has_reserved = out.keys().any(|node| layout.has_reserved_slot(*node));
-        let may_reserve =
-            !out.is_empty() && (has_reserved || self.coordinator.supports(Feature::AbsentMembers));
-        let buckets = if may_reserve { self.registry.buckets() } else { Vec::new() };
+        let buckets = if out.is_empty() { Vec::new() } else { self.registry.buckets() };
         let widths: BTreeSet<usize> =
             buckets.iter().flat_map(|it| &it.settings.codes).map(|it| it.fragments()).collect();
         let reserve = |width| layout.reserve_slots(&target, width, |node| out.contains_key(&node));
@@ -323,15 +318,6 @@ impl Topology {
     ///
     /// # Errors
     /// Returns the same errors as [`stage`](Self::stage) and [`plan`](Self::plan).
-    pub fn plan_with(
-        &self,
-        layout: &Layout,
-        request: &StageRequest,
-    ) -> Result<PlanReport, TopologyError> {
-        Ok(self.preview_with(layout, request)?.report)
-    }
-
-    /// Works like [`plan_with`](Self::plan_with), and adds the effect on space and redundancy.
     pub fn preview_with(
         &self,
         layout: &Layout,
@@ -436,7 +422,6 @@ impl Topology {
         if !plan.is_cancellation {
             dangers.extend(reduced_redundancy(layout, &plan.target));
         }
-        dangers.extend(self.reencoding_danger(layout, &plan.target, &plan.abandoned));
         if plan.abandoned.iter().filter(|node| may_store_data(layout, **node)).count() > 1 {
             dangers.push(
                 "the plan abandons several nodes that are down; data stored only on those nodes \
@@ -492,7 +477,7 @@ impl Topology {
         plan: Plan,
         descriptions: Vec<String>,
     ) -> Result<LayoutDraft, TopologyError> {
-        self.check_releases(layout, &plan)?;
+        self.check_nodes(layout, &plan)?;
         let mut members: BTreeMap<NodeId, Member> =
             layout.members().iter().map(|member| (member.node, member.clone())).collect();
         for member in &plan.members {
@@ -529,9 +514,9 @@ impl Topology {
         Ok(next)
     }
 
-    /// Rejects the plan unless every node is known to support membership changes. Nodes that are
-    /// abandoned or out are exempt. Automatic plans have already checked the feature revision.
-    fn check_releases(&self, layout: &Layout, plan: &Plan) -> Result<(), TopologyError> {
+    /// Rejects an operator's plan if gossip does not list one of its nodes, or if a new node runs an
+    /// older release. Nodes that are abandoned or out are exempt.
+    fn check_nodes(&self, layout: &Layout, plan: &Plan) -> Result<(), TopologyError> {
         let peers = self.membership.gossip().peers();
         let nodes = layout.members().iter().chain(&plan.members).map(|member| member.node);
         let is_exempt = |node: &NodeId| {
@@ -539,32 +524,24 @@ impl Topology {
         };
         let nodes: BTreeSet<NodeId> = nodes.filter(|node| !is_exempt(node)).collect();
         for node in nodes {
-            let peer = peers.iter().find(|peer| peer.node == node);
-            let is_known = |peer: &&PeerState| {
-                has_startup_facts(peer) || Feature::MembershipChanges.is_announced_by(peer)
-            };
-            let peer = peer.filter(is_known).ok_or_else(|| {
+            if !peers.iter().any(|peer| peer.node == node && peer.facts.contains_key(facts::ZONE)) {
                 let name = self.name(node);
                 let reason = format!("{name} is down; start it, or remove it in the same plan");
-                TopologyError::Unavailable { outcome: Outcome::None, reason }
-            })?;
-            self.check_release(peer)?;
+                return Err(TopologyError::Unavailable { outcome: Outcome::None, reason });
+            }
             if layout.member(node).is_none() {
-                self.check_newcomer_revision(layout, peer)?;
+                self.check_release(&node.to_string())?;
             }
         }
         Ok(())
     }
 
-    fn check_release(&self, peer: &PeerState) -> Result<(), TopologyError> {
-        if !has_startup_facts(peer) || Feature::MembershipChanges.is_announced_by(peer) {
-            return Ok(());
-        }
-        let name = self.name(peer.node);
-        let reason = format!(
-            "{name} runs a release that does not support membership changes; upgrade it first"
-        );
-        Err(TopologyError::Unavailable { outcome: Outcome::None, reason })
+    /// Fails if the node or server with this name or ID runs an older release.
+    fn check_release(&self, name: &str) -> Result<(), TopologyError> {
+        let older = self.membership.gossip().refused().into_iter().find(|it| {
+            it.name == name || it.node.to_string() == name || it.server.as_deref() == Some(name)
+        });
+        older.map_or(Ok(()), |older| Err(TopologyError::Refused(older.to_string())))
     }
 
     /// Returns the active layout.

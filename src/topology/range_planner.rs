@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::Feature;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, probe};
 use quorate_base::ring::{
@@ -146,8 +145,7 @@ impl Topology {
     /// voters that the zones had cost and that a new bucket needs.
     pub(super) fn can_improve_voters(&self, layout: &Layout) -> bool {
         let (candidates, voters) = (self.voter_candidates(layout), layout.voters().nodes);
-        self.may_shrink_voters()
-            && candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
+        candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
     }
 
     /// Returns whether the planner has nothing to retry.
@@ -211,13 +209,9 @@ impl Topology {
 
     fn widening_inputs(&self, layout: &Layout) -> WideningInputs {
         let configured = self.state.lock().sharing_threshold;
-        let threshold = match self.coordinator.supports(Feature::SharedRanges) {
-            true => configured.unwrap_or_else(|| default_sharing_threshold(layout)),
-            false => usize::MAX,
-        };
+        let threshold = configured.unwrap_or_else(|| default_sharing_threshold(layout));
         let server_replicas = layout
             .server_replicas_needed()
-            .filter(|_| self.coordinator.supports(Feature::ServerProtection))
             // A configured code may have more parity than the automatic one.
             .map(|automatic| {
                 automatic

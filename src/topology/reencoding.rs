@@ -13,8 +13,7 @@ use std::sync::Arc;
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Code, NodeId, ReencodingProgress, SortedMap};
-use quorate_cluster::membership::PeerState;
-use quorate_cluster::membership::{Feature, facts};
+use quorate_cluster::membership::{PeerState, facts};
 
 use super::service::{MemberProgress, Topology};
 
@@ -109,31 +108,5 @@ impl Topology {
     /// Returns the re-encoding notes that `layout plan` shows.
     pub(super) fn reencoding_notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
         self.reencoder.get().map(|reencoder| reencoder.notes(layout, target)).unwrap_or_default()
-    }
-
-    /// Returns a danger message if the plan shrinks below the width of a code while a member's
-    /// release cannot re-encode objects.
-    pub(super) fn reencoding_danger(
-        &self,
-        layout: &Layout,
-        target: &Layout,
-        abandoned: &BTreeSet<NodeId>,
-    ) -> Option<String> {
-        let shrinks = target.slots() < layout.slots();
-        let code = self.code_too_wide_for(target).filter(|_| shrinks)?;
-        let old = self.membership.gossip().peers().into_iter().find(|peer| {
-            (layout.member(peer.node).is_some() || target.member(peer.node).is_some())
-                && !abandoned.contains(&peer.node)
-                && peer.facts.contains_key(facts::ZONE)
-                && !Feature::Reencoding.is_announced_by(peer)
-        })?;
-        Some(format!(
-            "objects stored as {code} need {} storage nodes, but only {} would remain, and node \
-             {} runs a release that cannot re-encode them, so they could be lost. Upgrade all \
-             nodes first",
-            code.fragments(),
-            target.slots(),
-            self.name(old.node)
-        ))
     }
 }

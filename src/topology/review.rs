@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 
 use quorate_base::ring::{DomainLevel, Layout, NodeReport};
 use quorate_base::types::{NodeId, SortSmall};
-use quorate_cluster::membership::{Feature, PeerState, facts};
+use quorate_cluster::membership::facts;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::bucket_of;
 
 use super::loss::{UnavailableNodes, bucket_list};
-use super::plan::has_startup_facts;
 use super::proposal::TopologyError;
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 use super::widening::{metadata_replicas_wanted, shared_pool};
@@ -68,45 +67,6 @@ impl Topology {
                  disks; after a restart or a disk's return, retry once the other disks are verified"));
         }
         losses
-    }
-
-    /// Rejects a new member whose release may be unable to read the cluster's layout or data.
-    ///
-    /// The layout does not show whether packs or per-table purge watermarks exist, and they may
-    /// appear as soon as all members support them. An earlier release may therefore join only while
-    /// a running member holds them back.
-    pub(super) fn check_newcomer_revision(
-        &self,
-        layout: &Layout,
-        newcomer: &PeerState,
-    ) -> Result<(), TopologyError> {
-        let is_earlier = |peer: &PeerState| !Feature::Splits.is_announced_by(peer);
-        let rebalance = layout.rebalance();
-        let has_newer_layout = rebalance.automatic
-            || rebalance.is_doubling_staged
-            || !rebalance.healing.is_empty()
-            || !rebalance.splits.is_default();
-        let has_earlier_member = self.membership.gossip().peers().iter().any(|peer| {
-            layout.member(peer.node).is_some() && has_startup_facts(peer) && is_earlier(peer)
-        });
-        let has_reserved_slots =
-            layout.members().iter().any(|it| layout.has_reserved_slot(it.node));
-        let lacks_layout_features = !Feature::AbsentMembers.is_announced_by(newcomer)
-            && (has_reserved_slots
-                || !(layout.absences().is_empty() && rebalance.splits.shared().is_empty()));
-        // Any format that all members allow may already be stored.
-        let next_revision = facts::revision(&newcomer.facts).saturating_add(1);
-        let is_below_all = matches!(self.coordinator.member_below(next_revision), Ok(None));
-        if lacks_layout_features
-            || is_below_all
-            || (is_earlier(newcomer) && (has_newer_layout || !has_earlier_member))
-        {
-            return Err(TopologyError::Refused(format!(
-                "{} runs a release that cannot read this cluster's data; upgrade it first",
-                self.name(newcomer.node)
-            )));
-        }
-        Ok(())
     }
 
     /// Returns the nodes that gossip reports as rebuilding.

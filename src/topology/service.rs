@@ -44,10 +44,9 @@ enum TopologyRequest {
     /// Requests the node's progress as of this layout version.
     #[serde(rename = "Tell")]
     GetProgress { version: LayoutVersion },
-    /// Requests the partitions in which the node's replica does not count toward quorums. Earlier
-    /// releases reject this request.
+    /// Requests the partitions in which the node's replica does not count toward quorums.
     Uncounted,
-    /// Requests the node's view of the members that are down. Earlier releases reject this request.
+    /// Requests the node's view of the members that are down.
     View,
 }
 
@@ -82,7 +81,7 @@ pub(super) struct MemberProgress {
     /// The progress, or `None` if the member has a different layout version than requested.
     pub(super) progress: Option<MoveProgress>,
     pub(super) transfer: TransferProgress,
-    /// Whether the member's disk does not finish its commits. Earlier releases never report this.
+    /// Whether the member's disk does not finish its commits.
     pub(super) is_stalled: bool,
 }
 

@@ -25,7 +25,6 @@ use quorate_base::env::{NextStep, PerNode, Step, Worker, log, metrics, probe};
 use quorate_base::reconfiguration::{SplitBuilder, SplitError};
 use quorate_base::ring::{Layout, LayoutVersion, Partition, ScanRange};
 use quorate_base::types::{ByteCount, NodeId};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError};
 use quorate_registry::{Registry, bucket_of, shards};
 
@@ -129,11 +128,9 @@ impl Topology {
         [splitter.counting("splits", || SPLITS.get()), self.range_planner()]
     }
 
-    /// Returns the active layout if every member can decode a layout with splits.
+    /// Returns the active layout once this node knows all buckets.
     pub(super) fn layout_for_splits(&self) -> Option<Arc<Layout>> {
-        let is_ready =
-            self.coordinator.supports(Feature::Splits) && self.registry.unready().is_none();
-        self.coordinator.layout().ok().filter(|_| is_ready)
+        self.coordinator.layout().ok().filter(|_| self.registry.unready().is_none())
     }
 
     async fn run_splitter(&self, state: &mut SplitterState) -> NextStep {

@@ -66,7 +66,7 @@ impl Topology {
     }
 
     /// Estimates the uncounted replicas of each joining or rebuilding node. The estimate is used
-    /// for nodes that do not respond to the survey, such as nodes on an earlier release.
+    /// for nodes that do not respond to the survey.
     fn estimate_uncounted(&self, layout: &Layout) -> UncountedReplicas {
         let mut estimate = UncountedReplicas::new();
         for (partition, reassignment, node) in joins(layout) {

@@ -74,7 +74,7 @@ fn address_book_entries_and_identities() {
         name: "n1".to_owned(),
         address,
         lives: incarnations,
-        knows_kept: true,
+        supports_storage_features: true,
         revision: 1,
     };
     stored_values("address book entries", &[entry]);

@@ -3,9 +3,6 @@
 use bytes::Bytes;
 use serde_bytes::ByteArray;
 
-use super::quorum::level::{Level, ServiceLevel};
-use super::quorum::message::{CoordinateReply, CoordinateRequest};
-use super::replica::error::Outcome;
 use super::replica::hint::{HintKey, HintRow};
 use super::replica::hooks::WritePurpose;
 use super::replica::message::{
@@ -101,32 +98,6 @@ fn replica_responses() {
             ReplicaReply::HintStats { owners: vec![(node(1), super::HintStats::default())] },
             ReplicaReply::StaleLayout { version: 2 },
             ReplicaReply::Damaged { reason: "rot".to_owned() },
-        ],
-    );
-}
-
-#[test]
-fn coordinator_messages() {
-    let request = |level| CoordinateRequest {
-        layout: 1,
-        row: row(),
-        record: bytes("record"),
-        n: 3,
-        level,
-        begun: TIME,
-        sent: TIME,
-        timeout_millis: 1_000,
-    };
-    let levels = [Level::Eventual, Level::Strict, Level::Numbers { r: 1, w: 2 }];
-    messages("coordinator requests", &levels.map(request));
-    let served = ServiceLevel { level: Level::Quorum, degraded: true };
-    let (outcome, reason) = (Outcome::Unknown, "two of three".to_owned());
-    messages(
-        "coordinator responses",
-        &[
-            CoordinateReply::Written { record: bytes("record"), served, exact: false },
-            CoordinateReply::Unavailable { answered: 1, needed: 2, outcome, reason },
-            CoordinateReply::StaleBucket,
         ],
     );
 }

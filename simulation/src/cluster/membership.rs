@@ -252,7 +252,7 @@ async fn apply_change(node: &Node, fault: Fault) -> Result<(), TopologyError> {
     let (topology, name) = (&node.topology, fault.node.to_string());
     let gib = |amount: i64| ByteCount::gib(amount.unsigned_abs());
     let change = match fault.kind {
-        Kind::Cancel => return topology.cancel().await.map(drop),
+        Kind::Cancel => return topology.cancel(DangerPolicy::Refused).await.map(drop),
         Kind::Widen => return register_code(node, fault).await,
         Kind::DoubleRing => {
             topology.stage_doubling().await?;

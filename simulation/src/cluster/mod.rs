@@ -325,8 +325,7 @@ impl Cluster {
         for (peer, address) in self.world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        let mut stored_state = StoredState::lay(dependencies).await?;
-        stored_state.media = self.media.lock().get(&sim.node).cloned().unwrap_or_default();
+        let stored_state = StoredState::lay(dependencies).await?;
         sim.transport.link_facts(Arc::clone(&stored_state.site) as Arc<dyn FrameMetadata>);
         let scheme = self.options.code.map(RedundancyScheme::Coded);
         let class = scheme.map(|scheme| (StorageClass::Standard, scheme));
@@ -349,6 +348,7 @@ impl Cluster {
             repair: self.options.repair,
             hints: self.options.hints,
             classes: ClassSettings(class.into_iter().collect()),
+            media: self.media.lock().get(&sim.node).cloned().unwrap_or_default(),
             upkeep: self.options.upkeep,
             collection: self.options.collection,
         };
@@ -529,7 +529,7 @@ impl Cluster {
 impl Machine {
     fn new(node: NodeId, extra_disks: u8) -> anyhow::Result<Self> {
         let identity = Identity {
-            format: 1,
+            format: quorate_cluster::membership::facts::PREVIOUS_REVISION as u16,
             cluster: None,
             node,
             disk: DiskId::from_bytes(*node.as_bytes()),

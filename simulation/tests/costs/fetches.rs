@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use quorate_base::types::{ByteCount, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
-use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_node::config::Config;
 use quorate_registry::routing_of;
@@ -69,25 +68,6 @@ fn fragments_of_a_failed_disk_are_restored_at_the_full_fetch_rate() {
         assert!((10 * CHUNK..30 * CHUNK).contains(&lost), "{lost}");
         assert!(took > at_full_rate / 2 && took < at_full_rate, "{lost} bytes took {took:?}");
         check_restored(harness, objects, 4).await;
-    });
-}
-
-#[test]
-fn node_with_older_peers_decodes_locally_within_its_fetch_rate() {
-    with_fragments((3, 1), (24, 3 * CHUNK), Some(2 * CHUNK), async |harness, objects| {
-        for node in [0, 2, 3] {
-            let older = Feature::DelegatedRebuilds.revision() - 1;
-            harness.node(node).membership.gossip().publish(facts::REVISION, older.to_string());
-        }
-        harness.sleep(3).await;
-
-        let (lost, took) = restore_disk(harness).await;
-
-        assert!(
-            took > Duration::from_millis(lost * 1_000 / (2 * CHUNK)),
-            "{lost} bytes took {took:?}"
-        );
-        check_restored(harness, objects, 1).await;
     });
 }
 

@@ -8,7 +8,6 @@ use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use quorate_base::types::ByteCount;
 use quorate_catalog::{NewObject, ObjectReader, WriteCondition};
-use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::ClusterOptions;
@@ -108,20 +107,6 @@ fn downloads_that_saturate_all_disks_read_little_more_than_their_size() {
         let cost = served(join_all(objects.iter().map(|it| it.download(0..BYTES, async {})))).await;
 
         assert!(cost.file_bytes_read < 6 * BYTES * 105 / 100, "{cost:?}");
-    });
-}
-
-#[test]
-fn each_window_has_its_own_streams_while_a_member_runs_an_earlier_release() {
-    with_objects(1, async |harness, objects| {
-        let older = Feature::FragmentStreams.revision() - 1;
-        harness.node(0).membership.gossip().publish(facts::REVISION, older.to_string());
-        harness.sleep(3).await;
-
-        let cost = served(objects[0].download(0..BYTES, async {})).await;
-
-        assert!(cost.streams >= 5 * 5, "{cost:?}");
-        assert_eq!(cost.file_bytes_read / CHUNK, BYTES / CHUNK);
     });
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::membership::{Feature, facts};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::power::Power;
@@ -25,7 +24,7 @@ async fn convert(disks: &Disks) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Counts the extents that the previous release finds on the disk in `directory`.
+/// Counts the extents with disk keys on the disk in `directory`.
 fn old_rows_on(disks: &Disks, directory: &str, rows: &BTreeMap<(Family, Bytes), Bytes>) -> usize {
     let disk = id_of(disks, directory);
     let old = rows.iter().filter(|((family, key), value)| {
@@ -35,30 +34,21 @@ fn old_rows_on(disks: &Disks, directory: &str, rows: &BTreeMap<(Family, Bytes), 
 }
 
 #[test]
-fn index_keeps_its_old_format_until_all_members_are_upgraded() {
+fn node_converts_its_index_and_then_writes_only_fixed_keys() {
     simulate(Box::pin(async {
         let world = World::new(Seed(1), WorldOptions::default());
         let options = ClusterOptions { bays: 2, partitions: 8, ..ClusterOptions::default() };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         let nodes = cluster.all_up(Duration::from_secs(60)).await.unwrap();
-        let announce = async |revision: u32| {
-            nodes[2].membership.gossip().publish(facts::REVISION, revision.to_string());
-            world.time().sleep(Duration::from_secs(5)).await;
-        };
-        announce(Feature::ChunkIndex.revision() - 1).await;
         cluster.init().await.unwrap();
         let (disks, id) = (nodes[0].blobs.segments(), World::node_id(1));
-        put_all(disks, 0..20).await;
         world.time().sleep(Duration::from_secs(5)).await;
+        put_all(disks, 0..20).await;
 
-        let on_a = count_on(disks, A).await;
-        assert!(on_a > 0);
-        let old_rows = || old_rows_on(disks, A, &cluster.rows(id));
-        assert_eq!(old_rows(), on_a, "the previous release cannot read the index");
-
-        announce(facts::CURRENT_REVISION).await;
-        assert_eq!((old_rows(), count_on(disks, A).await), (0, on_a));
+        assert!(count_on(disks, A).await > 0);
+        assert!(disks.is_index_converted());
+        assert_eq!(old_rows_on(disks, A, &cluster.rows(id)), 0);
         assert_eq!(count_intact(disks, 20).await, 20);
         assert!((0..20).all(|it| disks.in_memory(extent(it), 0).unwrap().chunk(1).is_some()));
         world.shut_down();

@@ -2,7 +2,7 @@
 
 use quorate_base::types::{Code, Zone};
 use quorate_catalog::{NewObject, WriteCondition};
-use quorate_cluster::membership::{Feature, facts};
+use quorate_cluster::membership::facts;
 use quorate_registry::settings::StorageClass;
 use quorate_simulation::body::ReadyBody;
 use quorate_topology::StagedChange;
@@ -20,8 +20,11 @@ async fn stored_code(harness: &TestCluster) -> Option<Code> {
 #[test]
 fn new_node_learns_the_revision_of_an_out_member_that_it_never_saw() {
     with_cluster(4, None, async |harness| {
-        let revision = Feature::DataChecks.revision();
-        harness.node(4).membership.gossip().publish(facts::REVISION, revision.to_string());
+        let revision = facts::PREVIOUS_REVISION + 1;
+        let announce = |number, revision: u32| {
+            harness.node(number).membership.gossip().publish(facts::REVISION, revision.to_string());
+        };
+        announce(4, revision);
         harness.sleep(20).await;
         harness.lose(4).await;
         // Simulated gossip forgets a dead node only if all other nodes stop.
@@ -35,11 +38,13 @@ fn new_node_learns_the_revision_of_an_out_member_that_it_never_saw() {
         harness.change(vec![StagedChange::Add { node: id(5).to_string() }]).await;
 
         let node = harness.node(5);
+        assert!(node.coordinator.member_below(revision).unwrap().is_some());
+        [1, 2, 3, 5].into_iter().for_each(|it| announce(it, revision + 1));
+        harness.sleep(5).await;
+
         assert!(node.membership.gossip().peers().iter().all(|peer| peer.node != id(4)));
         assert_eq!(node.coordinator.member_below(revision).unwrap(), None);
         assert!(node.coordinator.member_below(revision + 1).unwrap().is_some());
-        assert!(node.coordinator.supports(Feature::DataChecks));
-        assert!(!node.coordinator.supports(Feature::Compression));
     });
 }
 

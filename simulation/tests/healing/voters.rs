@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_base::types::Zone;
-use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_registry::{CreateBucket, OwnerId};
 use quorate_topology::StagedChange;
@@ -84,33 +83,24 @@ fn voter_moves_to_a_zone_that_has_too_few() {
 }
 
 #[test]
-fn voters_shrink_only_after_an_upgrade_and_grow_for_a_wide_bucket() {
+fn voters_shrink_for_their_zones_and_grow_for_a_wide_bucket() {
     with_cluster(5, None, async |harness| {
-        let announce = |revision: u32| {
-            harness.node(2).membership.gossip().publish(facts::REVISION, revision.to_string());
-        };
         let has_voters =
             |count| harness.layout().voters().nodes.len() == count && !harness.is_moving();
         let warns =
             async || harness.health_codes().await.iter().any(|it| it == "VOTERS_ZONE_UNSAFE");
-        announce(Feature::EvenVoterSets.revision() - 1);
-        harness.sleep(5).await;
         set_zones(harness, "bcaaa").await;
-        harness.sleep(10).await;
-        assert!(has_voters(5) && warns().await);
+        harness.until("the voters are spread", || has_voters(3)).await;
+        assert!(!warns().await);
 
-        announce(facts::CURRENT_REVISION);
+        harness.create_bucket("wide", 5).await;
         for _ in 0..2_000 {
             if harness.layout().rebalance().goal.is_none() {
                 harness.cluster.world().time().sleep(Duration::from_millis(5)).await;
             }
         }
-        let refusal = harness.node(1).topology.cancel_plan(&harness.layout()).unwrap_err();
+        let refusal = harness.node(1).topology.preview_cancellation(&harness.layout()).unwrap_err();
         assert!(refusal.to_string().contains("only places"), "{refusal}");
-        harness.until("the voters are spread", || has_voters(3)).await;
-        assert!(!warns().await);
-
-        harness.create_bucket("wide", 5).await;
         harness.until("the voters survive two failures", || has_voters(5)).await;
         assert!(warns().await);
     });

@@ -293,7 +293,7 @@ fn joining_replica_drops_its_data_when_the_rebalance_is_cancelled() {
             topology.commit(DangerPolicy::Accepted).await.unwrap();
 
             harness.sleep(cancelled_after).await;
-            topology.cancel().await.unwrap();
+            topology.cancel(DangerPolicy::Refused).await.unwrap();
 
             harness.cluster.settle(Duration::from_secs(300)).await.unwrap();
             let remaining =
@@ -336,7 +336,7 @@ fn replica_of_a_wide_bucket_drops_the_other_rows_when_the_rebalance_is_cancelled
             harness.sleep(20).await;
         }
 
-        first.topology.cancel_with(DangerPolicy::Accepted).await.unwrap();
+        first.topology.cancel(DangerPolicy::Accepted).await.unwrap();
 
         harness.sleep(5_000).await;
         assert!(count(Family::ExtentRows) > owned, "no copy is left for the sweep");

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_admin::backend::published::STOPPING;
 use quorate_catalog::{CatalogError, KvBase, WriteCondition};
-use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
@@ -248,11 +248,10 @@ fn slow_disk_of_the_gateway_delays_only_the_first_swap() {
 }
 
 #[test]
-fn no_offer_is_made_while_a_replica_runs_an_older_release() {
+fn no_offer_is_made_while_a_replica_is_stopping() {
     with_cluster(128, Level::Strong, |harness| async move {
-        let older = (Feature::PaxosOffers.revision() - 1).to_string();
         harness.sleep(5).await;
-        harness.node(3).membership.gossip().publish(facts::REVISION, older);
+        harness.node(3).membership.gossip().publish(STOPPING, "yes".to_owned());
         let etag = first_value(&harness).await;
 
         swap(&harness, 1, etag, "second").await.unwrap();

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
+use quorate_admin::backend::published::STOPPING;
 use quorate_catalog::{
     BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
     ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
 };
-use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::settings::{
@@ -301,10 +301,9 @@ fn interrupted_offer_has_an_event_only_if_it_took_effect() {
 #[test]
 fn write_that_only_an_isolated_replica_accepted_has_no_event() {
     with_cluster(84, Level::Strong, |harness| async move {
-        // With an offer, a gateway never accepts before its peers. An older peer prevents offers.
-        let older = (Feature::PaxosOffers.revision() - 1).to_string();
+        // With an offer, a gateway never accepts before its peers. A stopping peer prevents offers.
         harness.sleep(5).await;
-        harness.node(3).membership.gossip().publish(facts::REVISION, older);
+        harness.node(3).membership.gossip().publish(STOPPING, "yes".to_owned());
         harness.sleep(10).await;
         // Slow links keep many accepts in flight.
         let network = harness.cluster.world().network();

@@ -121,7 +121,7 @@ fn abort_fails_after_a_crashed_completion_created_the_object() {
 
 #[test]
 fn completion_learns_of_an_abort_from_the_write_of_its_intent() {
-    // With four nodes, one of the gateways forwards its write.
+    // With four nodes, one of the gateways is not a replica.
     with_cluster_of(4, 54, Level::Strong, |harness| async move {
         let (bucket, key) = (&harness.bucket, key("k"));
         for via in 1..=4 {

@@ -88,8 +88,8 @@ impl AdminBackend {
                 topology.commit(DangerPolicy::Accepted).await
             }
             LayoutChange::Commit(_) => topology.commit(DangerPolicy::Refused).await,
-            LayoutChange::Cancel => topology.cancel().await,
-            LayoutChange::ForceCancel => topology.cancel_with(DangerPolicy::Accepted).await,
+            LayoutChange::Cancel => topology.cancel(DangerPolicy::Refused).await,
+            LayoutChange::ForceCancel => topology.cancel(DangerPolicy::Accepted).await,
         };
         changed.map_err(|error| match error {
             TopologyError::Dangerous(_) if is_cancellation => self.topology_error(error).next(

@@ -12,7 +12,7 @@ use quorate_base::env::log;
 use quorate_base::ring::{Layout, Member};
 use quorate_base::types::{SortSmall, name_of};
 use quorate_cluster::membership::facts::{self, CURRENT_REVISION, PREVIOUS_REVISION};
-use quorate_cluster::membership::{Liveness, PeerState};
+use quorate_cluster::membership::{Liveness, OlderPeer, PeerState};
 use quorate_registry::UpgradeHold;
 
 use super::control::AdminBackend;
@@ -111,7 +111,10 @@ impl dyn LocalNode {
         };
         let has_sites =
             self.started_sites().and_then(|it| it.list()).is_some_and(|list| list.sites.len() > 1);
-        let (summary, next) = (summary.to_owned(), next.to_owned());
+        let (summary, next) = match self.membership.gossip().refused().pop() {
+            Some(older) => (older.summary, OlderPeer::REMEDY.to_owned()),
+            None => (summary.to_owned(), next.to_owned()),
+        };
         UpgradeReport { stage, held, revision, summary, next, has_sites, members }
     }
 

@@ -1,7 +1,7 @@
 //! Labels in operation IDs, which show the kind of each write in a lineage (R11 and R12).
 //!
 //! The first half of an ID holds the kind and the bucket epoch, and the second half stays random.
-//! Earlier releases generate IDs without a label, and no rule draws a conclusion from such an ID.
+//! A stored ID may have no label, and no rule draws a conclusion from such an ID.
 
 use crate::types::OperationId;
 

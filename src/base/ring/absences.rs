@@ -1,7 +1,4 @@
 //! The part of a layout that records what the cluster still needs from members that were marked out.
-//!
-//! [`Rebalance`](super::Rebalance) is exported and cannot gain a field, so this state is not part
-//! of a draft. [`Layout::succeeded`] carries it over to the next version.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +8,7 @@ use super::layout::Layout;
 use super::token::Partition;
 use crate::types::NodeId;
 
-/// The state of absent members. Releases before feature revision 7 reject a layout in which it is
-/// not empty.
+/// The state of absent members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absences {
     /// The *sole holders*: former replicas that were replaced while they were down, and that have
@@ -44,10 +40,10 @@ impl Absences {
         self.sole_holders.contains(&(partition, node))
     }
 
-    /// Returns the state of `layout` for its successor `next`. A new partition inherits the sole
-    /// holders of its parent if it can store rows with replication factor 1.
+    /// Fits the state of `next` to its partitions and members. A new partition inherits the sole
+    /// holders of its parent in `layout` if it can store rows with replication factor 1.
     pub(super) fn carried_over(layout: &Layout, next: &Layout) -> Self {
-        let mut carried = layout.absences().clone();
+        let mut carried = next.absences().clone();
         for descent in next.bounds_changes_since(layout).created {
             let range = next.range(descent.partition);
             if descent.parent.is_range() || range.is_none_or(|range| range.replicas == 1) {

@@ -47,8 +47,7 @@ struct UncheckedLayout {
     partitions: PartitionCount,
     members: Vec<Member>,
     lists: ByteBuf,
-    /// This field is absent in a first layout. Releases that predate the field report a digest
-    /// mismatch when it is present.
+    /// This field is absent in a first layout.
     #[serde(default)]
     course: Option<Rebalance>,
     #[serde(default)]
@@ -66,7 +65,7 @@ impl Serialize for Layout {
             partitions: self.partitions(),
             members: self.members(),
             lists: Bytes::new(&lists),
-            course: Some(self.rebalance()).filter(|course| **course != Rebalance::default()),
+            course: Some(self.rebalance()).filter(|course| !course.is_blank()),
             absences: self.absences(),
             digest: Bytes::new(&digest),
         };
@@ -95,10 +94,10 @@ impl TryFrom<UncheckedLayout> for Layout {
             return Err(LayoutError::Unsound("its members are not sorted by node ID"));
         }
         let cells = pairs.iter().map(|pair| u16::from_le_bytes(*pair)).collect();
-        let lists = Lists { cells, rebalance: read.course.unwrap_or_default() };
+        let rebalance = Rebalance { absences: read.absences, ..read.course.unwrap_or_default() };
+        let lists = Lists { cells, rebalance };
         let (cluster, version, partitions) = (read.cluster, read.version, read.partitions);
-        let layout = Self::from_parts(cluster, version, partitions, read.members, lists)?
-            .with_absences(read.absences);
+        let layout = Self::from_parts(cluster, version, partitions, read.members, lists)?;
         if layout.digest() != *read.digest {
             return Err(LayoutError::Unsound("its checksum does not match its contents"));
         }
@@ -149,6 +148,20 @@ mod tests {
 
         assert_eq!(&bytes[..2], &[1, 0]);
         assert_eq!(decode_format::<Layout>(&bytes).unwrap(), layout);
+    }
+
+    #[test]
+    fn absences_are_encoded_beside_the_rebalance_state() {
+        let (first, mut draft) = (layout(), layout().successor());
+        draft.course.absences.written_off.insert(first.members()[0].node);
+        let second = first.succeeded(draft).unwrap();
+        let third = second.succeeded(second.successor()).unwrap();
+
+        let json = serde_json::to_value(&third).unwrap();
+
+        assert_eq!(json["absences"]["w"].as_array().unwrap().len(), 1);
+        assert_eq!(json["course"].get("absences"), None);
+        assert_eq!(decode_format::<Layout>(&encode_format(&third).unwrap()).unwrap(), third);
     }
 
     #[test]

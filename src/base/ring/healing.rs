@@ -21,8 +21,7 @@ pub struct OutMember {
     pub since: u64,
 }
 
-/// The self-healing state of a layout. Releases before feature revision 2 reject a layout in which
-/// this state is not empty.
+/// The self-healing state of a layout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealingState {
     /// The members that are marked out.

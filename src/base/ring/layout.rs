@@ -55,7 +55,6 @@ pub struct Layout {
     lists: Vec<u16>,
     list_length: usize,
     rebalance: Rebalance,
-    absences: Absences,
     digest: [u8; 16],
 }
 
@@ -126,28 +125,18 @@ impl Layout {
         }
         let version = LayoutVersion(version);
         let lists = Lists { cells, rebalance };
-        let next = Self::from_parts(self.cluster, version, self.partitions, members, lists)?;
-        if self.absences.is_empty() {
-            return Ok(next);
+        let mut next = Self::from_parts(self.cluster, version, self.partitions, members, lists)?;
+        if !next.absences().is_empty() {
+            next.rebalance.absences = Absences::carried_over(self, &next);
+            next.digest = next.compute_digest();
         }
-        let absences = Absences::carried_over(self, &next);
-        Ok(next.with_absences(absences))
+        Ok(next)
     }
 
     /// Returns the state of absent members.
     #[must_use]
     pub const fn absences(&self) -> &Absences {
-        &self.absences
-    }
-
-    /// Replaces the state of absent members in a layout that is not decided yet.
-    #[must_use]
-    pub fn with_absences(mut self, absences: Absences) -> Self {
-        if self.absences != absences {
-            self.absences = absences;
-            self.digest = self.compute_digest();
-        }
-        self
+        &self.rebalance.absences
     }
 
     /// Returns the rebalance state.
@@ -322,7 +311,7 @@ impl Layout {
         let storage = members.iter().filter(|member| member.capacity.owns()).count();
         let ring_size = rebalance.splits.ring_size(partitions)?;
         let range_index = rebalance.splits.validate(partitions, &members)?;
-        let list_length = match rebalance == Rebalance::default() {
+        let list_length = match rebalance.is_blank() {
             true => storage.min(LIST_LENGTH_MAX),
             false => lists.len() / ring_size.get() as usize,
         };
@@ -343,7 +332,6 @@ impl Layout {
             lists,
             list_length,
             rebalance,
-            absences: Absences::default(),
             digest: [0; 16],
         };
         layout.check_rows()?;
@@ -412,12 +400,12 @@ impl Layout {
             member.tags.iter().for_each(|tag| text(&mut bytes, tag));
         }
         self.lists.iter().for_each(|index| bytes.extend_from_slice(&index.to_le_bytes()));
-        if self.rebalance != Rebalance::default() {
+        if !self.rebalance.is_blank() {
             // Encoding cannot fail, because the value contains only numbers, IDs and strings.
             bytes.extend_from_slice(&encode_message(&self.rebalance).unwrap_or_default());
         }
-        if !self.absences.is_empty() {
-            bytes.extend_from_slice(&encode_message(&self.absences).unwrap_or_default());
+        if !self.absences().is_empty() {
+            bytes.extend_from_slice(&encode_message(self.absences()).unwrap_or_default());
         }
         let sum = ::ring::digest::digest(&::ring::digest::SHA256, &bytes);
         let mut digest = [0; 16];

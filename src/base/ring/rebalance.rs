@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::absences::Absences;
 use super::healing::HealingState;
 use super::layout::{Layout, LayoutVersion};
 use super::member::Member;
@@ -194,6 +195,16 @@ pub struct Rebalance {
     /// The members that are marked out or in maintenance.
     #[serde(rename = "m", default, skip_serializing_if = "HealingState::is_empty")]
     pub healing: HealingState,
+    /// The sole holders and the members that are written off, which a layout encodes separately.
+    #[serde(skip)]
+    pub absences: Absences,
+}
+
+impl Rebalance {
+    /// Returns whether every serialized field has its default value.
+    pub(super) fn is_blank(&self) -> bool {
+        *self == Self { absences: self.absences.clone(), ..Self::default() }
+    }
 }
 
 /// The contents of the next layout version, before validation.

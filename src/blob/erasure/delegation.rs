@@ -14,7 +14,6 @@
 //!
 //! - *The peer is busy, fails or sends a wrong chunk.* The rebuild resumes at the same chunk with
 //!   another peer, and finally decodes locally. Only the local attempt can declare an extent lost.
-//! - *The peer runs an earlier release.* It is not asked.
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ use crate::wire::{DecodeRequest, FragmentClaim};
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{PerNode, log, metrics, probe};
 use quorate_base::types::{ExtentId, NodeId, SortSmall, SortedMap, SortedSet};
-use quorate_cluster::membership::{Feature, Liveness};
+use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
 
 use super::delegation::DelegatedFragment;
@@ -244,9 +244,6 @@ impl FragmentRebuilder {
         holders: &[FragmentClaim],
     ) -> Result<(), BlobError> {
         let mut peers: Vec<NodeId> = holders.iter().map(|it| it.node).collect();
-        peers.retain(|node| {
-            self.context.coordinator.peer_supports(*node, Feature::DelegatedRebuilds)
-        });
         let turn = self.delegations.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(turn);
         for peer in peers.into_iter().take(DELEGATIONS_MAX) {

@@ -114,7 +114,7 @@ impl FragmentSource {
         mut stream: BulkStream,
     ) -> Result<(), HandlerError> {
         let (header, local) = self.open_local(extent, stripes, credit).await.unzip();
-        // Readers of earlier releases recognize corruption only in place of the header.
+        // A corrupt first chunk is reported in place of the header.
         if !local.as_ref().is_some_and(|it| matches!(it.buffered.front(), Some(Err(_)))) {
             let header = header.unwrap_or(FragmentHeader { fragment: 0, checksums: Vec::new() });
             let header = encode_message(&header).map_err(failed)?;

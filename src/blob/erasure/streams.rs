@@ -12,7 +12,6 @@
 //!
 //! - *A node fails, or other nodes overtake it.* Its stream is closed.
 //! - *The client is slow.* Idle streams are closed, which frees the buffers on the peers.
-//! - *A member runs an earlier release,* which ignores credit. Every window has its own transfers.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -27,7 +26,6 @@ use crate::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
 use quorate_base::env::{Clock, TaskHandle, deadline_in, timeout_at};
 use quorate_base::types::{ExtentId, NodeId, SortedMap};
-use quorate_cluster::membership::Feature;
 use quorate_network::net::{BulkReceiver, BulkStream};
 
 use super::source::{FragmentSource, LocalFragment, VerifiedChunk};
@@ -106,12 +104,10 @@ impl FragmentStreams {
         Self { extent: CodedExtent { source, id, geometry }, download: None }
     }
 
-    /// Keeps streams open up to the data chunk `end`, if the cluster and the budget allow that.
+    /// Keeps streams open up to the data chunk `end`, if the budget allows that.
     pub(super) fn keep_open(&mut self, end: u32) {
         let source = &self.extent.source;
-        if source.context.coordinator.supports(Feature::FragmentStreams)
-            && let Ok(permit) = source.streamed_downloads.clone().try_acquire_owned()
-        {
+        if let Ok(permit) = source.streamed_downloads.clone().try_acquire_owned() {
             self.download = Some(Download { end, streams: Mutex::default(), _permit: permit });
         }
     }

@@ -1,7 +1,7 @@
 //! The address book: a durable record of the name, address and incarnations of every peer seen so
 //! far, including peers that are down.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -37,9 +37,10 @@ pub struct PeerRecord {
     /// The peer's observed incarnations and liveness markers.
     #[serde(rename = "l")]
     pub lives: IncarnationRecord,
-    /// Whether the peer published [`facts::SUPPORTS_STORAGE_FEATURES`].
+    /// Whether the peer published [`facts::SUPPORTS_STORAGE_FEATURES`]. Only the previous release
+    /// reads this field, after a rollback.
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
-    pub knows_kept: bool,
+    pub supports_storage_features: bool,
     /// The [`facts::REVISION`] that the peer last reported.
     #[serde(rename = "r", default, skip_serializing_if = "is_zero")]
     pub revision: u32,
@@ -105,13 +106,15 @@ impl AddressBook {
             let (node, address) = (peer.node, peer.peer_address);
             let supports_storage_features =
                 peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES);
-            let (name, revision) = (name.clone(), facts::revision(&peer.facts));
+            let revision = facts::announced_revision(&peer.facts)
+                .or(record.map(|record| record.revision))
+                .unwrap_or(facts::PREVIOUS_REVISION);
             let updated = PeerRecord {
                 node,
-                name,
+                name: name.clone(),
                 address,
                 lives: incarnations,
-                knows_kept: supports_storage_features,
+                supports_storage_features,
                 revision,
             };
             if record != Some(&updated) {
@@ -157,6 +160,13 @@ impl AddressBook {
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<PeerRecord> {
         self.entries.lock().get(&node).map(|entry| entry.record.clone())
+    }
+
+    /// Returns the peers that last reported less than `revision`.
+    #[must_use]
+    pub fn below_revision(&self, revision: u32) -> BTreeSet<NodeId> {
+        let entries = self.entries.lock();
+        entries.iter().filter(|(_, it)| it.record.revision < revision).map(|(it, _)| *it).collect()
     }
 
     /// Returns all entries, sorted by node ID.

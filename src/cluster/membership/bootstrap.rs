@@ -83,6 +83,8 @@ pub struct Membership {
     pub(super) confirmed: watch::Sender<bool>,
     /// Nodes of other clusters that have already been logged.
     pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
+    /// Older peers that have already been logged.
+    pub(super) refused_nodes: Mutex<BTreeSet<NodeId>>,
     /// A lock that serializes layout installations and identity changes.
     pub(super) install_lock: tokio::sync::Mutex<()>,
     /// The latest delta that this node computed or applied, for members that fetch it.
@@ -119,6 +121,7 @@ impl Membership {
             confirmation: Mutex::default(),
             confirmed: watch::channel(false).0,
             foreign_nodes: Mutex::default(),
+            refused_nodes: Mutex::default(),
             install_lock: tokio::sync::Mutex::new(()),
             last_delta: Mutex::default(),
             init_lock: tokio::sync::Mutex::new(()),
@@ -343,7 +346,8 @@ impl Membership {
                 None => conflict_deadline = None,
             }
             if clock.monotonic() >= deadline {
-                return Err(BootstrapError::TooFew { seen: up.len(), expected, names: names() });
+                let too_few = BootstrapError::TooFew { seen: up.len(), expected, names: names() };
+                return Err(self.env.gossip.refused().pop().map_or(too_few, BootstrapError::from));
             }
             clock.sleep(POLL_INTERVAL).await;
         }

@@ -4,6 +4,7 @@ use quorate_base::types::ClusterId;
 use quorate_store::StoreError;
 
 use super::conflicts::NodeConflict;
+use super::older_peers::OlderPeer;
 
 /// The maximum number of members in a cluster that uses IPv4. Gossip lists all node incarnations
 /// (one per start) in one message, which holds 895 entries of 73 bytes. After a restart of all
@@ -44,6 +45,9 @@ pub enum BootstrapError {
     /// Two nodes share a name or an address.
     #[error("cannot initialize the cluster: {0}; {advice}", advice = .0.advice())]
     Alike(#[from] NodeConflict),
+    /// A node is missing because it runs an older release.
+    #[error("cannot initialize the cluster: {0}")]
+    Older(#[from] OlderPeer),
     /// The cluster would exceed the size limit of gossip.
     #[error("a cluster of {expected} nodes is too large: gossip supports at most {most} members")]
     TooLarge {

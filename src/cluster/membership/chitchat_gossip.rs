@@ -11,7 +11,7 @@
 //! - *A machine was cloned after the node's first start.* The clone sees its original as a duplicate
 //!   and stops. The original is then reported as up again, despite its lower boot counter.
 //! - *A running node gets a new address.* Its chitchat ID cannot change, so it publishes the address
-//!   as a fact. Earlier releases ignore that fact, and use the connections that the node opens.
+//!   as a fact.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,8 +37,7 @@ use quorate_network::net::{QuicTransport, Transport};
 /// The gossip configuration of a node.
 #[derive(Clone, Debug)]
 pub struct GossipConfig {
-    /// The cluster name sent with each round. Older releases gossip only with nodes that send the
-    /// same name.
+    /// The cluster name sent with each round.
     pub cluster_id: String,
     /// This node's ID.
     pub node: NodeId,

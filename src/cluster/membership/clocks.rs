@@ -41,9 +41,8 @@ impl Sample {
 
 struct Peer {
     latest: Sample,
-    /// The milliseconds by which the peer's time was ahead of cluster time, if the peer voted in
-    /// the last round.
-    lead: Option<i64>,
+    /// Whether the peer voted in the last round, so that its reading may be renewed.
+    has_voted: bool,
 }
 
 /// The latest reading of each peer's wall clock.
@@ -57,10 +56,10 @@ impl PeerClocks {
     pub(super) fn record(&self, peer: NodeId, latest: Sample) {
         let mut peers = self.peers.write();
         peers.retain(|_, it| {
-            it.latest.is_recent(latest.taken_at) || it.latest.is_vote || it.lead.is_some()
+            it.latest.is_recent(latest.taken_at) || it.latest.is_vote || it.has_voted
         });
-        let lead = peers.get(&peer).and_then(|it| it.lead);
-        peers.insert(peer, Peer { latest, lead });
+        let has_voted = peers.get(&peer).is_some_and(|it| it.has_voted);
+        peers.insert(peer, Peer { latest, has_voted });
     }
 
     /// Counts the last reading of `peer` as a vote again, if it equals the vote that `sibling`, a node
@@ -95,22 +94,11 @@ impl PeerClocks {
         voters.map(|(peer, it)| (*peer, it.latest.reading)).collect()
     }
 
-    /// Ends the round in which the `counted` votes resulted in the cluster time `origin`.
-    pub(super) fn end_round(&self, counted: &[(NodeId, Reading)], origin: i64) {
-        let mut peers = self.peers.write();
-        for it in peers.values_mut() {
-            (it.latest.is_vote, it.lead) = (false, None);
+    /// Ends the current round, whose votes do not count again.
+    pub(super) fn end_round(&self) {
+        for it in self.peers.write().values_mut() {
+            it.has_voted = std::mem::take(&mut it.latest.is_vote);
         }
-        for (peer, reading) in counted {
-            if let Some(it) = peers.get_mut(peer) {
-                it.lead = Some(reading.effective() - origin);
-            }
-        }
-    }
-
-    /// Returns the milliseconds by which the time of `peer` was ahead in the last round.
-    pub(super) fn lead(&self, peer: NodeId) -> Option<i64> {
-        self.peers.read().get(&peer)?.lead
     }
 
     /// Returns the readings that are recent at `now`.
@@ -140,20 +128,6 @@ pub(super) fn clock_offset(sent: UnixMillis, received: UnixMillis, peer_time: Un
     i64::try_from(i128::from(peer_time.0) - i128::from(midpoint)).unwrap_or(0)
 }
 
-/// The error for a local wall clock that is too far from the peers' median.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this node's clock differs by {lead_ms:+} ms from the median of its {peers} peers, and the \
-     limit is {} ms; synchronize the clock (chrony, ntp)",
-    CLOCK_OFFSET_MAX.as_millis()
-)]
-pub struct ClockFault {
-    /// The offset of this node's clock in milliseconds, positive if it is ahead.
-    pub lead_ms: i64,
-    /// The number of peers with a recent reading.
-    pub peers: usize,
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -170,32 +144,19 @@ mod tests {
     }
 
     #[test]
-    fn one_reading_gives_a_vote_a_lead_and_an_offset() {
+    fn one_reading_gives_an_offset_and_a_vote_in_one_round() {
         let clocks = PeerClocks::default();
         let peers = [1, 2, 3].map(|number| NodeId::from_bytes([number; 16]));
-        let [current, earlier_release, slow] = peers;
+        let [current, starting, slow] = peers;
         clocks.record(current, vote(Some(1_005)));
-        clocks.record(earlier_release, vote(None));
+        clocks.record(starting, vote(None));
         clocks.record(slow, Sample { is_vote: false, ..vote(Some(1_005)) });
 
-        clocks.end_round(&clocks.votes(), 1_000);
+        assert_eq!(clocks.votes().len(), 2);
+        clocks.end_round();
 
-        assert_eq!(peers.map(|it| clocks.lead(it)), [Some(5), Some(8_000), None]);
-        assert_eq!(peers.map(|it| clocks.ahead(it, NOW)), [Some(8_000); 3]);
-    }
-
-    #[test]
-    fn vote_counts_in_one_round_and_its_lead_lasts_until_the_next_round_ends() {
-        let (clocks, peer) = (PeerClocks::default(), NodeId::from_bytes([1; 16]));
-        clocks.record(peer, vote(Some(1_005)));
-        clocks.end_round(&clocks.votes(), 1_000);
         assert!(clocks.votes().is_empty());
-
-        clocks.record(peer, Sample { is_vote: false, ..vote(Some(2_000)) });
-        assert_eq!(clocks.lead(peer), Some(5));
-
-        clocks.end_round(&clocks.votes(), 1_000);
-        assert_eq!(clocks.lead(peer), None);
+        assert_eq!(peers.map(|it| clocks.ahead(it, NOW)), [Some(8_000); 3]);
     }
 
     #[test]
@@ -203,7 +164,7 @@ mod tests {
         let (clocks, peer) = (PeerClocks::default(), NodeId::from_bytes([1; 16]));
         let (own, later) = (vote(Some(1_005)).reading, NOW + Duration::from_secs(60));
         clocks.record(peer, vote(Some(1_005)));
-        clocks.end_round(&clocks.votes(), 1_000);
+        clocks.end_round();
 
         assert!(!clocks.renew(peer, Reading { system: 12_000, ..own }, later));
         assert!(!clocks.renew(peer, Reading { agreed: Some(2_000), ..own }, later));
@@ -220,7 +181,7 @@ mod tests {
         let same = vote(Some(1_005));
         clocks.record(peer, same);
         clocks.record(sibling, same);
-        clocks.end_round(&clocks.votes(), 1_000);
+        clocks.end_round();
         assert!(!clocks.renew_from(peer, sibling, NOW), "the sibling has not responded");
 
         let jumped = Reading { system: 12_000, ..same.reading };

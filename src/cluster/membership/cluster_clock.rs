@@ -328,11 +328,6 @@ impl ClusterClock {
         self.future_timestamps.read().values().any(|(first, _)| *first >= compared_at)
     }
 
-    /// Returns the milliseconds by which the time of `peer` was ahead in the last round.
-    pub(crate) fn peer_lead(&self, peer: NodeId) -> Option<i64> {
-        self.peers.lead(peer)
-    }
-
     /// Returns the readings of the peers' clocks.
     pub(crate) const fn peers(&self) -> &Arc<PeerClocks> {
         &self.peers
@@ -378,13 +373,8 @@ impl ClusterClock {
         state.is_vouched = true;
     }
 
-    /// Applies the `votes` that result from the `readings` of a round that began at `started`.
-    pub(super) fn apply_round(
-        &self,
-        started: Monotonic,
-        readings: &[(NodeId, Reading)],
-        votes: &MachineVotes,
-    ) {
+    /// Applies the `votes` of a round that began at `started`.
+    pub(super) fn apply_round(&self, started: Monotonic, votes: &MachineVotes) {
         let (peers, mut shared) = (&votes.others, self.state.write());
         let is_sole = votes.size.is_some_and(|size| size.machines == 1);
         let has_siblings = is_sole && votes.size.is_some_and(|size| size.members > 1);
@@ -418,7 +408,7 @@ impl ClusterClock {
         }
         *shared = state;
         drop(shared);
-        self.peers.end_round(readings, origin);
+        self.peers.end_round();
         self.future_timestamps.write().retain(|_, (_, last)| *last >= started);
         if was_known && step_ms.abs() > TOLERANCE_MS {
             log::warn!(step_ms, "stepped the cluster time of this node");

@@ -34,7 +34,7 @@ impl DiskSize {
     /// The gossip key, whose value is JSON.
     pub const FACT: &str = "disk_size";
 
-    /// Returns the size that `peer` publishes. Earlier releases publish none.
+    /// Returns the size that `peer` publishes.
     #[must_use]
     pub fn of(peer: &PeerState) -> Option<Self> {
         serde_json::from_str(peer.facts.get(Self::FACT)?).ok().filter(|it: &Self| it.bytes > 0)

@@ -34,11 +34,11 @@ pub const REBUILDING: &str = "rebuilding";
 pub const VOTES: &str = "votes";
 /// The health of the node's disk.
 pub const DISK: &str = "disk";
-/// Present if the node supports membership changes.
+/// A marker without which the previous release refuses to change the members.
 pub const SUPPORTS_RECONFIGURATION: &str = "seats";
 /// The node's storage class configuration.
 pub const CLASSES: &str = "classes";
-/// Present if the node supports encryption, erasure coding, storage classes and quotas.
+/// A marker without which the previous release refuses encryption, storage classes and quotas.
 pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
@@ -54,17 +54,22 @@ pub fn revision(facts: &BTreeMap<String, String>) -> u32 {
     facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
+/// Returns the feature revision in a node's facts, or `None` if the node has yet to publish it.
+#[must_use]
+pub fn announced_revision(facts: &BTreeMap<String, String>) -> Option<u32> {
+    (facts.contains_key(REVISION) || facts.contains_key(ZONE)).then(|| revision(facts))
+}
+
 /// The last known feature revisions of the members that are out, as `ID:REVISION` pairs separated by
 /// commas. Gossip forgets a dead node, so a node that joins later has no other source for them.
 pub const OUT_REVISIONS: &str = "out_revisions";
 /// The maximum length of one pair in [`OUT_REVISIONS`], including its separators.
 const OUT_REVISION_BYTES_MAX: usize = 44;
 
-/// Returns the value of [`OUT_REVISIONS`]. It omits unknown revisions, and those that do not fit.
+/// Returns the value of [`OUT_REVISIONS`]. It omits the revisions that do not fit.
 #[must_use]
 pub fn encode_out_revisions(revisions: impl Iterator<Item = (NodeId, u32)>) -> String {
     let pairs: Vec<String> = revisions
-        .filter(|(_, revision)| *revision > 0)
         .take(VALUE_BYTES_MAX / OUT_REVISION_BYTES_MAX)
         .map(|(node, revision)| format!("{node}:{revision}"))
         .collect();
@@ -81,8 +86,7 @@ pub fn out_revisions(facts: &BTreeMap<String, String>) -> BTreeMap<NodeId, u32> 
     facts.get(OUT_REVISIONS).map_or("", String::as_str).split(',').filter_map(parse).collect()
 }
 
-/// The node's count of objects that would not survive the loss of a zone. Releases that cannot
-/// re-encode objects do not publish this fact.
+/// The node's count of objects that would not survive the loss of a zone.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";
 /// The reason why the node's time is not confirmed, as a verb phrase. It is empty if there is none.
 pub const TIME_FAULT: &str = "time_fault";

@@ -1,20 +1,20 @@
-//! The table of the features that an earlier release would ignore or misread.
+//! The table of the features that the previous release would ignore or misread.
 //!
 //! A node gossips one [revision](facts::REVISION), and thereby allows every feature up to it. During
 //! a held upgrade, it gossips the revision of the previous release.
 //!
 //! A new stored format or peer message needs a row with a revision that no release has announced,
 //! which [`facts::CURRENT_REVISION`] must then equal. The revision of a released row never changes.
+//! A row and its checks are deleted once [`facts::PREVIOUS_REVISION`] reaches its revision.
 
 use super::facts;
-use super::gossip::PeerState;
 
 macro_rules! features {
-    ($($(#[$doc:meta])* $name:ident = $revision:literal,)+) => {
+    ($($(#[$doc:meta])* $name:ident = $revision:literal,)*) => {
         /// A stored format, peer message or protocol rule that waits for an upgrade.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Feature {
-            $($(#[$doc])* $name,)+
+            $($(#[$doc])* $name,)*
         }
 
         impl Feature {
@@ -22,13 +22,13 @@ macro_rules! features {
             #[must_use]
             pub const fn revision(self) -> u32 {
                 match self {
-                    $(Self::$name => $revision,)+
+                    $(Self::$name => $revision,)*
                 }
             }
         }
 
         // A feature above the current revision would never be enabled.
-        $(const _: () = assert!(Feature::$name.revision() <= facts::CURRENT_REVISION);)+
+        $(const _: () = assert!(Feature::$name.revision() <= facts::CURRENT_REVISION);)*
     };
 }
 
@@ -135,44 +135,4 @@ features! {
     Backups = 14,
     /// Migrations, and the former IDs of migrated versions.
     Migrations = 15,
-}
-
-impl Feature {
-    /// Returns whether the gossip of `peer` announces this feature. The oldest features have a
-    /// fact of their own.
-    #[must_use]
-    pub fn is_announced_by(self, peer: &PeerState) -> bool {
-        match self {
-            Self::MembershipChanges => peer.facts.contains_key(facts::SUPPORTS_RECONFIGURATION),
-            Self::StorageClasses => peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES),
-            Self::Reencoding => peer.facts.contains_key(facts::ZONE_UNSAFE),
-            _ => facts::revision(&peer.facts) >= self.revision(),
-        }
-    }
-
-    /// Returns whether this feature need not wait for a member that is out. `reported` is the last
-    /// known revision of that member, which is 0 if this node has never heard of it.
-    pub(crate) const fn ignores_out_member(self, reported: u32) -> bool {
-        match self {
-            // At worst, the member must be upgraded before it can read the layout and return.
-            Self::SharedRanges | Self::AbsentMembers => reported == 0,
-            // Only a member with self-healing can have been marked out.
-            _ => self.revision() <= Self::SelfHealing.revision(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Feature;
-
-    #[test]
-    fn stored_formats_wait_for_an_out_member_of_unknown_revision_but_layouts_do_not() {
-        assert!(Feature::StorageClasses.ignores_out_member(0));
-        assert!(Feature::Packs.ignores_out_member(0));
-        assert!(!Feature::Identities.ignores_out_member(0));
-        assert!(!Feature::AccountLogs.ignores_out_member(0));
-        assert!(Feature::SharedRanges.ignores_out_member(0));
-        assert!(!Feature::SharedRanges.ignores_out_member(4));
-    }
 }

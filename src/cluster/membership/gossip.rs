@@ -7,6 +7,8 @@ use tokio::sync::watch;
 
 use quorate_base::types::NodeId;
 
+use super::older_peers::OlderPeer;
+
 /// The failure detector's view of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -42,6 +44,11 @@ pub trait Gossip: Send + Sync + 'static {
 
     /// Returns all known nodes, including this one, sorted by ID.
     fn peers(&self) -> Vec<PeerState>;
+
+    /// Returns the running peers that [`Gossip::peers`] reports as down because of their release.
+    fn refused(&self) -> Vec<OlderPeer> {
+        Vec::new()
+    }
 
     /// Returns the address of another live process that has this node's ID.
     fn duplicate(&self) -> Option<SocketAddr> {

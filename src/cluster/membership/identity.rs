@@ -59,7 +59,9 @@ pub enum IdentityError {
 }
 
 /// The format of a data directory that every release may open.
-const FORMAT: u16 = 1;
+const OLDEST_FORMAT: u16 = 1;
+/// The format of a data directory that only this release and the previous one may open.
+const FORMAT: u16 = super::facts::PREVIOUS_REVISION as u16;
 /// The format once all members have announced the revision of this release.
 const NEWEST_FORMAT: u16 = super::facts::CURRENT_REVISION as u16;
 const TEMPORARY_FILE: &str = "identity.json.new";
@@ -122,6 +124,13 @@ impl Identity {
         }
     }
 
+    /// Returns this identity with a format that the releases before the previous one refuse, or
+    /// `None` if they already refuse it.
+    #[must_use]
+    pub fn barring_older_releases(&self) -> Option<Self> {
+        (self.format < FORMAT).then(|| Self { format: FORMAT, ..self.clone() })
+    }
+
     /// Returns whether the data directory is intact or being rebuilt.
     #[must_use]
     pub const fn directory_state(&self) -> DataDirectoryState {
@@ -139,7 +148,7 @@ impl Identity {
         };
         TextSyntax::Json.verify(&bytes).map_err(|error| damaged(&error))?;
         let identity: Self = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
-        if !(FORMAT..=NEWEST_FORMAT).contains(&identity.format) {
+        if !(OLDEST_FORMAT..=NEWEST_FORMAT).contains(&identity.format) {
             return Err(corrupt_identity(format!(
                 "unsupported format version {} (this release reads up to {NEWEST_FORMAT}); a newer \
                  release has written this data directory, so upgrade this node",

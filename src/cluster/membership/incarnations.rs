@@ -1,5 +1,5 @@
-//! Rollback detection by liveness markers. It is coarser than `witness.rs`, but also works with peers
-//! of earlier releases, and after the loss of the whole metadata store.
+//! Rollback detection by liveness markers. It is coarser than `witness.rs`, but also works after
+//! the loss of the whole metadata store.
 //!
 //! A node stores each liveness marker (an increasing timestamp) before it publishes the marker. If
 //! a peer knows a later marker than the data directory holds, the directory must therefore have

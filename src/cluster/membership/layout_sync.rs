@@ -4,7 +4,6 @@
 //! # Failure handling
 //! A delta is only an optimization. The whole layout is transferred instead in these cases:
 //! - The receiver has no layout, or is behind by several versions.
-//! - One of the two nodes runs a release without deltas.
 //! - The result of a delta does not have the expected digest.
 //! - The node that serves a fetch has restarted, or has itself received the whole layout.
 

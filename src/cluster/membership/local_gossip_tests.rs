@@ -136,7 +136,7 @@ fn gossip_config(number: u8, advertise: SocketAddr, seeds: &[SocketAddr]) -> Gos
     GossipConfig { cluster_id, node: id(number), boot: 1, advertise, seeds, interval: ROUND }
 }
 
-/// Starts a separate node, which gossips like one of an earlier release.
+/// Starts a separate node.
 async fn separate_node(number: u8, seed: SocketAddr) -> Arc<ChitchatGossip> {
     let (clock, tasks) = (Arc::new(OsClock::new()), scope(number));
     let (entropy, metadata) = (Arc::new(OsEntropy::new()), Arc::new(NoMetadata));

@@ -13,7 +13,7 @@ use super::layout_delta::{LayoutDelta, LayoutId};
 use super::rejoin::MemberLookup;
 use super::testimony::Testimony;
 
-/// The commit numbers in a request. Earlier releases ignore them.
+/// The commit numbers in a request.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct CommitQuery {
     #[serde(rename = "t")]
@@ -39,12 +39,10 @@ pub(super) enum MembershipRequest {
     },
     Fetch,
     /// Asks the peer to install the layout that `delta` produces from the peer's active layout.
-    /// Earlier releases reject this request.
     InstallDelta {
         delta: LayoutDelta,
     },
-    /// Requests the peer's layout if it is later than `base`, preferably as a delta. Earlier
-    /// releases reject this request.
+    /// Requests the peer's layout if it is later than `base`, preferably as a delta.
     FetchAfter {
         base: LayoutId,
     },
@@ -60,7 +58,7 @@ pub(super) enum MembershipRequest {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         commits: Option<CommitQuery>,
     },
-    /// Asks whether `node` responds to the peer. Earlier releases reject this request.
+    /// Asks whether `node` responds to the peer.
     Locate {
         node: NodeId,
     },
@@ -95,10 +93,10 @@ pub(super) enum MembershipReply {
     Clock {
         /// The time of the system clock.
         wall: UnixMillis,
-        /// The cluster time, if the members have agreed on one. Earlier releases ignore it.
+        /// The cluster time, if the members have agreed on one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time: Option<UnixMillis>,
-        /// Whether the system clock has been reset, so that it has no vote. Earlier releases ignore it.
+        /// Whether the system clock has been reset, so that it has no vote.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_reset: bool,
         remembered: Option<IncarnationRecord>,

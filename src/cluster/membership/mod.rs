@@ -9,6 +9,7 @@
 //! 5. A node never serves as a replica for data that it has lost. If its data directory was wiped,
 //!    the node rejoins as *rebuilding*. If the directory is older than its peers' records, the node
 //!    stops and never starts on that directory again.
+//! 6. A node refuses peers that are older than the previous release.
 
 mod address_book;
 mod bootstrap;
@@ -36,6 +37,7 @@ mod layout_sync;
 mod local_gossip;
 mod machine_votes;
 mod messages;
+mod older_peers;
 mod peer_checks;
 mod rebuild_approval;
 mod rejoin;
@@ -55,7 +57,7 @@ pub use bootstrap::{
 };
 pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
-pub use clocks::{CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
+pub use clocks::{CLOCK_OFFSET_MAX, PeerClocks};
 pub use clones::{clone_message, find_original};
 pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault, TimeVote};
 pub use conflicts::{NodeConflict, find_node_conflict};
@@ -69,6 +71,7 @@ pub(crate) use layout_holder::{ActivationGuard, LayoutPreparer};
 pub use layout_holder::{LAYOUT_KEY, LayoutHolder};
 pub use local_gossip::{GossipHub, LocalGossip};
 pub(crate) use machine_votes::ClusterSize;
+pub use older_peers::{OlderPeer, RefusingGossip, check_member_releases};
 pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
 pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,

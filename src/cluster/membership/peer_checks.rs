@@ -73,6 +73,7 @@ impl Membership {
         let me = self.identity().node;
         let peers = self.env.gossip.peers();
         self.log_foreign_nodes(&peers);
+        self.log_refused_nodes();
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
         let groups = self.group_by_clock(up.collect());
         let started = self.env.clock.monotonic();
@@ -199,6 +200,16 @@ impl Membership {
                 peer = %peer.node, name, %address, theirs,
                 "found a node of another cluster that uses this cluster's secret"
             );
+        }
+    }
+
+    /// Logs one error for each older peer that appears.
+    fn log_refused_nodes(&self) {
+        let refused = self.env.gossip.refused();
+        let now = refused.iter().map(|peer| peer.node).collect();
+        let before = std::mem::replace(&mut *self.refused_nodes.lock(), now);
+        for reason in refused.iter().filter(|peer| !before.contains(&peer.node)) {
+            log::error!(%reason, "refused a peer that runs an older release");
         }
     }
 

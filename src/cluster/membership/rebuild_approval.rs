@@ -76,8 +76,7 @@ impl Membership {
     }
 }
 
-/// Asks `peer` whether it holds an approval for `member`. A peer on an older release rejects the
-/// request, which counts as no approval.
+/// Asks `peer` whether it holds an approval for `member`. A failed request counts as no approval.
 pub async fn is_rebuild_approved(
     transport: &dyn Transport,
     peer: NodeId,

@@ -241,7 +241,14 @@ mod tests {
         let lives = IncarnationRecord::default();
         let node_id = NodeId::from_bytes([node; 16]);
         let (name, address) = (name.to_owned(), at(node));
-        PeerRecord { node: node_id, name, address, lives, knows_kept: true, revision: 0 }
+        PeerRecord {
+            node: node_id,
+            name,
+            address,
+            lives,
+            supports_storage_features: true,
+            revision: 0,
+        }
     }
 
     #[test]

@@ -48,7 +48,7 @@ pub(super) enum Basis {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) system: i64,
-    /// The member's agreed time. Earlier releases report none.
+    /// The member's agreed time, if it has one.
     pub(super) agreed: Option<i64>,
     /// Half of the round trip, in milliseconds.
     pub(super) uncertainty: i64,
@@ -58,7 +58,7 @@ pub(super) struct Reading {
 
 impl Reading {
     /// Returns the time that the member uses.
-    pub(super) fn effective(&self) -> i64 {
+    fn effective(&self) -> i64 {
         self.agreed.unwrap_or(self.system)
     }
 }

@@ -172,7 +172,7 @@ impl Membership {
             peers.into_iter().filter_map(|mut it| Some((it.node, it.facts.remove(facts::SERVER)?)));
         let votes =
             MachineVotes::of(layout.as_deref(), me, &readings, &is_local, &servers.collect());
-        keeper.clock.apply_round(started, &readings, &votes);
+        keeper.clock.apply_round(started, &votes);
         self.report_time(keeper);
     }
 

@@ -51,7 +51,6 @@ pub use paxos::{
 pub use quorum::ScanGaps;
 pub use quorum::inspect::RowCopies;
 pub use quorum::level::{Level, ParseLevelError, ServiceLevel};
-pub use quorum::message::COORDINATE_SERVICE;
 pub use quorum::plan::{PeerView, ReplicaPlan};
 pub use quorum::row_batch::RowBatch;
 pub use quorum::row_locks::RowLocks;

@@ -297,7 +297,7 @@ impl ConnectionManager {
                      nodes use the same cluster secret"
                 )
             }
-            // The server has a new ID or an earlier release, which gossip is about to show.
+            // The server has a new ID, which gossip is about to show.
             Some(HandshakeFailure::WrongNode) if self.owner != Owner::Node => {
                 return format!("UDP address {address} does not have the expected endpoint");
             }

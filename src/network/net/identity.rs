@@ -5,9 +5,9 @@
 //! the node id.
 //!
 //! During a secret rotation, a node has two secrets. It trusts both CAs and presents two leaves,
-//! one signed by each CA, for the same private key. The leaf from the previous CA comes first,
-//! because older releases check only the first leaf. The key is derived from both secrets, so a
-//! holder of only the previous secret cannot use the second leaf.
+//! one signed by each CA, for the same private key. The leaf from the previous CA comes first.
+//! The key is derived from both secrets, so a holder of only the previous secret cannot use the
+//! second leaf.
 
 use std::fmt;
 use std::sync::Arc;

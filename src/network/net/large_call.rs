@@ -17,8 +17,6 @@
 //! - *A response does not fit in a frame.* The handler returns an empty message, which is never a
 //!   valid encoded value, and the caller repeats the request as a bulk transfer. Because the
 //!   request runs twice, any other request with a large response needs [`call_in_bulk`].
-//! - *The peer runs a release without large calls.* It rejects the request, which then has no
-//!   effect.
 
 use bytes::{Bytes, BytesMut};
 use prometheus::IntCounter;

@@ -41,7 +41,7 @@ pub(super) enum ConnectionPurpose {
 /// first disk, and must choose the certificate before the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Addressee {
-    /// The node that has the port. Earlier releases address nothing else.
+    /// The node that has the port.
     Node,
     /// The server that has the port.
     Server,

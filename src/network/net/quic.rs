@@ -88,23 +88,8 @@ impl QuicTransport {
         tasks: Arc<dyn Tasks>,
         metadata: Arc<dyn FrameMetadata>,
     ) -> Result<Arc<Self>, NetError> {
-        Self::bind_with(PortClaim::Exclusive, config, clock, entropy, tasks, metadata)
-    }
-
-    /// Works like [`Self::bind`], but takes the port as `claim` says.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`Self::bind`].
-    pub fn bind_with(
-        claim: PortClaim,
-        config: QuicConfig,
-        clock: Arc<dyn Clock>,
-        entropy: Arc<dyn Entropy>,
-        tasks: Arc<dyn Tasks>,
-        metadata: Arc<dyn FrameMetadata>,
-    ) -> Result<Arc<Self>, NetError> {
         let environment = TransportEnvironment { clock, entropy, tasks, metadata };
-        Self::bind_for(Owner::Node, claim, &config, environment)
+        Self::bind_for(Owner::Node, PortClaim::Exclusive, &config, environment)
     }
 
     pub(super) fn bind_for(

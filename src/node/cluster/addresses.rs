@@ -3,8 +3,7 @@
 //! # Failure handling
 //! - *A name has both IPv4 and IPv6 addresses*, as `localhost` usually does. The peer port may
 //!   support only one family, so the node picks an address that the port can reach. IPv4 is
-//!   preferred if this machine has a route for it, because earlier releases listen only on IPv4 by
-//!   default.
+//!   preferred if this machine has a route for it, because a peer may listen only on IPv4.
 //! - *The host name resolves to a loopback address*, as on Debian (127.0.1.1 in `/etc/hosts`).
 //!   Peers would then look for this node on their own machines, so the node does not start.
 //! - *DNS is unavailable.* For example, DNS may be the last service to recover after a power

@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod discovery;
 pub(crate) mod gossip_events;
 pub(crate) mod join;
+pub(crate) mod older_peers;
 pub(crate) mod peer_ports;
 pub(crate) mod peer_readiness;
 pub(crate) mod peers;

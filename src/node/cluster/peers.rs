@@ -1,6 +1,6 @@
 //! A snapshot of gossip state that the request path can read without locking.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +12,14 @@ use quorate_admin::admin_api::DiskState;
 use quorate_admin::backend::published::{is_draining, published_disk_state};
 use quorate_base::env::{Clock, Tasks};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::{AddressBook, Feature, Gossip, Liveness, facts};
+use quorate_cluster::membership::facts::{self, PREVIOUS_REVISION};
+use quorate_cluster::membership::{AddressBook, Gossip, Liveness, PeerState};
 use quorate_cluster::tables::PeerView;
 use quorate_network::net::Transport;
 
 use quorate_admin::backend::is_idle;
+
+use super::older_peers::RefusedPeers;
 
 /// Maximum age of a snapshot when gossip reports no change. The round-trip times to other servers
 /// change independently of gossip.
@@ -31,9 +34,6 @@ struct PeerSnapshot {
     is_idle: bool,
     is_draining: bool,
     has_corrupt_rows: bool,
-    /// Whether the peer supports encryption, erasure coding, storage classes and quotas. `None`
-    /// while the peer is starting and has not published its state.
-    supports_storage_features: Option<bool>,
     /// The peer's feature revision. `None` while the peer is starting.
     revision: Option<u32>,
     /// The feature revisions that the peer knows for the members that are out.
@@ -47,6 +47,7 @@ pub(crate) struct GossipPeerView {
     snapshot: ArcSwap<Snapshot>,
     gossip: Arc<dyn Gossip>,
     address_book: Arc<AddressBook>,
+    pub(crate) refused: RefusedPeers,
 }
 
 impl GossipPeerView {
@@ -58,12 +59,15 @@ impl GossipPeerView {
         tasks: &Arc<dyn Tasks>,
     ) -> Arc<Self> {
         let snapshot = ArcSwap::from_pointee(Snapshot::new());
-        let view = Arc::new(Self { snapshot, gossip: Arc::clone(&gossip), address_book });
+        let refused = Arc::new(ArcSwap::from_pointee(older_peers(&gossip.peers(), &address_book)));
+        let view = Arc::new(Self { snapshot, gossip: Arc::clone(&gossip), address_book, refused });
         let follower = Arc::clone(&view);
         let mut changes = gossip.changes();
         let follow = async move {
             loop {
-                let snapshot = take_snapshot(&*gossip, &*transport);
+                let peers = gossip.peers();
+                follower.refused.store(Arc::new(older_peers(&peers, &follower.address_book)));
+                let snapshot = take_snapshot(peers, &*transport);
                 // The snapshot always includes this node.
                 let is_alone =
                     snapshot.len() == 1 || snapshot.keys().all(|it| transport.is_local(*it));
@@ -83,9 +87,22 @@ impl GossipPeerView {
     }
 }
 
-fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
-    gossip
-        .peers()
+/// Returns the nodes whose last known revision is too old. The address book covers the moment in which
+/// such a node has returned, but gossip does not show its revision yet.
+fn older_peers(peers: &[PeerState], address_book: &AddressBook) -> BTreeSet<NodeId> {
+    let mut older = address_book.below_revision(PREVIOUS_REVISION);
+    for peer in peers {
+        match facts::announced_revision(&peer.facts) {
+            Some(..PREVIOUS_REVISION) => older.insert(peer.node),
+            Some(_) => older.remove(&peer.node),
+            None => continue,
+        };
+    }
+    older
+}
+
+fn take_snapshot(peers: Vec<PeerState>, transport: &dyn Transport) -> Snapshot {
+    peers
         .into_iter()
         .map(|peer| {
             let micros = transport
@@ -102,10 +119,6 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 is_idle: is_idle(&peer),
                 is_draining: is_draining(&peer),
                 has_corrupt_rows: quorate_admin::backend::has_corrupt_rows(&peer),
-                supports_storage_features: peer
-                    .facts
-                    .contains_key(facts::ZONE)
-                    .then(|| Feature::StorageClasses.is_announced_by(&peer)),
                 revision: peer
                     .facts
                     .contains_key(facts::ZONE)
@@ -147,13 +160,6 @@ impl PeerView for GossipPeerView {
         self.snapshot.load().values().all(|known| known.is_idle || known.liveness == Liveness::Down)
     }
 
-    fn knows_kept(&self, node: NodeId) -> bool {
-        let reported =
-            self.snapshot.load().get(&node).and_then(|known| known.supports_storage_features);
-        reported
-            .unwrap_or_else(|| self.address_book.get(node).is_some_and(|known| known.knows_kept))
-    }
-
     fn revision(&self, node: NodeId) -> u32 {
         let snapshot = self.snapshot.load();
         let reported = snapshot.get(&node).and_then(|known| known.revision);
@@ -164,6 +170,7 @@ impl PeerView for GossipPeerView {
             .or_else(|| Some(self.address_book.get(node)?.revision))
             .or_else(relayed)
             .unwrap_or(0)
+            .max(PREVIOUS_REVISION)
     }
 
     fn names(&self) -> BTreeMap<NodeId, String> {

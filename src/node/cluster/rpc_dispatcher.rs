@@ -10,9 +10,7 @@ use quorate_admin::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use quorate_blob::{BLOB_SERVICE, Blobs};
 use quorate_catalog::Catalog;
 use quorate_cluster::membership::{MEMBERSHIP_SERVICE, Membership};
-use quorate_cluster::tables::{
-    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE,
-};
+use quorate_cluster::tables::{Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE};
 use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
@@ -48,7 +46,7 @@ impl RpcDispatcher {
     fn note(&self, service: ServiceId) {
         let activity = self.coordinator.context().activity();
         match service {
-            REPLICA_SERVICE | COORDINATE_SERVICE => activity.note_request(),
+            REPLICA_SERVICE => activity.note_request(),
             // The scrubber of a peer sends such requests too.
             BLOB_SERVICE => activity.note(),
             _ => {}
@@ -63,7 +61,6 @@ impl RpcDispatcher {
     ) -> Result<Message, HandlerError> {
         match service {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
-            COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
             TURN_SERVICE => self.coordinator.serve_turn(request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
             REGISTRY_SERVICE => self.catalog.serve(request).await.map(inline_response),

@@ -29,6 +29,8 @@ use crate::start::Node;
 /// The key of the local row with the revision that this node last announced.
 const REVISION_KEY: &[u8] = b"revision";
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
+/// The lowest and the highest revision that this release announces.
+const REVISIONS: (u32, u32) = (PREVIOUS_REVISION, CURRENT_REVISION);
 
 static HELD: PerNode<IntGauge> = PerNode::new(|| {
     let help =
@@ -49,13 +51,18 @@ impl LocalRevision {
         self.announced.load(Ordering::Acquire)
     }
 
-    /// Returns the revision that follows `own`. `lowest_live` returns the lowest one of a live member.
-    fn next(&self, own: u32, hold: UpgradeHold, lowest_live: impl FnOnce() -> u32) -> u32 {
-        let is_requested = self.is_hold_requested && hold.finalized < CURRENT_REVISION;
-        let limit = match is_requested {
-            true => hold.finalized.max(PREVIOUS_REVISION),
-            false => hold.limit.unwrap_or(CURRENT_REVISION).min(CURRENT_REVISION),
-        };
+    /// Returns the revision that follows `own`, between those of the `previous` and the `current`
+    /// release. `lowest_live` returns the lowest revision of a live member.
+    fn next(
+        &self,
+        (previous, current): (u32, u32),
+        own: u32,
+        hold: UpgradeHold,
+        lowest_live: impl FnOnce() -> u32,
+    ) -> u32 {
+        let is_requested = self.is_hold_requested && hold.finalized < current;
+        let limit = if is_requested { hold.finalized } else { hold.limit.unwrap_or(current) };
+        let limit = limit.clamp(previous, current);
         if own <= limit { limit } else { lowest_live().clamp(limit, own) }
     }
 }
@@ -63,11 +70,12 @@ impl LocalRevision {
 impl Node {
     /// Chooses the revision that this node announces when it starts.
     pub(crate) fn choose_first_revision(&self) -> u32 {
-        let own = self.stored_revision().unwrap_or_else(|| self.unrecorded_revision());
+        let is_new = self.membership.holder().current().is_none();
+        let own = self.stored_revision().or(is_new.then_some(CURRENT_REVISION)).unwrap_or(0);
         // A later release may have announced its revision without starting its formats.
-        let own = own.min(CURRENT_REVISION);
+        let own = own.clamp(PREVIOUS_REVISION, CURRENT_REVISION);
         let hold = self.registry().upgrade_hold();
-        let revision = hold.map_or(own, |hold| self.revision.next(own, hold, || own));
+        let revision = hold.map_or(own, |hold| self.revision.next(REVISIONS, own, hold, || own));
         self.revision.announced.store(revision, Ordering::Release);
         self.membership.gossip().publish(SUPPORTED_FACT, CURRENT_REVISION.to_string());
         revision
@@ -78,14 +86,6 @@ impl Node {
         Some(u32::from_le_bytes(stored[..].try_into().ok()?))
     }
 
-    /// Returns the revision of a data directory that is new, or whose release did not record one.
-    fn unrecorded_revision(&self) -> u32 {
-        let Some(layout) = self.membership.holder().current() else { return CURRENT_REVISION };
-        let book = &self.membership.memory().book;
-        let peers = layout.members().iter().filter_map(|it| Some(book.get(it.node)?.revision));
-        peers.filter(|it| *it < CURRENT_REVISION).min().unwrap_or(0).max(PREVIOUS_REVISION)
-    }
-
     fn lowest_live_revision(&self) -> u32 {
         let Some(layout) = self.membership.holder().current() else { return CURRENT_REVISION };
         let me = self.coordinator.context().node;
@@ -93,6 +93,8 @@ impl Node {
         peers.retain(|it| {
             it.node != me && it.liveness == Liveness::Up && layout.member(it.node).is_some()
         });
+        // A member announces the previous revision until it has started.
+        peers.retain(|it| it.facts.contains_key(facts::ZONE));
         peers.iter().map(|it| facts::revision(&it.facts)).min().unwrap_or(CURRENT_REVISION)
     }
 
@@ -116,7 +118,7 @@ impl Node {
 
     async fn follow_hold(&self, stored: &mut Option<u32>) -> anyhow::Result<()> {
         let (own, hold) = (self.revision.announced(), self.registry().upgrade_hold()?);
-        let revision = self.revision.next(own, hold, || self.lowest_live_revision());
+        let revision = self.revision.next(REVISIONS, own, hold, || self.lowest_live_revision());
         invariant!(revision <= CURRENT_REVISION, "revision {revision} is not supported");
         if *stored != Some(revision) {
             let mut batch = Batch::new();
@@ -145,7 +147,10 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use super::{CURRENT_REVISION as NEW, LocalRevision, PREVIOUS_REVISION as OLD, UpgradeHold};
+    use super::{LocalRevision, UpgradeHold};
+
+    const OLD: u32 = 20;
+    const NEW: u32 = 22;
 
     #[test]
     fn a_hold_applies_only_until_the_new_formats_have_started() {
@@ -164,10 +169,12 @@ mod tests {
             // The variable is still set after the finalization.
             (true, None, NEW, OLD, OLD, NEW),
             (false, Some(NEW + 1), 0, NEW, NEW, NEW),
+            // An older release has stored the hold.
+            (false, Some(OLD - 3), 0, OLD, OLD, OLD),
         ] {
             let local = LocalRevision { is_hold_requested, ..LocalRevision::default() };
             assert_eq!(
-                local.next(own, UpgradeHold { limit, finalized }, || live),
+                local.next((OLD, NEW), own, UpgradeHold { limit, finalized }, || live),
                 expected,
                 "{case:?}"
             );

@@ -66,18 +66,15 @@ impl Node {
             Box::pin(self.serve_links(request)).await.map_err(failed)?
         } else if self.coordinator.is_live(node) {
             let deadline = deadline_in(&*self.environment().clock, QUERY_TIMEOUT);
-            self.coordinator
-                .transport()
-                .call(node, LINK_SERVICE, request, deadline)
-                .await
-                .map_err(failed)?
+            let transport = self.coordinator.transport();
+            transport.call(node, LINK_SERVICE, request, deadline).await.map_err(failed)?
         } else {
             return Err(QueryError::Down);
         };
         decode_message(&response.body).map_err(failed)
     }
 
-    /// Returns whether `peer` responds. A rejection by a busy or older peer also proves the link.
+    /// Returns whether `peer` responds. A rejection by a busy peer also proves the link.
     pub(super) async fn reaches(&self, peer: NodeId) -> bool {
         if self.coordinator.transport().is_local(peer) {
             return true;

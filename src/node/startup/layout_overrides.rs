@@ -18,7 +18,7 @@ pub(crate) fn warn_about_overrides(configured: &NodeConfig, stored_state: &Store
     {
         log::warn!("{warning}");
     }
-    if let Some(server) = stored_state.media.server.as_deref()
+    if let Some(server) = configured.server.as_deref()
         && member.is_some_and(|member| member.server() != Some(server))
     {
         log::warn!(

@@ -36,7 +36,7 @@ impl LocalStorage {
         let segments = open_segments(settings, environment, identity).await?;
         stored_state.witness.history().report_to(context.activity());
         segments.report_to(context.activity());
-        segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
+        segments.set_fast_directories(&settings.media.fast_disks, identity.boot.into());
         let local_status =
             LocalStatus::open(&rows, context, identity.directory_state(), holder).await?;
         local_status.electorates.begin_inquiry(Arc::clone(&stored_state.witness));

@@ -2,7 +2,7 @@
 //!
 //! A key consists of the extent, the fragment and a disk id. An extent's *fixed key* has the id of
 //! the data directory, so one point lookup finds the row. If the extent is on another disk, the value
-//! names that disk. Older releases read only *disk keys*, which have the id of the extent's disk.
+//! names that disk. Older releases wrote *disk keys*, which have the id of the extent's disk.
 //! The two forms are identical for the data directory, so a node with one disk converts nothing.
 //!
 //! # Invariants

@@ -29,8 +29,6 @@ pub(super) struct Situation<'a> {
     /// The disk space of the members that are up.
     pub(super) disks: SortedMap<NodeId, DiskUsage>,
     pub(super) schemes: Schemes,
-    /// The name of a member whose release would reject an automatic plan.
-    pub(super) older_member: Option<String>,
     pub(super) is_repair_paused: bool,
 }
 
@@ -154,7 +152,6 @@ impl Situation<'_> {
     /// Applies the guards that marking out and taking in have in common.
     fn hold_on_any_change(&self, node: NodeId) -> Option<Hold> {
         let rebalance = self.layout.rebalance();
-        let older = self.older_member.clone();
         let maintenance = rebalance.healing.maintenance.get(&node);
         let maintenance = maintenance
             .filter(|until| **until > self.now)
@@ -166,7 +163,6 @@ impl Situation<'_> {
         };
         maintenance
             .map(Hold::Maintenance)
-            .or_else(|| older.map(Hold::OlderRelease))
             .or_else(|| guards::widespread_outage(self.layout, &self.down))
             .or(operator)
             .or_else(|| self.is_repair_paused.then_some(Hold::RepairPaused))
@@ -198,7 +194,7 @@ impl Situation<'_> {
             Ok(target) => target,
             Err(danger) => return Some(Hold::Danger(danger)),
         };
-        guards::weakens_code(self.layout, &target, &self.schemes).or_else(|| {
+        guards::cuts_code(&target, &self.schemes).or_else(|| {
             guards::overfills_disk((self.layout, &target), &self.schemes, &self.disks, &self.down)
         })
     }

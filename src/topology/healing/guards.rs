@@ -27,9 +27,6 @@ pub(super) struct Schemes {
     pub(super) factors: BTreeSet<usize>,
     /// The highest replication factor of an existing bucket.
     pub(super) replicas_max: usize,
-    /// Whether all members can heal around the rows that have only one replica, and keep a code that
-    /// is zone-unsafe only while a member is out.
-    pub(super) tracks_absences: bool,
     /// The codes of existing buckets, without the codes that the cluster is already too small for.
     pub(super) codes: BTreeSet<Code>,
 }
@@ -94,7 +91,7 @@ pub(super) fn lacks_spare_node(schemes: &Schemes, remaining: usize) -> Option<Ho
     let replicas = DEFAULT_REPLICATION_FACTOR;
     // Reserved slots make up for missing nodes. A node that moves up in a list joins again, so the
     // other remaining nodes must intersect every majority of the code's nodes.
-    let can_reserve = |width| schemes.tracks_absences && remaining > tolerated_failures(width) + 1;
+    let can_reserve = |width| remaining > tolerated_failures(width) + 1;
     let code = schemes
         .codes
         .iter()
@@ -113,11 +110,9 @@ pub(super) fn lacks_sources(
     unavailable: &BTreeSet<NodeId>,
 ) -> Option<Hold> {
     let live = |nodes: &[NodeId]| nodes.iter().filter(|it| !unavailable.contains(it)).count();
-    // The live replicas must intersect every majority.
+    // The live replicas must intersect every majority. A single replica becomes a sole holder.
     let is_short = |nodes: &[NodeId]| {
-        nodes.contains(&node)
-            && live(nodes) <= tolerated_failures(nodes.len())
-            && !(nodes.len() == 1 && schemes.tracks_absences)
+        nodes.contains(&node) && live(nodes) <= tolerated_failures(nodes.len()) && nodes.len() > 1
     };
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
@@ -161,23 +156,11 @@ pub(super) fn plan_involves(layout: &Layout, node: NodeId) -> bool {
         || layout.all_partitions().any(involves)
 }
 
-/// Checks that every code that survives the loss of a zone still does so in `target`, if an earlier
-/// release would otherwise re-encode all objects with that code.
-///
-/// Marking out does not itself weaken such a code. The code has a fragment on the failed member in
-/// every partition, so it stopped surviving the loss of a zone when that member failed.
-pub(super) fn weakens_code(layout: &Layout, target: &Layout, schemes: &Schemes) -> Option<Hold> {
-    if schemes.tracks_absences {
-        // Without its reserved slots, the plan would re-encode all objects with the code.
-        let mut codes = schemes.codes.iter().copied();
-        return codes.find(|code| code.fragments() > target.slots()).map(Hold::CodeTooWide);
-    }
-    if schemes.codes.is_empty() {
-        return None;
-    }
-    let (before, after) = (layout.target().fragment_placement(), target.fragment_placement());
+/// Checks that `target` has a slot for every fragment. The plan would otherwise re-encode all objects
+/// with the code.
+pub(super) fn cuts_code(target: &Layout, schemes: &Schemes) -> Option<Hold> {
     let mut codes = schemes.codes.iter().copied();
-    codes.find(|it| before.is_zone_safe(*it) && !after.is_zone_safe(*it)).map(Hold::CodeZoneUnsafe)
+    codes.find(|code| code.fragments() > target.slots()).map(Hold::CodeTooWide)
 }
 
 /// Checks that every live node has space for the partitions that it gains in `target`.

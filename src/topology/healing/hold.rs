@@ -10,8 +10,6 @@ use quorate_base::types::{Code, NodeId, Zone};
 pub(super) enum Hold {
     /// The configuration key with this name is zero.
     Disabled(&'static str),
-    /// The member with this name runs a release without self-healing.
-    OlderRelease(String),
     /// The member is in maintenance for this much longer.
     Maintenance(Duration),
     /// Most storage nodes of this zone are down.
@@ -41,8 +39,6 @@ pub(super) enum Hold {
     AutomaticPlan,
     /// The plan would have this danger, so an operator would have to force it.
     Danger(String),
-    /// This code would no longer survive the loss of a zone, and a member has not been upgraded.
-    CodeZoneUnsafe(Code),
     /// This node would gain data, but has too little free space or has not reported its free space.
     DiskSpace(NodeId),
     /// The member has returned, but it is being rebuilt or its disk is not healthy.
@@ -56,7 +52,6 @@ impl Hold {
     pub(super) const fn code(&self) -> &'static str {
         match self {
             Self::Disabled(_) => "disabled",
-            Self::OlderRelease(_) => "older_release",
             Self::Maintenance(_) => "maintenance",
             Self::ZoneOutage(_) => "zone_outage",
             Self::ManyDown(_) | Self::Reachable(_) => "network_partition",
@@ -66,7 +61,7 @@ impl Hold {
             Self::RepairPaused => "repair_paused",
             Self::NoMajority => "no_majority",
             Self::Waiting(_) | Self::AutomaticPlan => "waiting",
-            Self::Danger(_) | Self::CodeZoneUnsafe(_) => "unsafe_placement",
+            Self::Danger(_) => "unsafe_placement",
             Self::DiskSpace(_) => "disk_space",
             Self::NotReady | Self::WrittenOff => "not_ready",
         }
@@ -82,7 +77,7 @@ impl Hold {
 
     /// Returns whether the hold was found by computing a placement, which is expensive.
     pub(super) const fn needs_placement(&self) -> bool {
-        matches!(self, Self::Danger(_) | Self::CodeZoneUnsafe(_) | Self::DiskSpace(_))
+        matches!(self, Self::Danger(_) | Self::DiskSpace(_))
     }
 
     /// Returns a clause that explains why `action`, such as "marked out", has not happened.
@@ -93,9 +88,10 @@ impl Hold {
             }
             Self::AutomaticPlan => return format!("it will be {action} after the running plan"),
             Self::Disabled(key) => format!("{key} is 0s"),
-            Self::OlderRelease(member) => format!("{member} has not been upgraded"),
             Self::Maintenance(left) => format!("it is in maintenance for {}", rounded_up(*left)),
-            Self::ZoneOutage(zone) => format!("most nodes of zone {zone} are down, which suspends self-healing"),
+            Self::ZoneOutage(zone) => {
+                format!("most nodes of zone {zone} are down, which suspends self-healing")
+            }
             Self::ManyDown(count) => {
                 format!("{count} nodes are down at once, which may be a network partition")
             }
@@ -107,10 +103,6 @@ impl Hold {
                 "there is no spare node: erasure code {code} needs {} other nodes",
                 code.fragments()
             ),
-            Self::TooFewReplicas(1) => {
-                "a bucket with replication factor 1 exists or has existed, and a member has not been \
-                 upgraded".to_owned()
-            }
             Self::TooFewReplicas(n) => {
                 format!("some partitions with {n} replicas have too few working ones to copy from")
             }
@@ -125,10 +117,6 @@ impl Hold {
                 format!("{} can still reach it, which suggests a network partition", name(*voter))
             }
             Self::Danger(danger) => danger.clone(),
-            Self::CodeZoneUnsafe(code) => format!(
-                "erasure code {code} would no longer survive the loss of a zone, and a member has \
-                 not been upgraded"
-            ),
             Self::DiskSpace(node) => {
                 format!("{} does not report enough free space for its share", name(*node))
             }
@@ -141,11 +129,7 @@ impl Hold {
     /// Returns the step with which an operator can lift the hold, apart from starting nodes.
     pub(super) const fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            Self::OlderRelease(_) => "upgrade all members",
-            Self::NoSpareNode(_)
-            | Self::CodeTooWide(_)
-            | Self::Danger(_)
-            | Self::CodeZoneUnsafe(_) => {
+            Self::NoSpareNode(_) | Self::CodeTooWide(_) | Self::Danger(_) => {
                 "replace it with a new node: quorate node replace NAME NEW"
             }
             Self::NoSpareServer => "replace the server: quorate node replace SERVER NEW",

@@ -12,7 +12,6 @@ use crate::proposal::TopologyError;
 use crate::service::Topology;
 use quorate_base::ring::{Layout, LayoutDraft};
 use quorate_base::types::{NodeId, Zone};
-use quorate_cluster::membership::Feature;
 
 use super::report::HealingReport;
 
@@ -65,8 +64,7 @@ impl Topology {
     /// zero ends its maintenance.
     ///
     /// # Errors
-    /// Returns [`TopologyError::Refused`] if the member is unknown, the period is too long, or a
-    /// member has not been upgraded.
+    /// Returns [`TopologyError::Refused`] if the member is unknown or the period is too long.
     pub async fn set_maintenance(
         &self,
         name: &str,
@@ -91,12 +89,6 @@ impl Topology {
         };
         if period > MAINTENANCE_MAX {
             return Err(reject("the period may be at most 30 days; extend it later".to_owned()));
-        }
-        if let Some(older) = self.coordinator.member_without(Feature::SelfHealing)? {
-            return Err(reject(format!(
-                "{older} runs a release without self-healing; no member is marked out until all \
-                 members are upgraded"
-            )));
         }
         let change = |layout: &Layout| {
             let nodes = self.select_members(layout, selector)?;

@@ -58,7 +58,7 @@ pub struct HealingMember {
     pub maintenance_seconds: Option<u64>,
     /// The reason why the member has not been marked out although it is down, or has not been taken
     /// back in although it has returned; otherwise `null`. The values are `waiting`, `disabled`,
-    /// `maintenance`, `older_release`, `zone_outage`, `network_partition`, `no_majority`,
+    /// `maintenance`, `zone_outage`, `network_partition`, `no_majority`,
     /// `no_spare_node`, `too_few_sources`, `unsafe_placement`, `disk_space`, `operator_plan`,
     /// `repair_paused` and `not_ready`.
     pub hold: Option<String>,

@@ -21,7 +21,6 @@ use quorate_base::env::probe;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Epoch, Layout, LayoutAssignment, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::ReplicaSet;
 
 use crate::proposal::TopologyError;
@@ -77,11 +76,8 @@ impl Topology {
         layout: &Layout,
         responds: impl Fn(NodeId) -> bool,
     ) -> Result<Option<Layout>, TopologyError> {
-        let (rebalance, mut absences) = (layout.rebalance(), layout.absences().clone());
-        if absences.sole_holders.is_empty()
-            && (rebalance.healing.out.is_empty()
-                || !self.coordinator.supports(Feature::AbsentMembers))
-        {
+        let rebalance = layout.rebalance();
+        if rebalance.absences.sole_holders.is_empty() && rebalance.healing.out.is_empty() {
             return Ok(None);
         }
         let (mut next, factors) = (layout.successor(), self.replication_factors());
@@ -90,6 +86,7 @@ impl Topology {
             Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.course.word);
         let is_absent = |node: &NodeId| rebalance.is_out(*node) && !responds(*node);
         let widest = factors.last().copied().unwrap_or(1);
+        let absences = &mut next.course.absences;
         for (&partition, state) in &mut next.course.shifts {
             if state.before.is_empty() {
                 let mut holders = layout.absences().sole_holders_of(partition);
@@ -109,10 +106,10 @@ impl Topology {
                 restart_join(state, epoch);
             }
         }
-        if absences == *layout.absences() {
+        if *absences == rebalance.absences {
             return Ok(None);
         }
-        Ok(Some(layout.succeeded(next)?.with_absences(absences)))
+        Ok(Some(layout.succeeded(next)?))
     }
 
     /// Forgets the sole holders if all buckets with replication factor 1 have been deleted.
@@ -126,8 +123,9 @@ impl Topology {
             return Ok(());
         }
         if self.knows_all_buckets(layout).await && !is_needed() {
-            self.propose(layout, layout.succeeded(layout.successor())?.with_absences(absences))
-                .await?;
+            let mut next = layout.successor();
+            next.course.absences = absences;
+            self.propose(layout, layout.succeeded(next)?).await?;
         }
         Ok(())
     }

@@ -79,7 +79,6 @@ fn situation<'a>(layout: &'a Layout, down: &[u8]) -> Situation<'a> {
         views: voters.map(|it| (it, view.clone())).collect(),
         disks: up.map(|it| (it, DiskUsage { used: 100, free: 900, is_healthy: true })).collect(),
         schemes: Schemes { factors: [3].into(), replicas_max: 3, ..Schemes::default() },
-        older_member: None,
         is_repair_paused: false,
         down,
     }
@@ -115,22 +114,13 @@ fn single_failure_is_healed_if_a_spare_node_exists() {
 }
 
 #[test]
-fn erasure_code_must_still_fit_and_survive_a_zone() {
+fn erasure_code_must_still_fit_but_need_not_survive_a_zone() {
     let code = "4+2".parse().unwrap();
     let hold = |zones| hold(&with_code(situation(&cluster(zones), &[1]), code));
 
     assert_eq!(hold("aabbcc"), Some(Hold::CodeTooWide(code)));
     assert_eq!(hold("aaabbcc"), None);
-    assert_eq!(hold("aabbccc"), Some(Hold::CodeZoneUnsafe(code)));
-}
-
-#[test]
-fn zone_safety_of_a_code_does_not_prevent_healing_after_the_upgrade() {
-    let layout = cluster("aabbccc");
-    let mut upgraded = with_code(situation(&layout, &[1]), "4+2".parse().unwrap());
-    upgraded.schemes.tracks_absences = true;
-
-    assert_eq!(hold(&upgraded), None);
+    assert_eq!(hold("aabbccc"), None);
 }
 
 #[test]
@@ -177,7 +167,7 @@ fn partitions_must_have_enough_replicas_to_copy_from() {
     };
     let rebuilding = Situation { rebuilding: nodes(&[2]), ..situation(&layout, &[1]) };
 
-    assert_eq!(with_factor(1), Some(Hold::TooFewReplicas(1)));
+    assert_eq!(with_factor(1), None);
     assert_eq!(with_factor(2), None);
     assert_eq!(hold(&rebuilding), Some(Hold::TooFewReplicas(3)));
 }
@@ -186,12 +176,7 @@ fn partitions_must_have_enough_replicas_to_copy_from() {
 fn no_replication_factor_prevents_healing() {
     let layout = cluster("aaaa");
     for n in 1..=9 {
-        let schemes = Schemes {
-            factors: [3, n].into(),
-            replicas_max: n,
-            tracks_absences: true,
-            codes: BTreeSet::new(),
-        };
+        let schemes = Schemes { factors: [3, n].into(), replicas_max: n, codes: BTreeSet::new() };
         assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");
     }
 }
@@ -237,8 +222,6 @@ fn operators_take_precedence() {
     assert_eq!(hold(&Situation { is_repair_paused: true, ..base() }), Some(Hold::RepairPaused));
     let disabled = Situation { settings: HealingSettings::DISABLED, ..base() };
     assert_eq!(hold(&disabled), Some(Hold::Disabled("repair.out_after")));
-    let mixed = Situation { older_member: Some("n2".to_owned()), ..base() };
-    assert_eq!(hold(&mixed), Some(Hold::OlderRelease("n2".to_owned())));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::service::Topology;
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, LayoutVersion, Member, OutMember};
 use quorate_base::types::{NodeId, SortedMap};
-use quorate_cluster::membership::{Feature, PeerState, facts};
+use quorate_cluster::membership::{PeerState, facts};
 
 use super::decision::{Decision, Situation, decide, failed_members, returned_members};
 use super::guards::{DiskUsage, Schemes};
@@ -210,7 +210,6 @@ impl Topology {
             views,
             disks: peers.iter().filter_map(|peer| Some((peer.node, disk_usage(peer)?))).collect(),
             schemes: self.schemes(layout),
-            older_member: self.coordinator.member_without(Feature::SelfHealing).ok().flatten(),
             is_repair_paused: self.repair.progress().paused,
         };
         decide(&situation, &|members| {
@@ -239,7 +238,6 @@ impl Topology {
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
             factors: self.replication_factors(),
-            tracks_absences: self.coordinator.supports(Feature::AbsentMembers),
             replicas_max: buckets.iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0),
             codes: codes.filter(|code| code.fragments() <= nodes).collect(),
         }

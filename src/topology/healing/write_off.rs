@@ -19,7 +19,6 @@ use std::time::Duration;
 use quorate_base::env::{log, probe};
 use quorate_base::ring::{Layout, OutMember, Partition};
 use quorate_base::types::{NodeId, counted};
-use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
 
 use super::hold::rounded_up;
@@ -63,9 +62,6 @@ impl Topology {
         if delay.is_zero() {
             return Err("repair.rebuild_after is 0s");
         }
-        if !self.coordinator.supports(Feature::AbsentMembers) {
-            return Err("a member runs an earlier release, or the upgrade is held");
-        }
         let now = self.coordinator.context().time().confirmed();
         let now = now.map_err(|_| "the time is not confirmed")?.get().0;
         let maintenance = layout.rebalance().healing.maintenance.get(&node).copied().unwrap_or(0);
@@ -87,7 +83,7 @@ impl Topology {
         if overdue.is_empty() {
             return Ok(());
         }
-        let mut absences = layout.absences().clone();
+        let absences = layout.absences();
         let added = &overdue - &absences.written_off;
         let can_leave = |partition: Partition, node: &NodeId| {
             overdue.contains(node) && !absences.is_sole_holder(partition, *node)
@@ -111,8 +107,8 @@ impl Topology {
         if added.is_empty() && next.course.shifts == layout.rebalance().shifts {
             return Ok(());
         }
-        absences.written_off.extend(overdue);
-        self.propose(layout, layout.succeeded(next)?.with_absences(absences)).await?;
+        next.course.absences.written_off.extend(overdue);
+        self.propose(layout, layout.succeeded(next)?).await?;
         for node in added {
             probe::sometimes("a member is written off");
             CHANGES.with_label_values(&["written_off"]).inc();
@@ -143,10 +139,9 @@ impl Topology {
     /// Records that this node, which was written off, holds no more rows.
     pub(crate) async fn end_write_off(&self) -> Result<(), TopologyError> {
         let layout = self.coordinator.layout()?;
-        let mut absences = layout.absences().clone();
-        if absences.written_off.remove(&self.me()) {
-            self.propose(&layout, layout.succeeded(layout.successor())?.with_absences(absences))
-                .await?;
+        let mut next = layout.successor();
+        if next.course.absences.written_off.remove(&self.me()) {
+            self.propose(&layout, layout.succeeded(next)?).await?;
             probe::sometimes("a member that was written off has emptied its disks");
             log::info!("deleted the outdated rows of this node, which can now gain replicas again");
         }

@@ -86,7 +86,7 @@ impl Server {
         siblings.expect_nodes(names.map(|name| (name, sim.address.port())).collect());
         let links =
             siblings.attach(&stored_state, sim.address, sim.transport.clone(), sim.gossip.clone());
-        Ok(OpenedNode::simulated(config, stored_state, links))
+        Ok(OpenedNode::simulated(stored_state, links))
     }
 
     async fn serve(self: Arc<Self>, launch: NodeLaunch) -> anyhow::Result<()> {

@@ -284,7 +284,8 @@ health_codes! {
         action: "Give each node its own `node.name` and `peer.advertise`, and restart the nodes that \
             you changed.";
     NodeDown = "NODE_DOWN", Warning,
-        meaning: "A member has not been heard from for about 2 seconds, or is still starting.",
+        meaning: "A member has not been heard from for about 2 seconds, is still starting, or runs a \
+            release that is too old for a rolling upgrade.",
         action: "Start the node and check its log. If its data is lost, run \
             `quorate node rebuild NAME` and start the node with an empty data directory and the same \
             `node.name`.";

@@ -7,7 +7,7 @@ use crate::backend::published::BACKUP_FAULT;
 use crate::backend::status::name_of;
 use quorate_base::types::counted;
 use quorate_catalog::ClassFault;
-use quorate_cluster::membership::{Liveness, PeerState, facts, find_node_conflict};
+use quorate_cluster::membership::{Liveness, OlderPeer, PeerState, facts, find_node_conflict};
 
 use super::codes::HealthCode;
 use super::diagnosis::{Diagnosis, Remedy, general};
@@ -69,6 +69,9 @@ impl dyn LocalNode {
         findings.extend(packing_finding(peers));
         findings.extend(crate::backend::backlogs::finding(peers));
         findings.extend(general(self.upgrade_finding(peers)));
+        findings.extend(self.membership.gossip().refused().into_iter().map(|peer| {
+            HealthCode::NodeDown.diagnosis(&peer.name, peer.summary, OlderPeer::REMEDY)
+        }));
         for peer in self.membership.strangers_among(peers) {
             findings.push(HealthCode::ClusterMismatch.diagnosis(
                 &name_of(peer),

@@ -29,7 +29,7 @@ pub(super) fn remote_node(peer: &PeerState) -> Option<RemoteNode> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Party {
     Server(NodeId),
-    /// A separate node, a node of an earlier release, or an unknown party.
+    /// A separate node or an unknown party.
     Node(SocketAddr),
 }
 

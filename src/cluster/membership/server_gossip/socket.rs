@@ -80,7 +80,7 @@ impl ServerSocket {
         }
         match chosen {
             Some((Party::Server(server), _)) if endpoint.is_connected(server) => {}
-            // The server may have returned to an earlier release, or lost only its first port.
+            // The server may have lost only its first port.
             Some((_, address)) => {
                 endpoint.send_gossip(&GossipPath::Address(address), bytes.clone())
             }

@@ -10,7 +10,6 @@ use futures_util::future::BoxFuture;
 
 use quorate_macros::boxed;
 
-use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::quorum::{
@@ -228,8 +227,8 @@ impl Coordinator {
     }
 
     /// Works like [`Coordinator::scan`], but ends before the sort key `until`. With
-    /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
-    /// from an older release. With `gaps`, the scan returns the rows of the nodes that respond.
+    /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large.
+    /// With `gaps`, the scan returns the rows of the nodes that respond.
     #[boxed]
     pub async fn scan_range(
         &self,
@@ -266,10 +265,7 @@ impl Coordinator {
         query: &ScanQuery,
         scan_range: Option<&ScanRange>,
     ) -> Result<ScanPage, ReplicationError> {
-        // An older replica would return all rows, and each of them would then be read individually.
-        let is_supported = self.member_without(Feature::IndexedScans)?.is_none();
-        let indexed = IndexedReader(self);
-        let rows: &dyn RowReader = if is_supported { &indexed } else { self };
+        let rows = &IndexedReader(self);
         match scan_range {
             Some(scan_range) => self.quorum.scan_in_range(query, scan_range, rows).await,
             None => self.quorum.scan(query, rows).await,

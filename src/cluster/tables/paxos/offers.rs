@@ -22,7 +22,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
 
-use crate::membership::Feature;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::votes::message::PaxosRequest;
 use crate::tables::replica::votes::value::Value;
@@ -69,11 +68,7 @@ impl ProposerDriver {
     pub(super) fn should_offer(&self) -> bool {
         let (coordinator, replicas) = (&self.coordinator, &self.plan.owners);
         let (me, peers) = (coordinator.context.node, &coordinator.peers);
-        let is_ready = |&peer: &NodeId| {
-            !coordinator.is_silent(peer)
-                && !peers.is_restarting(peer)
-                && coordinator.peer_supports(peer, Feature::PaxosOffers)
-        };
+        let is_ready = |&peer: &NodeId| !coordinator.is_silent(peer) && !peers.is_restarting(peer);
         let has_passed = |until| until <= coordinator.context.clock.monotonic();
         matches!(self.operation.wanted, OperationKind::Change(_))
             && self.offer_use == OfferUse::Unused

@@ -10,7 +10,7 @@
 //!
 //! # Failure handling
 //! - *A gateway crashes during its turn.* The turn expires.
-//! - *The first replica crashes, or runs an older release.* Gateways ask the next replica for a while.
+//! - *The first replica crashes.* Gateways ask the next replica for a while.
 //! - *Only one gateway cannot reach the first replica.* It tells its rival to skip that replica too.
 
 use std::collections::BTreeMap;

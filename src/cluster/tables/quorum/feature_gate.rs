@@ -1,7 +1,7 @@
 //! The gate that keeps a [`Feature`] off until the nodes that would encounter it allow it.
 //!
-//! A member that is down counts with the revision that it last reported, and one that this node has
-//! never heard of counts as the oldest release. Before `cluster init`, every feature is off.
+//! A member that is down or out counts with the revision that it last reported, and at least with that
+//! of the previous release. Before `cluster init`, every feature is off.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ impl QuorumCoordinator {
     /// Returns whether every member allows `feature`.
     #[must_use]
     pub fn supports(&self, feature: Feature) -> bool {
-        matches!(self.first_without(feature), Ok(None))
+        matches!(self.first_below(feature.revision()), Ok(None))
     }
 
     /// Returns the name of the first member for which `feature` must wait.
@@ -23,25 +23,13 @@ impl QuorumCoordinator {
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn member_without(&self, feature: Feature) -> Result<Option<String>, ReplicationError> {
-        Ok(self.first_without(feature)?.map(|node| self.peers.name_of(node)))
+        self.member_below(feature.revision())
     }
 
     /// Returns whether `node` allows `feature`, which is enough for a message to that node.
     #[must_use]
     pub fn peer_supports(&self, node: NodeId, feature: Feature) -> bool {
-        match feature {
-            Feature::StorageClasses => self.peers.knows_kept(node),
-            _ => self.peers.revision(node) >= feature.revision(),
-        }
-    }
-
-    fn first_without(&self, feature: Feature) -> Result<Option<NodeId>, ReplicationError> {
-        let layout = self.layout()?;
-        let is_ignored = |node: NodeId| {
-            layout.rebalance().is_out(node) && feature.ignores_out_member(self.peers.revision(node))
-        };
-        let mut members = layout.members().iter().map(|member| member.node);
-        Ok(members.find(|node| !self.peer_supports(*node, feature) && !is_ignored(*node)))
+        self.peers.revision(node) >= feature.revision()
     }
 
     /// Returns the other sites that reported that they lack `feature`. An unlisted site may lack it
@@ -58,19 +46,17 @@ impl QuorumCoordinator {
     }
 
     /// Returns the name of the first member whose [feature
-    /// revision](crate::membership::facts::REVISION) is below `revision`. This compares whole
-    /// releases, as in the admission of a new member.
+    /// revision](crate::membership::facts::REVISION) is below `revision`.
     ///
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn member_below(&self, revision: u32) -> Result<Option<String>, ReplicationError> {
+        Ok(self.first_below(revision)?.map(|node| self.peers.name_of(node)))
+    }
+
+    fn first_below(&self, revision: u32) -> Result<Option<NodeId>, ReplicationError> {
         let layout = self.layout()?;
-        let is_ignored = |node: NodeId| {
-            layout.rebalance().is_out(node) && revision <= Feature::SelfHealing.revision()
-        };
         let mut members = layout.members().iter().map(|member| member.node);
-        let older =
-            members.find(|node| self.peers.revision(*node) < revision && !is_ignored(*node));
-        Ok(older.map(|node| self.peers.name_of(node)))
+        Ok(members.find(|node| self.peers.revision(*node) < revision))
     }
 }

@@ -15,10 +15,8 @@ pub(super) mod catch_up_watch;
 mod failed_disks;
 mod fanout;
 mod feature_gate;
-mod forward;
 pub(super) mod inspect;
 pub(super) mod level;
-pub(super) mod message;
 pub(super) mod plan;
 mod read;
 mod read_repair;
@@ -73,7 +71,6 @@ use crate::tables::replica::message::{
 use crate::tables::replica::node_context::NodeContext;
 use plan::PeerView;
 
-use forward::LastResponses;
 use response_times::ResponseTimes;
 use retry::EpochMismatchCounter;
 
@@ -160,8 +157,6 @@ pub struct CoordinatorState {
     /// The partitions whose replicas may have diverged.
     pub(in crate::tables) diverged: Arc<DivergedPartitions>,
     response_times: ResponseTimes,
-    /// The time of each peer's last response.
-    last_responses: Arc<LastResponses>,
     epoch_mismatches: Arc<EpochMismatchCounter>,
     /// The other sites that reported that they lack a feature.
     missing_at_sites: ArcSwap<Vec<(String, Feature)>>,
@@ -209,7 +204,6 @@ impl QuorumCoordinator {
             repair_permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
             hint_ledger,
             response_times: ResponseTimes::default(),
-            last_responses: Arc::default(),
             epoch_mismatches: Arc::default(),
             missing_at_sites: ArcSwap::default(),
         };
@@ -365,7 +359,6 @@ impl QuorumCoordinator {
             CallRoute::BySize => call_large(transport, clock, service, message, deadline).await,
             CallRoute::Bulk => call_in_bulk(transport, clock, service, message, deadline).await,
         }?;
-        self.last_responses.record(peer, self.context.clock.monotonic());
         let reply = self.decode_response(peer, testimony, &response.body)?;
         self.observe_reply(&reply);
         Ok((reply, response.attachment))

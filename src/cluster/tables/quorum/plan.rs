@@ -93,7 +93,7 @@ impl ReplicaPlan {
     }
 
     /// Returns the plan for any row in `partition`, using the given replica set.
-    pub(super) fn for_replica_set(
+    fn for_replica_set(
         keepers: ReplicaSet,
         partition: Partition,
         n: usize,
@@ -231,15 +231,10 @@ pub trait PeerView: Send + Sync {
         name_of(&self.names(), node)
     }
 
-    /// Returns whether `node` advertised
-    /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES)
-    /// when it was last seen.
-    fn knows_kept(&self, node: NodeId) -> bool;
-
     /// Returns the [feature revision](crate::membership::facts::REVISION) that `node` last
-    /// reported, or 0 if it reported none.
+    /// reported. It is at least that of the previous release, because an older node is refused.
     fn revision(&self, _node: NodeId) -> u32 {
-        0
+        crate::membership::facts::PREVIOUS_REVISION
     }
 
     /// Returns the round-trip time to `node` in microseconds, or a large number if it was never

@@ -270,9 +270,6 @@ mod tests {
         fn names(&self) -> BTreeMap<NodeId, String> {
             BTreeMap::new()
         }
-        fn knows_kept(&self, _: NodeId) -> bool {
-            true
-        }
         fn round_trip_micros(&self, _: NodeId) -> u64 {
             0
         }

@@ -16,17 +16,15 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 
 use quorate_base::env::{FutureSet, PerNode, deadline_in, metrics, probe, timeout_at};
-use quorate_base::types::{FailureCause, NodeId};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 use quorate_macros::boxed;
 use quorate_network::net::PeerError;
 
 use super::QuorumCoordinator;
-use super::forward::{Declined, Declines};
 use super::plan::ReplicaPlan;
 use super::response_times::RequestKind;
 use super::write::NewWrite;
-use crate::membership::Feature;
-use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::error::{Outcome, ReplicationError};
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
 use crate::tables::replica::message::{
     ReplicaReply, ReplicaRequest, ReserveRequest, Ticket, WireRowKey,
@@ -43,6 +41,48 @@ static HEDGES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
 });
 
 type Response = (NodeId, Result<ReplicaReply, PeerError>);
+
+/// The reason why a node assigned no version.
+pub(super) enum Declined {
+    /// The node failed with an error that is specific to it.
+    Failed(ReplicationError),
+    /// The node was unreachable, or did not accept the request.
+    NotAccepted(FailureCause),
+}
+
+/// The nodes that have declined a write.
+#[derive(Default)]
+pub(super) struct Declines {
+    failures: ReplicaFailures,
+    last: Option<Declined>,
+}
+
+impl Declines {
+    pub(super) fn push(&mut self, node: NodeId, declined: Declined) {
+        let cause = match &declined {
+            Declined::Failed(error) => FailureCause::Failed(error.to_string()),
+            Declined::NotAccepted(cause) => cause.clone(),
+        };
+        self.failures.push(node, cause);
+        // A single node may have a higher fence than the others. Report the write as too late only if
+        // every candidate does.
+        let is_too_late = matches!(declined, Declined::Failed(ReplicationError::TooLate(_)));
+        self.last = self.last.take().filter(|_| is_too_late).or(Some(declined));
+    }
+
+    /// Returns the error for a write that every candidate has declined.
+    pub(super) fn into_error(self, of: &QuorumCoordinator, plan: &ReplicaPlan) -> ReplicationError {
+        match self.last {
+            Some(Declined::Failed(
+                error @ (ReplicationError::Full(_)
+                | ReplicationError::Busy(_)
+                | ReplicationError::ClockSkew(_)
+                | ReplicationError::TooLate(_)),
+            )) => error,
+            _ => plan.write_error(0, Outcome::None, &self.failures.render(&of.peers.names())),
+        }
+    }
+}
 
 /// The requests for the version of one write. Dropping them releases the versions that still arrive.
 struct Requests<'a> {
@@ -91,12 +131,6 @@ impl Drop for Requests<'_> {
 }
 
 impl QuorumCoordinator {
-    /// Returns whether the `first` candidate and every live replica can reserve a version.
-    pub(super) fn can_reserve(&self, plan: &ReplicaPlan, first: NodeId) -> bool {
-        let live = plan.owners.iter().filter(|node| self.is_live(**node));
-        live.chain([&first]).all(|node| self.peer_supports(*node, Feature::ReservedVersions))
-    }
-
     /// Returns the record of `write` with a version above `above`, from the first of `candidates` that
     /// responds. After an error, the write has had no effect.
     #[boxed]
@@ -117,8 +151,7 @@ impl QuorumCoordinator {
             ticket: Ticket(self.context.entropy.next_u64()),
         };
         let mut requests = Requests { coordinator: self, request, pending: FutureSet::new() };
-        let is_able = |node: &NodeId| self.peer_supports(*node, Feature::ReservedVersions);
-        let mut unasked = candidates.iter().copied().filter(is_able).peekable();
+        let mut unasked = candidates.iter().copied().peekable();
         let (clock, delay) =
             (&*self.context.clock, self.timeout_for(RequestKind::Read, &plan.owners));
         let fallbacks_at = self.unresponsive_at(clock.monotonic());

@@ -1,8 +1,7 @@
 //! Batched requests, with which background work reads or writes many rows of one table in one message
 //! per node.
 //!
-//! A batch neither retries nor repairs. The caller uses single requests for the rows that fail, which
-//! are all rows while a member cannot serve batches.
+//! A batch neither retries nor repairs. The caller uses single requests for the rows that fail.
 
 use std::sync::Arc;
 
@@ -13,7 +12,6 @@ use futures_util::{FutureExt, StreamExt};
 
 use quorate_macros::boxed;
 
-use crate::membership::Feature;
 use crate::tables::replica::message::{
     BatchAction, BatchResult, BatchRow, ReplicaReply, ReplicaRequest, WireRowKey,
 };
@@ -53,9 +51,7 @@ impl QuorumCoordinator {
     /// Plans a batch of rows, each with its replication factor.
     #[must_use]
     pub fn batch(&self, rows: Vec<(RowKey, usize)>) -> RowBatch<'_> {
-        let is_supported = self.supports(Feature::RowBatches);
         let plan = |(row, n): (RowKey, usize)| {
-            is_supported.then_some(())?;
             let plan = ReplicaPlan::for_row(&self.layout, &row, n, Level::Strict).ok()?;
             let (epoch, row) = (plan.keepers.epoch().0, WireRowKey::of(&row));
             let item = BatchRow { epoch, row, n: plan.n, record: Bytes::new() };

@@ -8,13 +8,9 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{log, probe};
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Epoch, Layout, Partition};
-use quorate_base::types::NodeId;
-use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message};
 use quorate_store::StoreError;
 
-use super::message::{CoordinateReply, CoordinateRequest};
-use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::digest::optional_digest;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
@@ -31,8 +27,7 @@ use crate::tables::replica::slice_scan::SliceLocation;
 use crate::tables::replica::table::TableId;
 use crate::tables::replica::votes::acceptor::VoteRequest;
 
-use super::write::VersionSource;
-use super::{HeldBy, NewWrite, QuorumCoordinator, WriteReceipt};
+use super::QuorumCoordinator;
 
 fn decode_request<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, HandlerError> {
     decode_message(body).map_err(|error| HandlerError::Refused(error.to_string()))
@@ -425,54 +420,6 @@ impl QuorumCoordinator {
         let reason = "the node is not a voter for this row".to_owned();
         Err(ReplicaReply::Refused { reason })
     }
-
-    /// Coordinates a write that `peer` has forwarded.
-    ///
-    /// # Errors
-    /// Returns [`HandlerError`] if the message cannot be decoded.
-    #[boxed]
-    pub async fn serve_coordinate(
-        &self,
-        peer: NodeId,
-        request: Message,
-    ) -> Result<Message, HandlerError> {
-        let Message { body, attachment } = request;
-        let CoordinateRequest { layout, row, record, n, level, begun, sent, timeout_millis } =
-            decode_request(&body)?;
-        if self.context.millis_since(peer, sent) > timeout_millis {
-            let reason = "the forwarded write arrived after its sender had timed out".to_owned();
-            return encode_reply(&CoordinateReply::Refused { reason }, Bytes::new());
-        }
-        let row = row.key();
-        let reply = match self.locate(layout, &row) {
-            Err(ReplicaReply::StaleLayout { version }) => CoordinateReply::StaleLayout { version },
-            Err(reply) => CoordinateReply::Refused { reason: reply.reason() },
-            Ok((partition, replica_set)) => {
-                let n = usize::from(n);
-                let plan = ReplicaPlan::for_replica_set(replica_set, partition, n, level);
-                let me = self.context.node;
-                match plan {
-                    Ok(plan) if plan.is_owner(me) || plan.fallbacks.contains(&me) => {
-                        if let Err(error) = self.context.check_clock() {
-                            return encode_reply(&coordinate_reply(Err(error)), Bytes::new());
-                        }
-                        let write = NewWrite { record, inline: attachment, n, level, begun };
-                        let source = VersionSource::Local;
-                        coordinate_reply(self.coordinate_write(&plan, &row, &write, source).await)
-                    }
-                    // A write is forwarded at most once. Otherwise two nodes could pass it back and
-                    // forth forever.
-                    Ok(_) | Err(_) => CoordinateReply::Refused {
-                        reason: format!(
-                            "{} forwarded the write to a node that is not a replica",
-                            self.peers.name_of(peer)
-                        ),
-                    },
-                }
-            }
-        };
-        encode_reply(&reply, Bytes::new())
-    }
 }
 
 fn write_reply(
@@ -495,24 +442,5 @@ fn write_reply(
         }
         // After a failed sync, the record may or may not be on disk.
         Err(error) => Err(HandlerError::Failed(error.to_string())),
-    }
-}
-
-fn coordinate_reply(written: Result<(WriteReceipt, HeldBy), ReplicationError>) -> CoordinateReply {
-    match written {
-        Ok((WriteReceipt { record, served }, held_by)) => {
-            CoordinateReply::Written { record, served, exact: held_by == HeldBy::Quorum }
-        }
-        Err(ReplicationError::Unavailable { answered, needed, outcome, reason }) => {
-            CoordinateReply::Unavailable { answered, needed, outcome, reason }
-        }
-        Err(ReplicationError::StaleBucket) => CoordinateReply::StaleBucket,
-        Err(ReplicationError::Full(reason)) => CoordinateReply::Full { reason },
-        Err(ReplicationError::Busy(reason)) => CoordinateReply::Busy { reason },
-        Err(ReplicationError::ClockSkew(reason)) => CoordinateReply::ClockSkew { reason },
-        Err(ReplicationError::Rejected(reason)) => CoordinateReply::Rejected { reason },
-        Err(ReplicationError::TooLate(reason)) => CoordinateReply::TooLate { reason },
-        // All other errors occur before a version is assigned.
-        Err(error) => CoordinateReply::Refused { reason: error.to_string() },
     }
 }

@@ -7,7 +7,7 @@ use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, PeerError};
 
 use super::QuorumCoordinator;
-use crate::membership::{Feature, Testimony, Witness};
+use crate::membership::{Testimony, Witness};
 use crate::tables::replica::message::ReplicaReply;
 
 impl QuorumCoordinator {
@@ -15,10 +15,9 @@ impl QuorumCoordinator {
         self.replica.voter_state().witness()
     }
 
-    /// Adds a testimony to the encoded request `body` if `peer` understands it, and returns it.
+    /// Adds a testimony to the encoded request `body`, and returns it.
     pub(super) fn testify(&self, peer: NodeId, body: &mut Vec<u8>) -> Option<Testimony> {
-        let is_supported = self.peer_supports(peer, Feature::Witnesses);
-        let witness = self.witness().filter(|it| is_supported && it.reporter().is_none())?;
+        let witness = self.witness().filter(|it| it.reporter().is_none())?;
         let testimony = witness.testimony_for(peer);
         testimony.prepend_to(body);
         Some(testimony)

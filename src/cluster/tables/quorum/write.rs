@@ -28,11 +28,11 @@ use quorate_store::StoreError;
 
 use super::QuorumCoordinator;
 use super::fanout::{Fanout, LocalWrite, WriteResponse};
-use super::forward::{Declined, Declines, WriteAttempt};
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
 use super::read::HeldBy;
 use super::replicate::{Rejection, Remark, VersionedRow, quorum_error, rebuilding_remark};
+use super::reserve::{Declined, Declines};
 use super::response_times::RequestKind;
 use super::tally::WriteAnswer;
 
@@ -99,7 +99,7 @@ struct LocalWriteRequest<'a> {
 
 /// The origin of a write's version.
 #[derive(Clone, Copy)]
-pub(super) enum VersionSource<'a> {
+enum VersionSource<'a> {
     /// This node, which stores the row as a replica or as a fallback node.
     Local,
     /// This node, although it does not store the row.
@@ -152,8 +152,8 @@ impl QuorumCoordinator {
         result
     }
 
-    /// Tries each candidate in turn until one versions the write. Except for uploads, only a node
-    /// that stores the row, as a replica or as a fallback node, may assign a dot.
+    /// Versions the write on this node if it can, and otherwise on a peer. Except for uploads, only a
+    /// node that stores the row, as a replica or as a fallback node, may assign a dot.
     async fn write_via_candidates(
         &self,
         plan: &ReplicaPlan,
@@ -168,35 +168,24 @@ impl QuorumCoordinator {
             let source = VersionSource::WithoutCopy;
             return Box::pin(self.coordinate_write(plan, row, write, source)).await;
         }
-        let mut declines = Declines::default();
         let mut candidates = self.ranked_candidates(plan, RequestKind::Write);
         if !has_valid_clock {
             candidates.sort_by_key(|candidate| *candidate == me);
         }
-        while let Some(&first) = candidates.first() {
-            if first != me && self.can_reserve(plan, first) {
-                let source = VersionSource::Reserved(&candidates);
-                return Box::pin(self.coordinate_write(plan, row, write, source)).await;
-            }
-            self.prefer_responsive(plan, &mut candidates).await;
-            let candidate = candidates.remove(0);
-            let attempt = if candidate == me {
-                match self.coordinate_write(plan, row, write, VersionSource::Local).await {
-                    Ok((receipt, held_by)) => WriteAttempt::Done(receipt, held_by),
-                    Err(error) if is_node_specific(&error) => {
-                        WriteAttempt::Declined(Declined::Failed(error))
-                    }
-                    Err(error) => return Err(error),
+        if candidates.first() == Some(&me) {
+            candidates.remove(0);
+            match self.coordinate_write(plan, row, write, VersionSource::Local).await {
+                Err(error) if is_node_specific(&error) && candidates.is_empty() => {
+                    let mut declines = Declines::default();
+                    declines.push(me, Declined::Failed(error));
+                    return Err(declines.into_error(self, plan));
                 }
-            } else {
-                self.forward_to(candidate, plan, row, write).await?
-            };
-            match attempt {
-                WriteAttempt::Done(receipt, held_by) => return Ok((receipt, held_by)),
-                WriteAttempt::Declined(declined) => declines.push(candidate, declined),
+                Err(error) if is_node_specific(&error) => {}
+                result => return result,
             }
         }
-        Err(declines.into_error(self, plan))
+        let source = VersionSource::Reserved(&candidates);
+        Box::pin(self.coordinate_write(plan, row, write, source)).await
     }
 
     /// Prefixes this node's name to a rejection by the local replica.
@@ -212,7 +201,7 @@ impl QuorumCoordinator {
     /// reports the higher version. The new write is then assigned another version above the
     /// reported one. Any version that is still newer after that belongs to a concurrent write and
     /// may win.
-    pub(super) async fn coordinate_write(
+    async fn coordinate_write(
         &self,
         plan: &ReplicaPlan,
         row: &RowKey,

@@ -28,7 +28,6 @@ use futures_util::FutureExt;
 
 use quorate_macros::boxed;
 
-use crate::membership::Feature;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::digest::digest_of;
@@ -247,15 +246,8 @@ impl Coordinator {
         if let Some(error) = failure {
             return Err(error);
         }
-        // An earlier release would take the empty bytes of a promise for the object's data.
-        let feature = match row.table {
-            TableId::Objects => Some(Feature::LostInlineObjects),
-            TableId::Versions => Some(Feature::LostInlineVersions),
-            _ => None,
-        };
-        if let Some(feature) = feature
+        if matches!(row.table, TableId::Objects | TableId::Versions)
             && (responded < all || all == 0)
-            && self.member_without(feature)?.is_none()
             && let Some(copies) = self.copies_if_corrupt(row, flags.n.into()).await
             && copies.unknown == 0
             && !copies.intact.contains(&record)

@@ -106,7 +106,7 @@ pub(crate) enum ReplicaRequest {
     /// The sender uses the result to repair its own corrupt copy.
     Rescue { layout: u64, row: WireRowKey },
     /// Replaces corrupt inline bytes with the attachment, if the row holds `record`, which is empty
-    /// for a record that embeds its bytes. It needs the feature revision for verified copies.
+    /// for a record that embeds its bytes.
     Refill { layout: u64, row: WireRowKey, record: Bytes },
     /// Applies one action to rows of one table.
     Batch { rows: Vec<BatchRow>, action: BatchAction },

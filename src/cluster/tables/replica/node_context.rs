@@ -350,17 +350,6 @@ impl NodeContext {
         )))
     }
 
-    /// Returns the milliseconds elapsed on this node's clock since `peer_timestamp`. If the peer's
-    /// clock is so far behind that its HLC does not follow this node's HLC, the result is corrected
-    /// for the offset.
-    pub(crate) fn millis_since(&self, peer: NodeId, peer_timestamp: HybridTime) -> u64 {
-        let ahead = self.time.peer_lead(peer).unwrap_or(0);
-        let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
-        let followed = u128::from(behind) <= CLOCK_DRIFT_MAX.as_millis();
-        let correction = if followed { 0 } else { behind };
-        self.now().millis().saturating_sub(peer_timestamp.millis().saturating_add(correction))
-    }
-
     /// Retires all actors, so that later writes use new ones. Call this when a dot was assigned but
     /// not stored locally.
     pub(crate) fn retire_actors(&self) {

@@ -24,9 +24,7 @@ pub(crate) struct PurgeWatermarks {
     pub(in crate::tables) siblings: HybridTime,
 }
 
-/// The wire format of watermarks that differ. Equal watermarks are encoded as one time, which
-/// earlier releases understand. Those releases reject this form, so they never apply a watermark to
-/// the wrong table.
+/// The wire format of watermarks that differ. Equal watermarks are encoded as one time.
 #[derive(Serialize, Deserialize)]
 struct SeparateWatermarks {
     r: HybridTime,

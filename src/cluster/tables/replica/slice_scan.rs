@@ -84,22 +84,8 @@ pub(in crate::tables) fn scan_slice(
 }
 
 impl Replica {
-    /// Calls `visit` for each local record under a routing key, excluding tombstones. The records
-    /// come from one consistent snapshot.
-    ///
-    /// # Errors
-    /// Returns an error if the rows cannot be read.
-    pub async fn fold_slice<T: Default + Send + 'static>(
-        &self,
-        table: TableId,
-        slice: (Partition, Bytes),
-        visit: impl Fn(&mut T, &[u8]) + Send + 'static,
-    ) -> Result<T, StoreError> {
-        self.fold_slice_rows(table, slice, move |all, _, record| visit(all, record)).await
-    }
-
-    /// Works like [`Replica::fold_slice`], but also passes each row's sort key to `visit`. Rows are
-    /// visited in key order.
+    /// Calls `visit` with the sort key and the record of each local row under a routing key, in key
+    /// order and excluding tombstones. The rows come from one consistent snapshot.
     ///
     /// # Errors
     /// Returns an error if the rows cannot be read.

@@ -106,8 +106,7 @@ impl Format for Watermark {
     const NUMBER: u16 = 1;
     const NEWEST: u16 = 2;
 
-    /// Returns the newest format number if the tables have different watermarks. An older release
-    /// must reject such a record, because it would apply the highest watermark to all tables.
+    /// Returns the newest format number if the tables have different watermarks.
     fn number(&self) -> u16 {
         if self.by_table.is_some() { Self::NEWEST } else { Self::NUMBER }
     }

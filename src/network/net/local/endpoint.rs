@@ -2,8 +2,8 @@
 //! other servers. Two servers thus have one connection of each class, however many disks they have.
 //!
 //! The endpoint has an ID and a certificate of its own, and shares the peer port of the first disk.
-//! Every node keeps its own transport, for separate nodes, for earlier releases, and for servers
-//! whose endpoints are unknown or unreachable.
+//! Every node keeps its own transport, for separate nodes and for servers whose endpoints are
+//! unknown or unreachable.
 //!
 //! # Invariants
 //! 1. The endpoint outlives every node, so the failure of a disk ends only the requests of its node.

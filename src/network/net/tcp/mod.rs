@@ -18,8 +18,7 @@
 //!
 //! If the TCP connection fails, the sender writes a *resume marker* on the QUIC stream. The marker
 //! contains the plaintext offset that TCP has acknowledged, and is followed by the plaintext from
-//! that offset. The receiver reads from TCP up to that offset and skips duplicates. A receiver from
-//! an older release treats the marker as an aborted transfer.
+//! that offset. The receiver reads from TCP up to that offset and skips duplicates.
 //!
 //! # Invariants
 //! 1. A sender never waits for a TCP connection. If none is idle, it writes to QUIC, and a

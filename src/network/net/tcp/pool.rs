@@ -261,8 +261,8 @@ async fn dial_one(link: Arc<PeerConnection>, id: TcpConnectionId, permits: Conne
             state.failures = state.failures.saturating_add(1);
             if state.failures == WARN_AFTER_FAILURES {
                 log::warn!(peer = %link.node(), %error, "failed to open a bulk TCP connection; bulk data to this peer will use QUIC, \
-                     which needs more CPU; allow TCP traffic to its peer port, unless it runs an \
-                     older release or has peer.tcp = false");
+                     which needs more CPU; allow TCP traffic to its peer port, unless it has \
+                     peer.tcp = false");
             }
         }
     }

@@ -330,8 +330,7 @@ impl Disks {
         self.index().locations.is_converted()
     }
 
-    /// Converts the next `rows` rows of the index. Older releases cannot read the index after the
-    /// first call. Only one task may call this method.
+    /// Converts the next `rows` rows of the index. Only one task may call this method.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails or lacks free space.

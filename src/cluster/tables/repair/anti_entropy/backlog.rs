@@ -6,7 +6,7 @@
 //!
 //! # Failure handling
 //! - *A node was cut off and did not restart.* The driver of each partition saw it return.
-//! - *A node restarted unnoticed, or the driver runs an earlier release.* The verification must
+//! - *A node restarted unnoticed.* The verification must
 //!   also be later than the start of every replica. If it is not, the check requests a round.
 //! - *A driver has not noticed the return yet.* It disagrees about which members are down.
 
@@ -35,7 +35,7 @@ const ROUND_REQUESTS_MAX: usize = 64;
 const ROUND_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The outages that one node's scheduler has observed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OutageReport {
     /// The members that are down.
     down: BTreeSet<NodeId>,
@@ -96,7 +96,7 @@ impl Repair {
         let mut unverified = BTreeSet::new();
         for (node, report) in &reports {
             backlog.is_paused |= report.repair.paused;
-            unverified.extend(report.outages.iter().flat_map(|it| &it.unverified).copied());
+            unverified.extend(report.outages.unverified.iter().copied());
             let lacks_data =
                 report.partitions.iter().any(|it| it.5 > 0 && affected.contains(&it.0));
             backlog.lacking_data.extend((lacks_data && !nodes.contains(node)).then_some(*node));
@@ -150,8 +150,7 @@ impl Repair {
     ) -> BTreeSet<NodeId> {
         let members = layout.members().iter().map(|member| member.node);
         let (mut live, down): (BTreeSet<_>, BTreeSet<_>) = members.partition(|it| self.is_up(*it));
-        let disagrees =
-            |report: &NodeReport| report.outages.as_ref().is_some_and(|it| it.down != down);
+        let disagrees = |report: &NodeReport| report.outages.down != down;
         live.retain(|node| reports.get(node).is_none_or(disagrees));
         live
     }

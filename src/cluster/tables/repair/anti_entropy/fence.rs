@@ -46,7 +46,6 @@
 //!   partition purges nothing until that node has handed off its rows or is removed.
 //! - *A former replica is written off.* It will delete its rows before it gets an assignment. Until
 //!   then, its sloppy writes are treated like hints, so it confirms no fence even if it is up.
-//! - *A member runs a release with one watermark per partition.* Rule 1 is not applied.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +53,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::membership::Feature;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::node_context::CLOCK_DRIFT_MAX;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
@@ -243,7 +241,7 @@ impl Repair {
             let name = peers.name_of(*down);
             return Err(unavailable(format!("node {name} is down and is a replica")));
         }
-        let mut members: Vec<NodeId> = scope.layout.members().iter().map(|it| it.node).collect();
+        let members: Vec<NodeId> = scope.layout.members().iter().map(|it| it.node).collect();
         let FenceResponses { confirming, obstacle } =
             self.fence_members(scope, (&members, replicas), fence).await?;
         let key = (partition, scope.epoch());
@@ -252,15 +250,13 @@ impl Repair {
             return Ok(Some(FencedPurge { watermarks: fence.into(), obstacle }));
         }
         probe::sometimes("a purge proceeds without a member's confirmation");
-        let watermarks =
-            match (self.buckets.get(), self.coordinator.member_without(Feature::MajorityFences)?) {
-                (Some(buckets), None) => {
-                    let sloppy =
-                        buckets.sloppy_buckets(&scope.layout, partition, plus_drift(fence));
-                    watermarks_for(fence, horizon, sloppy.await)
-                }
-                _ => horizon.into(),
-            };
+        let watermarks = match self.buckets.get() {
+            Some(buckets) => {
+                let sloppy = buckets.sloppy_buckets(&scope.layout, partition, plus_drift(fence));
+                watermarks_for(fence, horizon, sloppy.await)
+            }
+            None => horizon.into(),
+        };
         let trees = self.tree_summary(partition).await?;
         let is_held_back =
             trees.tables_with_tombstones.iter().any(|table| watermarks.of(*table) < fence);

@@ -24,7 +24,6 @@ use quorate_macros::boxed;
 use serde_bytes::ByteBuf;
 
 use crate::tables::replica::error::ReplicationError;
-use crate::tables::replica::key_intervals::KeyIntervals;
 use crate::tables::replica::message::{HandoffRow, ReadDetail, WireRowKey};
 use crate::tables::replica::non_owned::NonOwnedRow;
 use crate::tables::replica::row_key::RowKey;
@@ -32,7 +31,7 @@ use crate::tables::replica::table::TableId;
 use quorate_base::env::{log, probe};
 use quorate_base::merkle::LeafSet;
 use quorate_base::reconfiguration::{ReplicaAssignments, may_drop_replica};
-use quorate_base::ring::{Partition, PartitionBounds, Reassignment, ScanRange};
+use quorate_base::ring::{Partition, Reassignment};
 use quorate_base::types::NodeId;
 
 use super::diff::{RowDigest, RowPage};

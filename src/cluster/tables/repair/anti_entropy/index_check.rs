@@ -2,7 +2,7 @@
 //!
 //! No marker states that the tombstone index is complete. Every release maintains a tombstone
 //! counter next to the Merkle leaves, and a purge compares the index with that counter. This
-//! detects the tombstones of an older release after an upgrade, and again after a rollback.
+//! detects the tombstones of an older release after an upgrade.
 
 use bytes::Bytes;
 use futures_util::future::join_all;

@@ -51,8 +51,6 @@ pub(super) struct ExchangeSession<'a> {
     pub(super) repair: &'a Repair,
     pub(super) scope: PartitionScope,
     peer: NodeId,
-    /// Whether the peer's release has a journal.
-    peer_has_journal: bool,
     /// The exchange ID, which is unique on this node.
     exchange: HybridTime,
     /// The local purge watermark at the start of the exchange.
@@ -138,7 +136,7 @@ impl Repair {
             watermark: peer_watermark,
             missing,
             differing: differing_trees,
-            has_journal,
+            has_journal: _,
             is_settled,
             quorum_status,
         } = reply
@@ -156,7 +154,6 @@ impl Repair {
             repair: self,
             scope: scope.clone(),
             peer,
-            peer_has_journal: has_journal,
             exchange,
             local_watermark,
             remote_watermark: peer_watermark,
@@ -212,7 +209,7 @@ impl ExchangeSession<'_> {
         let remote = self.leaves(tree).await?;
         let mut leaves = local.differing(&remote);
         // If one side is empty, a scan reads nothing but differences.
-        if self.peer_has_journal && !leaves.is_empty() && !local.is_empty() && !remote.is_empty() {
+        if !leaves.is_empty() && !local.is_empty() && !remote.is_empty() {
             leaves = Box::pin(self.search_journals(tree, (local, &remote))).await?;
         }
         if leaves.is_empty() {

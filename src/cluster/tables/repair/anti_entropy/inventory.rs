@@ -35,9 +35,9 @@ pub(crate) struct NodeReport {
     pub(crate) partitions: Vec<PartitionReport>,
     #[serde(rename = "r")]
     pub(crate) repair: NodeRepairStatus,
-    /// The observed outages, which earlier releases omit.
-    #[serde(rename = "o", default)]
-    pub(crate) outages: Option<super::backlog::OutageReport>,
+    /// The observed outages.
+    #[serde(rename = "o")]
+    pub(crate) outages: super::backlog::OutageReport,
 }
 
 /// The repair status of one node.
@@ -134,7 +134,7 @@ impl Inventory {
         for (node, report) in reports {
             responded.insert(node);
             nodes.insert(node, report.repair);
-            outdated.extend(report.outages.into_iter().flat_map(|it| it.outdated));
+            outdated.extend(report.outages.outdated);
             for partition in report.partitions {
                 let missing_total = missing.entry(partition.0).or_default();
                 *missing_total = missing_total.saturating_add(partition.5);

@@ -47,18 +47,13 @@ pub(crate) struct RepairRequest {
     pub(crate) partition: Partition,
     /// The sender's purge watermark. Any older record that the sender still holds has survived its
     /// purge.
-    #[serde(rename = "f", default)]
+    #[serde(rename = "f")]
     pub(crate) watermark: PurgeWatermarks,
     /// Whether the sender's replica counts toward quorums.
-    #[serde(rename = "s", default = "counted")]
+    #[serde(rename = "s")]
     pub(crate) quorum_status: QuorumStatus,
     #[serde(rename = "a")]
     pub(crate) operation: RepairOperation,
-}
-
-/// Returns the default for senders that omit their quorum status.
-const fn counted() -> QuorumStatus {
-    QuorumStatus::Counted
 }
 
 /// The operation that a request asks for.
@@ -68,7 +63,6 @@ pub(crate) enum RepairOperation {
     Compare {
         roots: Vec<TreeRoot>,
         /// The exchange ID, which is unique among the sender's exchanges.
-        #[serde(default)]
         exchange: HybridTime,
     },
     /// Returns the leaves of a tree.
@@ -91,11 +85,7 @@ pub(crate) enum RepairOperation {
     /// Recomputes this tree, because its leaves differ from the sender's although its rows do not.
     Recount { tree: TreeId },
     /// Ends the exchange. `complete` is true if each side now has everything that the other had.
-    Finish {
-        complete: bool,
-        #[serde(default)]
-        exchange: HybridTime,
-    },
+    Finish { complete: bool, exchange: HybridTime },
     /// Runs an exchange with `peer` and reports the result.
     #[serde(rename = "Meet")]
     ExchangeWith { peer: NodeId },
@@ -184,13 +174,12 @@ pub(crate) enum RepairReply {
         watermark: PurgeWatermarks,
         missing: u64,
         differing: Vec<TreeId>,
-        /// Whether the responder understands `Journal` and `Sample` requests.
+        /// Always true. The previous release searches the journals only if it is.
         #[serde(default, rename = "j")]
         has_journal: bool,
-        /// Whether the responder waits for no purge, apart from tombstones. Earlier releases omit it.
+        /// Whether the responder waits for no purge, apart from tombstones.
         #[serde(default, rename = "q", skip_serializing_if = "Option::is_none")]
         is_settled: Option<bool>,
-        #[serde(default = "counted")]
         #[serde(rename = "standing")]
         quorum_status: QuorumStatus,
     },
@@ -203,10 +192,8 @@ pub(crate) enum RepairReply {
     /// their data.
     Keys {
         next: Option<Bytes>,
-        #[serde(default)]
         unflagged: bool,
-        /// The responder's purge watermark for the table, which earlier releases omit.
-        #[serde(default)]
+        /// The responder's purge watermark for the table.
         purged: HybridTime,
     },
     /// The records for the first `examined` keys, with their inline bytes in the attachment. Rows

@@ -44,8 +44,7 @@ impl OpenExchanges {
     }
 
     /// Ends an exchange and returns the watermark from its start, or `None` if the exchange is
-    /// unknown. Peers on an older release send no exchange ID. For such a peer, this ends the
-    /// oldest exchange, because that exchange has the lowest watermark.
+    /// unknown.
     pub(super) fn end(
         &mut self,
         key: (Partition, NodeId),

@@ -5,7 +5,6 @@
 //! partition is *settled*, and its fence stays where it is. Omitting a purge is always safe.
 //!
 //! # Failure handling
-//! - *A replica runs an earlier release.* It never reports that it is settled, so purges continue.
 //! - *A replica restarts and forgets a request.* It is unsettled until its next purge, and the
 //!   orphan scanner repeats the request in each pass.
 

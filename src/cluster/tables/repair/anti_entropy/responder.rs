@@ -484,7 +484,7 @@ impl Repair {
         Ok(NodeReport {
             partitions: partitions.collect(),
             repair: self.progress(),
-            outages: Some(self.outage_report(&layout)),
+            outages: self.outage_report(&layout),
         })
     }
 
