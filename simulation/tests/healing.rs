@@ -223,7 +223,7 @@ impl TestCluster {
     }
 
     fn is_former_replica(&self, number: u8) -> bool {
-        self.layout().rebalance().shifts.values().any(|it| it.leaving.contains(&id(number)))
+        self.layout().rebalance().reassignments.values().any(|it| it.leaving.contains(&id(number)))
     }
 
     async fn health_codes(&self) -> Vec<String> {

@@ -97,7 +97,7 @@ impl TestCluster {
         let (node, first) = (self.node(1), self.layout(1));
         let mut draft = first.successor();
         let what = vec!["x".repeat(padding)];
-        draft.course.history.push(CommittedPlan { version: first.version(), at: 0, what });
+        draft.rebalance.history.push(CommittedPlan { version: first.version(), at: 0, what });
         let layout = first.succeeded(draft).unwrap();
         let record = layout_row(2, encode_format(&layout).unwrap());
         let row = RowKey { table: TableId::Layouts, routing: Bytes::new(), sort: "layout".into() };
@@ -262,7 +262,7 @@ fn deltas_of_a_rebalance_are_a_small_fraction_of_its_layouts() {
     let first = first_layout(4_096, members(40));
     let mut draft = first.successor();
     draft.members = members(41);
-    draft.course.goal = Some(Box::new(first.next(members(41)).unwrap()));
+    draft.rebalance.goal = Some(Box::new(first.next(members(41)).unwrap()));
     let mut layout = first.succeeded(draft).unwrap();
     let all: BTreeSet<_> = layout.partitions().iter().collect();
     let done = MoveProgress {
@@ -277,7 +277,7 @@ fn deltas_of_a_rebalance_are_a_small_fraction_of_its_layouts() {
     let (copies, mut whole_bytes, mut delta_bytes) = (BTreeSet::from([3]), 0, 0);
 
     for nonce in 1.. {
-        let input = StepInput { told: &told, copies: &copies, word: u32::MAX - nonce };
+        let input = StepInput { told: &told, copies: &copies, nonce: u32::MAX - nonce };
         let Some(draft) = advance(&layout, &input) else { break };
         let next = layout.succeeded(draft).unwrap();
         let [base, target] = [&layout, &next].map(|layout| encode_format(layout).unwrap());
@@ -289,7 +289,7 @@ fn deltas_of_a_rebalance_are_a_small_fraction_of_its_layouts() {
         layout = next;
     }
 
-    assert!(layout.rebalance().goal.is_none() && layout.rebalance().shifts.len() > 200);
+    assert!(layout.rebalance().goal.is_none() && layout.rebalance().reassignments.len() > 200);
     assert!(delta_bytes * 10 < whole_bytes, "{delta_bytes} of {whole_bytes} bytes");
 }
 
@@ -304,12 +304,12 @@ fn largest_rebalance_leaves_room_for_all_ranges() {
     for partition in first.partitions().iter() {
         let list = first.preference_list(partition);
         let assignment = |node: &NodeId| LayoutAssignment { node: *node, since };
-        let tenures: Vec<_> = list.owners(REPLICATION_FACTOR).iter().map(assignment).collect();
-        let (before, leaving) = (tenures.clone(), BTreeSet::from([tenures[0].node]));
-        let reassignment = Reassignment { epoch: since, tenures, before, leaving };
-        draft.course.shifts.insert(partition, reassignment);
+        let assignments: Vec<_> = list.owners(REPLICATION_FACTOR).iter().map(assignment).collect();
+        let (before, leaving) = (assignments.clone(), BTreeSet::from([assignments[0].node]));
+        let reassignment = Reassignment { epoch: since, assignments, before, leaving };
+        draft.rebalance.reassignments.insert(partition, reassignment);
     }
-    draft.course.goal = Some(Box::new(first.clone()));
+    draft.rebalance.goal = Some(Box::new(first.clone()));
 
     let ring_bytes = encode_format(&first.succeeded(draft).unwrap()).unwrap().len() * 64;
 

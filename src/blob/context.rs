@@ -123,15 +123,17 @@ impl BlobContext {
 
     /// Returns the live fallback nodes and former replicas of an extent that has `n` replicas.
     pub(super) fn secondary_sources(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
-        let mut list = plan.keepers.fallbacks(n).to_vec();
+        let mut list = plan.replica_set.fallbacks(n).to_vec();
         // A former replica may hold extents that it has not yet handed off.
         let layout = self.coordinator.request_layout().ok();
         let reassignment = layout.as_deref().and_then(|layout| layout.reassignment(plan.partition));
         let former = reassignment.iter().flat_map(|reassignment| &reassignment.leaving).copied();
         // The layout does not record the former partitions of a member that is written off.
         let written_off = layout.iter().flat_map(|layout| &layout.absences().written_off).copied();
-        let former: SortedSet<NodeId> =
-            former.chain(written_off).filter(|node| !plan.keepers.all().contains(node)).collect();
+        let former: SortedSet<NodeId> = former
+            .chain(written_off)
+            .filter(|node| !plan.replica_set.all().contains(node))
+            .collect();
         list.extend(former);
         self.live_nodes(&list)
     }

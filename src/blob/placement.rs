@@ -40,7 +40,7 @@ impl Placement {
                 random
             });
             let plan = context.plan_at(id.as_bytes(), n, level)?;
-            let has_choice = plan.keepers.all().len() > n;
+            let has_choice = plan.replica_set.all().len() > n;
             let absent = plan.owners.iter().filter(|it| is_absent(context, params, **it));
             let avoided =
                 plan.owners.iter().filter(|it| has_choice && context.stragglers.avoids(**it, now));

@@ -239,7 +239,7 @@ impl ExtentProber {
         others.extend(reassignment.iter().flat_map(|reassignment| &reassignment.leaving));
         // Only a sloppy quorum and a sole server write to fallback nodes, and never fragments.
         if (level.is_sloppy() || layout.may_have_wide_extents()) && routed.extent.code.is_none() {
-            others.extend(plan.keepers.fallbacks(width));
+            others.extend(plan.replica_set.fallbacks(width));
         }
         others.retain(|node| !plan.is_owner(*node));
         others.sort_small();

@@ -278,7 +278,7 @@ impl<'a> ReplicatedRead<'a> {
     fn read_error(&self, race: &Race) -> BlobError {
         let extent = self.source.placed.extent.id;
         let reason = race.failures.render(&self.source.context.coordinator.peers().names());
-        match self.plan.keepers.all().iter().all(|node| race.lacking.contains(node)) {
+        match self.plan.replica_set.all().iter().all(|node| race.lacking.contains(node)) {
             true => BlobError::Nowhere { extent, reason },
             false => BlobError::Unreadable { extent, reason },
         }

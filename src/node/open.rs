@@ -47,7 +47,7 @@ impl OpenedNode {
             adopt_identity(&environment, &config.node.name, member).await?;
         }
         let mut stored_state =
-            StoredState::lay(environment).await.context("cannot start the node")?;
+            StoredState::load(environment).await.context("cannot start the node")?;
         stored_state.previous_secret =
             secrets.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
         stored_state.revision.is_hold_requested = options.upgrade_hold;

@@ -84,7 +84,9 @@ impl RunningNode {
         } = options;
         let OpenedNode { stored_state, links, has_real_disk } = opened;
         build_info::publish_metric();
-        STARTED.set(i64::try_from(stored_state.seams.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
+        STARTED.set(
+            i64::try_from(stored_state.environment.clock.wall().0 / 1_000).unwrap_or(i64::MAX),
+        );
         let secrets = Secrets::of(&config, initial_resources.root.as_ref())?;
         if has_real_disk {
             super::storage::disk_size::apply(&mut config, &stored_state, &*links.gossip).await;
@@ -225,7 +227,7 @@ fn settings(config: &Config, secrets: &Secrets, bodies_max: usize) -> NodeSettin
         },
         read_ahead: ByteCount(config.limits.body_bytes.0 / 4),
         auth_stale_max: config.cluster.auth_stale_max,
-        patience: Timeouts { answer: config.limits.request_deadline / 3, ..Timeouts::default() },
+        timeouts: Timeouts { answer: config.limits.request_deadline / 3, ..Timeouts::default() },
         segment_size: config.store.segment_size,
         upkeep: BlobRepairSettings {
             scrub_interval: config.store.scrub_interval,

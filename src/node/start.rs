@@ -70,7 +70,7 @@ pub struct NodeSettings {
     /// while it cannot reach a majority of the members.
     pub auth_stale_max: Duration,
     /// Timeouts of the request coordinator.
-    pub patience: Timeouts,
+    pub timeouts: Timeouts,
     /// Size of a segment file. Small disks use a smaller size.
     pub segment_size: ByteCount,
     /// Limits on the hints that the node stores for unreachable replicas.
@@ -157,16 +157,16 @@ pub enum StartError {
 /// The identity and the stored state of a node, loaded before the node contacts any peer.
 pub struct StoredState {
     /// The injected dependencies.
-    pub seams: NodeEnvironment,
+    pub environment: NodeEnvironment,
     /// The node's identity, with the boot count already incremented for this start.
     pub identity: Identity,
     /// The node context: the hybrid logical clock (HLC), the writer identities, and the state that
     /// is sent in frame headers.
-    pub site: Arc<NodeContext>,
+    pub context: Arc<NodeContext>,
     /// The holder of the current layout.
     pub holder: Arc<LayoutHolder>,
     /// Membership state from earlier runs, such as the address book.
-    pub memory: MembershipState,
+    pub membership: MembershipState,
     /// Key material like [`NodeSettings::secret`], but derived from the previous cluster secret. It
     /// is set only during a rotation.
     pub(super) previous_secret: Option<[u8; 32]>,
@@ -184,7 +184,7 @@ impl StoredState {
     /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
     /// than the one that the peers last saw.
     #[boxed]
-    pub async fn lay(mut environment: NodeEnvironment) -> Result<Self, StartError> {
+    pub async fn load(mut environment: NodeEnvironment) -> Result<Self, StartError> {
         let (disk, entropy) = (Arc::clone(&environment.disk), Arc::clone(&environment.entropy));
         let identity = blocking(&environment.tasks, move || Identity::start(&disk, &*entropy))
             .await
@@ -220,12 +220,12 @@ impl StoredState {
             Arc::clone(&context.clocks),
         )?;
         Ok(Self {
-            witness: open_witness(&environment, &identity, membership_state.awakening).await?,
-            seams: environment,
+            witness: open_witness(&environment, &identity, membership_state.startup).await?,
+            environment,
             identity,
-            site: context,
+            context,
             holder,
-            memory: membership_state,
+            membership: membership_state,
             previous_secret: None,
             revision: LocalRevision::default(),
         })
@@ -337,7 +337,7 @@ impl Node {
         let gossip: Arc<dyn Gossip> = Arc::new(RefusingGossip(gossip));
         let storage = LocalStorage::open(&settings, &stored_state).await?;
         settings.media.publish(&*gossip, &settings.disks.home);
-        let StoredState { seams: environment, identity, holder, memory: membership_state, .. } =
+        let StoredState { environment, identity, holder, membership: membership_state, .. } =
             stored_state;
         let sources = (Arc::clone(&gossip), Arc::clone(&membership_state.book));
         let (clock, tasks) = (Arc::clone(&environment.clock), &environment.tasks);
@@ -346,11 +346,11 @@ impl Node {
             Arc::new(Refusing { inner: transport, refused: Arc::clone(&peers.refused) });
         let coordinator = Coordinator::new(CoordinatorParts {
             replica: storage.replica,
-            kept: storage.hint_ledger,
+            hint_ledger: storage.hint_ledger,
             layout: Arc::clone(&holder),
             transport: Arc::clone(&transport),
             peers: peers as Arc<dyn PeerView>,
-            patience: settings.patience,
+            timeouts: settings.timeouts,
         });
         let blobs = settings.blobs(&coordinator, storage.segments, storage.extents);
         let contents = Arc::new(BucketContents::new(coordinator.clone()));

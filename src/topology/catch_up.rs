@@ -50,7 +50,7 @@ impl Topology {
     async fn catch_up_all(&self, layout: &Arc<Layout>) -> Result<bool, ReplicationError> {
         let status = Arc::clone(self.coordinator.replica().local_status());
         if status.rebuilt.is_under_way() {
-            status.tenures.note_return(layout.version()).await?;
+            status.catch_up.note_return(layout.version()).await?;
         }
         if self.membership.has_arrived_late() {
             // A fence makes a node reject writes that started too long ago. This node joined after
@@ -61,7 +61,7 @@ impl Topology {
         self.commit_earlier_writes(layout).await?;
         let mut is_done = self.catch_up_as_voter(layout).await?;
         let me = self.me();
-        let reassignments = layout.rebalance().shifts.iter();
+        let reassignments = layout.rebalance().reassignments.iter();
         let reassigned = reassignments.filter(|(_, reassignment)| !reassignment.before.is_empty());
         let reassigned: Vec<(Partition, Epoch)> =
             reassigned.map(|(partition, reassignment)| (*partition, reassignment.epoch)).collect();
@@ -90,13 +90,13 @@ impl Topology {
     /// can fetch them.
     async fn commit_earlier_writes(&self, layout: &Layout) -> Result<(), ReplicationError> {
         let status = self.coordinator.replica().local_status();
-        if status.tenures.has_settled(layout.version()) {
+        if status.catch_up.has_settled(layout.version()) {
             return Ok(());
         }
         self.coordinator.replica().rows().barrier().await?;
         // Create the rows for extents that were sealed under the previous assignments.
         self.blobs.registrar().register_pending().await?;
-        status.tenures.note_settled(layout.version());
+        status.catch_up.note_settled(layout.version());
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl Topology {
         replication_factors: &BTreeSet<usize>,
     ) -> Result<bool, ReplicationError> {
         let status = Arc::clone(self.coordinator.replica().local_status());
-        let local_assignments = &status.tenures;
+        let local_assignments = &status.catch_up;
         let since = local_assignments.joining(partition);
         let needs_settling = || {
             replication_factors
@@ -165,7 +165,7 @@ impl Topology {
     /// row may then be on only half of the voters.
     pub(super) fn is_voter_behind(&self, layout: &Layout) -> bool {
         let voters = layout.voters();
-        self.coordinator.replica().local_status().tenures.joining(METADATA_PARTITION).is_some()
+        self.coordinator.replica().local_status().catch_up.joining(METADATA_PARTITION).is_some()
             || (voters.nodes.contains(&self.me())
                 && ReplicaAssignments::of_voters(&voters).needs_settling()
                 && self.state.lock().settled.get(&METADATA_PARTITION) != Some(&voters.shift.epoch))
@@ -176,7 +176,7 @@ impl Topology {
         if !self.is_voter_behind(layout) {
             return Ok(true);
         }
-        let local_assignments = &self.coordinator.replica().local_status().tenures;
+        let local_assignments = &self.coordinator.replica().local_status().catch_up;
         let since = local_assignments.joining(METADATA_PARTITION);
         let (voters, local) = (layout.voters(), since.is_none().then(|| self.me()));
         let assignments = ReplicaAssignments::of_voters(&voters);
@@ -207,6 +207,6 @@ impl Topology {
 pub(super) fn is_rebalancing(layout: &Layout) -> bool {
     let rebalance = layout.rebalance();
     rebalance.goal.is_some()
-        || rebalance.shifts.values().any(|reassignment| rebalance.waits_for(reassignment))
+        || rebalance.reassignments.values().any(|reassignment| rebalance.waits_for(reassignment))
         || !layout.voters().shift.is_over()
 }

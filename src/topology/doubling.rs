@@ -61,7 +61,7 @@ impl Topology {
         let stage = |layout: &Layout| {
             self.doubled(layout)?;
             let mut next = layout.successor();
-            (next.course.is_doubling_staged, next.course.word) = (true, self.layout_nonce());
+            (next.rebalance.is_doubling_staged, next.rebalance.nonce) = (true, self.layout_nonce());
             Ok(next)
         };
         Ok(self.info(&*self.change(&stage).await?))
@@ -80,7 +80,7 @@ impl Topology {
                 )),
                 error => refuse(format!("{error} (see 'quorate transfers')")),
             })?;
-        next.course.is_doubling_staged = false;
+        next.rebalance.is_doubling_staged = false;
         Ok(layout.succeeded(next)?)
     }
 
@@ -147,10 +147,10 @@ impl Topology {
             return Err(TopologyError::Dangerous(dangers.join("; ")));
         }
         let mut next = self.start_plan(&base, plan, descriptions)?;
-        if let (Cow::Owned(doubled), Some(entry)) = (&base, next.course.history.last_mut()) {
+        if let (Cow::Owned(doubled), Some(entry)) = (&base, next.rebalance.history.last_mut()) {
             // The draft takes the place of the doubled layout, whose version and nonce the new
             // epochs contain (invariant 1).
-            (entry.version, next.course.word) = (doubled.version(), doubled.rebalance().word);
+            (entry.version, next.rebalance.nonce) = (doubled.version(), doubled.rebalance().nonce);
         }
         Ok(next)
     }

@@ -110,14 +110,14 @@ impl Topology {
             report.learned.retain(|partition| !is_delayed(*partition));
         }
         let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
-        let input = StepInput { told: &reports, copies: &replication_factors, word: nonce };
+        let input = StepInput { told: &reports, copies: &replication_factors, nonce };
         let limits = StepLimits { length_min, voters_min: self.widest_bucket() };
         let Some(next) = advance_within(layout, &input, limits) else {
             return Ok(false);
         };
         // A member that has not received this layout yet seems down, which would end the plan
         // before that member can become a voter.
-        if next.course.goal.is_none() && is_layout_spreading && self.can_improve_voters(layout) {
+        if next.rebalance.goal.is_none() && is_layout_spreading && self.can_improve_voters(layout) {
             return Ok(false);
         }
         self.propose_layout(layout, next).await?;

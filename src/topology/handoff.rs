@@ -94,7 +94,7 @@ impl Topology {
     /// Returns the partitions that this node has left and whose new replicas have all caught up.
     pub(super) fn partitions_to_hand_off(&self, layout: &Layout) -> Vec<(Partition, Epoch)> {
         let me = self.me();
-        let reassignments = layout.rebalance().shifts.iter();
+        let reassignments = layout.rebalance().reassignments.iter();
         let left = reassignments.filter(|(partition, reassignment)| {
             reassignment.leaving.contains(&me)
                 && reassignment.before.is_empty()

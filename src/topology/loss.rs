@@ -359,8 +359,8 @@ mod tests {
         let mut next = first.successor();
         let reassignment =
             Reassignment { leaving: BTreeSet::from([former]), ..Reassignment::default() };
-        next.course.shifts.insert(partition, reassignment);
-        next.course.word = 1;
+        next.rebalance.reassignments.insert(partition, reassignment);
+        next.rebalance.nonce = 1;
         let moving = first.succeeded(next).unwrap();
         let abandoned = BTreeSet::from([former]);
         let unavailable = UnavailableNodes {

@@ -510,7 +510,7 @@ impl Topology {
             rebalance.history.drain(..surplus);
         });
         next.members = members.into_values().collect();
-        next.course.word = self.layout_nonce();
+        next.rebalance.nonce = self.layout_nonce();
         Ok(next)
     }
 
@@ -560,8 +560,8 @@ pub(super) fn with_rebalance_change(
     change: impl FnOnce(&mut Rebalance),
 ) -> LayoutDraft {
     let mut next = layout.successor();
-    change(&mut next.course);
+    change(&mut next.rebalance);
     // A zero nonce marks a first layout, so no later layout may use it.
-    next.course.word = next.course.word.max(1);
+    next.rebalance.nonce = next.rebalance.nonce.max(1);
     next
 }

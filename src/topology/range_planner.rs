@@ -179,7 +179,7 @@ impl Topology {
         {
             // Every plan spreads the voters, so this plan needs no other change.
             let mut next = layout.successor();
-            next.course.word = self.layout_nonce();
+            next.rebalance.nonce = self.layout_nonce();
             self.start_own_plan(
                 &layout,
                 &mut next,
@@ -196,8 +196,8 @@ impl Topology {
         let placed = self.feasible_placement(&layout);
         *deferred = placed.needs_placement.then_some(now);
         let mut next = layout.successor();
-        next.course.word = self.layout_nonce();
-        next.course.splits.needs_placement = placed.needs_placement;
+        next.rebalance.nonce = self.layout_nonce();
+        next.rebalance.splits.needs_placement = placed.needs_placement;
         if !placed.ranges().eq(layout.splits().ranges()) {
             self.start_own_plan(&layout, &mut next, placed, RANGE_PLAN_DESCRIPTION)?;
             probe::sometimes("a plan places ranges");
@@ -263,16 +263,16 @@ impl Topology {
         layout: &Layout,
         mut next: LayoutDraft,
     ) -> Result<(), TopologyError> {
-        if let Some(goal) = &mut next.course.goal {
+        if let Some(goal) = &mut next.rebalance.goal {
             let target =
-                layout.target_with(&next.course.splits, |node| self.can_gain_replicas(node))?;
-            if next.course.splits == *layout.splits()
+                layout.target_with(&next.rebalance.splits, |node| self.can_gain_replicas(node))?;
+            if next.rebalance.splits == *layout.splits()
                 && target.splits().shards == goal.splits().shards
             {
                 return Ok(());
             }
             **goal = target;
-            next.course.splits.needs_placement = true;
+            next.rebalance.splits.needs_placement = true;
         }
         self.propose_layout(layout, next).await.map(drop)
     }
@@ -305,8 +305,8 @@ impl Topology {
         description: &str,
     ) -> Result<(), TopologyError> {
         let rebalance = Rebalance { splits: placed, ..Rebalance::default() };
-        let target = layout.succeeded(LayoutDraft { course: rebalance, ..layout.successor() })?;
-        let rebalance = &mut next.course;
+        let target = layout.succeeded(LayoutDraft { rebalance, ..layout.successor() })?;
+        let rebalance = &mut next.rebalance;
         rebalance.goal = Some(Box::new(target));
         // Self-healing must be able to replace this plan if one of its nodes stays down.
         rebalance.automatic = true;

@@ -213,12 +213,12 @@ impl Topology {
     ) -> TransferProgress {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let me = self.me();
-        let assignments = &self.coordinator.replica().local_status().tenures;
+        let assignments = &self.coordinator.replica().local_status().catch_up;
         let is_replica = |partition| {
             let replica_set = ReplicaSet::of(layout, partition);
             replication_factors.iter().any(|n| replica_set.is_owner(me, *n))
         };
-        let reassignments = layout.rebalance().shifts.keys();
+        let reassignments = layout.rebalance().reassignments.keys();
         let joining = reassignments
             .filter(|it| is_replica(**it) && assignments.joining(**it).is_some())
             .count();
@@ -288,7 +288,8 @@ impl Topology {
         // The version that starts a plan moves nothing, although a doubling starts epochs in it.
         let is_of_plan =
             |reassignment: &Reassignment| reassignment.epoch.version() > commit.version;
-        let changed = rebalance.shifts.iter().filter(|(_, reassignment)| is_of_plan(reassignment));
+        let changed =
+            rebalance.reassignments.iter().filter(|(_, reassignment)| is_of_plan(reassignment));
         let done = changed.filter(|(partition, _)| !remaining.contains(partition)).count() as u64;
         let now = self.coordinator.context().clock.wall().0;
         let (elapsed, remaining) = (now.saturating_sub(commit.at) / 1_000, remaining.len() as u64);

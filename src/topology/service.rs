@@ -328,7 +328,7 @@ impl Topology {
     /// Returns this node's progress, for the rebalance driver and for operators.
     pub(super) fn local_progress(&self, layout: &Layout) -> (MoveProgress, TransferProgress) {
         let (me, replication_factors) = (self.me(), self.replication_factors());
-        let assignments = &self.coordinator.replica().local_status().tenures;
+        let assignments = &self.coordinator.replica().local_status().catch_up;
         // A rebuild may need an abandoned replica, so a plan that abandons nodes cannot wait for it.
         let rebuilt = &self.coordinator.replica().local_status().rebuilt;
         let is_intact = |partition| rebuilt.has(partition) || !layout.rebalance().lost.is_empty();
@@ -341,7 +341,7 @@ impl Topology {
                 && self.is_swept(layout, state.swept),
             ..MoveProgress::default()
         };
-        let reassignments = layout.rebalance().shifts.iter();
+        let reassignments = layout.rebalance().reassignments.iter();
         for (&partition, reassignment) in
             reassignments.filter(|(_, reassignment)| !Reassignment::is_over(reassignment))
         {

@@ -28,12 +28,14 @@ pub type UncountedReplicas = BTreeMap<NodeId, BTreeSet<Partition>>;
 pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Reassignment, NodeId)> {
     let open = layout
         .rebalance()
-        .shifts
+        .reassignments
         .iter()
         .filter(|(_, reassignment)| !reassignment.before.is_empty());
     open.flat_map(|(partition, reassignment)| {
-        let joining =
-            reassignment.tenures.iter().filter(|assignment| assignment.since == reassignment.epoch);
+        let joining = reassignment
+            .assignments
+            .iter()
+            .filter(|assignment| assignment.since == reassignment.epoch);
         joining.map(move |assignment| (*partition, reassignment, assignment.node))
     })
 }
@@ -53,7 +55,7 @@ impl Topology {
         let mut state = self.state.lock();
         let known = std::mem::take(&mut state.joining_since);
         for (partition, reassignment, node) in joins(layout) {
-            if node != me || status.tenures.joining(partition).is_none() {
+            if node != me || status.catch_up.joining(partition).is_none() {
                 continue;
             }
             let since = known.get(&(partition, reassignment.epoch)).copied().unwrap_or(now);

@@ -73,7 +73,7 @@ fn address_book_entries_and_identities() {
         node: NODE,
         name: "n1".to_owned(),
         address,
-        lives: incarnations,
+        incarnations,
         supports_storage_features: true,
         revision: 1,
     };

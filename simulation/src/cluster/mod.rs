@@ -77,7 +77,7 @@ pub struct ClusterOptions {
     /// The erasure code for objects that specify no storage class.
     pub code: Option<Code>,
     /// The timeouts of coordinators.
-    pub patience: Timeouts,
+    pub timeouts: Timeouts,
     /// The size of a segment file. It is small so that runs exercise segment rollover.
     pub segment_size: ByteCount,
     /// The anti-entropy settings.
@@ -105,7 +105,7 @@ impl Default for ClusterOptions {
             partitions: 32,
             limits,
             code: None,
-            patience: Timeouts::default(),
+            timeouts: Timeouts::default(),
             segment_size: ByteCount::mib(1),
             repair: RepairSettings::default(),
             hints: HintLimits::default(),
@@ -278,9 +278,9 @@ impl Cluster {
             liveness: Liveness::Down,
         };
         let boots = machine.boots;
-        let identity = Identity::re_entering(&member, DiskId::from_bytes(disk));
+        let identity = Identity::rejoining(&member, DiskId::from_bytes(disk));
         *machine = Machine::with_identity(identity, self.options.bays)?;
-        member.continue_signs(Arc::new(machine.meta.clone()), UnixMillis(0))?;
+        member.continue_markers(Arc::new(machine.meta.clone()), UnixMillis(0))?;
         machine.boots = boots;
         self.world.trace().record(Event::at(node, "fault", boots, "wiped"));
         Ok(())
@@ -325,8 +325,8 @@ impl Cluster {
         for (peer, address) in self.world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        let stored_state = StoredState::lay(dependencies).await?;
-        sim.transport.link_facts(Arc::clone(&stored_state.site) as Arc<dyn FrameMetadata>);
+        let stored_state = StoredState::load(dependencies).await?;
+        sim.transport.link_facts(Arc::clone(&stored_state.context) as Arc<dyn FrameMetadata>);
         let scheme = self.options.code.map(RedundancyScheme::Coded);
         let class = scheme.map(|scheme| (StorageClass::Standard, scheme));
         let settings = NodeSettings {
@@ -343,7 +343,7 @@ impl Cluster {
                 self.options.code.filter(|it| it.data() > 4).map_or(1, |_| 64),
             ),
             auth_stale_max: Duration::from_secs(24 * 3_600),
-            patience: self.options.patience,
+            timeouts: self.options.timeouts,
             segment_size: self.options.segment_size,
             repair: self.options.repair,
             hints: self.options.hints,

@@ -190,7 +190,7 @@ impl Plan {
             partitions: self.partitions,
             limits,
             code: self.code,
-            patience: Timeouts { answer: timeout, ..Timeouts::default() },
+            timeouts: Timeouts { answer: timeout, ..Timeouts::default() },
             segment_size: ByteCount::kib(self.segment_kib),
             repair: RepairSettings {
                 interval: Duration::from_secs(self.interval_seconds),

@@ -30,7 +30,7 @@ fn split_and_placed(layout: &Layout, positions: impl Iterator<Item = u32>) -> La
     });
     let split = split.unwrap();
     let mut next = split.successor();
-    next.course.splits = split.placed_splits();
+    next.rebalance.splits = split.placed_splits();
     split.succeeded(next).unwrap()
 }
 

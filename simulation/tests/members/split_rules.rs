@@ -47,7 +47,7 @@ fn split(layout: &Layout, boundary: &'static str) -> Result<Layout, SplitError> 
 fn with_plan(layout: &Layout, replicas: u8) -> Layout {
     let layout = changed(layout, |builder| builder.set_replicas(&SHARD, 3, replicas)).unwrap();
     let mut next = layout.successor();
-    next.course.goal = Some(Box::new(layout.next(layout.members().to_vec()).unwrap()));
+    next.rebalance.goal = Some(Box::new(layout.next(layout.members().to_vec()).unwrap()));
     layout.succeeded(next).unwrap()
 }
 
@@ -64,7 +64,7 @@ fn step(layout: &Layout) -> Option<Layout> {
     };
     let told: BTreeMap<NodeId, MoveProgress> =
         layout.members().iter().map(|member| (member.node, finished.clone())).collect();
-    let next = advance(layout, &StepInput { told: &told, copies: &BTreeSet::from([3]), word: 1 })?;
+    let next = advance(layout, &StepInput { told: &told, copies: &BTreeSet::from([3]), nonce: 1 })?;
     Some(layout.succeeded(next).unwrap())
 }
 
@@ -109,7 +109,7 @@ fn bounds_stay_while_a_replica_is_joining() {
     // A plan can end before its last replica has caught up.
     let joining = step(&with_plan(&first_layout(5, 4), 5)).unwrap();
     let mut next = joining.successor();
-    next.course.goal = None;
+    next.rebalance.goal = None;
     let joining = joining.succeeded(next).unwrap();
 
     assert_eq!(split(&joining, "m").err(), Some(SplitError::Joining));

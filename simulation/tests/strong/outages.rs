@@ -84,9 +84,9 @@ fn install(cluster: &Cluster, nodes: &[u8], edit: impl FnOnce(&mut LayoutDraft, 
 fn replace_third_replica(draft: &mut LayoutDraft, epoch: Epoch) {
     draft.lists[0].swap(2, 3);
     let before = REPLICAS.map(|node| LayoutAssignment { node: id(node), since: Epoch::FIRST });
-    let tenures = vec![LayoutAssignment { node: id(4), since: epoch }];
-    let reassignment = Reassignment { epoch, tenures, before: before.into(), ..<_>::default() };
-    draft.course.shifts.insert(PARTITION, reassignment);
+    let assignments = vec![LayoutAssignment { node: id(4), since: epoch }];
+    let reassignment = Reassignment { epoch, assignments, before: before.into(), ..<_>::default() };
+    draft.rebalance.reassignments.insert(PARTITION, reassignment);
 }
 
 impl TestCluster {
@@ -262,7 +262,10 @@ impl Listener for EpochBeforePurge {
         if name == "partition verified, tombstones not purged yet" {
             self.rounds.set(self.rounds.get() + 1);
             install(&self.cluster, &REPLICAS, |draft, epoch| {
-                draft.course.shifts.insert(PARTITION, Reassignment { epoch, ..<_>::default() });
+                draft
+                    .rebalance
+                    .reassignments
+                    .insert(PARTITION, Reassignment { epoch, ..<_>::default() });
             });
         }
     }
@@ -378,9 +381,9 @@ fn replica_whose_join_was_passed_over_needs_two_sources() {
         install(&harness.cluster, &[1, 4, 5], replace_third_replica);
         install(&harness.cluster, &[1, 4, 5], |draft, epoch| {
             draft.lists[0].swap(1, 4);
-            let next = draft.course.shifts.get_mut(&PARTITION).unwrap();
+            let next = draft.rebalance.reassignments.get_mut(&PARTITION).unwrap();
             next.before[2] = LayoutAssignment { node: id(4), since: next.epoch };
-            next.tenures.push(LayoutAssignment { node: id(5), since: epoch });
+            next.assignments.push(LayoutAssignment { node: id(5), since: epoch });
             next.epoch = epoch;
         });
         let is_joining = || {
@@ -389,7 +392,7 @@ fn replica_whose_join_was_passed_over_needs_two_sources() {
                 .coordinator
                 .replica()
                 .local_status()
-                .tenures
+                .catch_up
                 .joining(PARTITION)
                 .is_some()
         };
@@ -405,7 +408,7 @@ fn replica_whose_join_was_passed_over_needs_two_sources() {
                 .coordinator
                 .replica()
                 .local_status()
-                .tenures
+                .catch_up
                 .joining(PARTITION)
                 .is_none()
         );
@@ -458,7 +461,10 @@ fn bucket_change_does_not_count_replicas_of_an_outdated_layout() {
         // Node 1 coordinates the change, and does not know yet that nodes 4 and 5 are replicas.
         install(&harness.cluster, &[2, 3], |draft, epoch| {
             draft.lists[0] = [1, 4, 5, 2, 3].map(id).into();
-            draft.course.shifts.insert(PARTITION, Reassignment { epoch, ..<_>::default() });
+            draft
+                .rebalance
+                .reassignments
+                .insert(PARTITION, Reassignment { epoch, ..<_>::default() });
         });
 
         let rejected = harness.enable_versioning().await.unwrap_err();
@@ -478,7 +484,7 @@ fn joining_replica_has_the_bucket_epoch_before_it_counts() {
         harness.sleep(DETECTION).await;
         let joining = harness.node(4);
         let is_joining =
-            || joining.coordinator.replica().local_status().tenures.joining(PARTITION).is_some();
+            || joining.coordinator.replica().local_status().catch_up.joining(PARTITION).is_some();
         assert!(is_joining());
 
         // The periodic exchange of the registry must not deliver the epoch by chance.

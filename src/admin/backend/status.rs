@@ -106,7 +106,7 @@ impl dyn LocalNode {
     /// Returns the name of a peer. A starting node has not published its name yet, so its name is
     /// taken from the stored list of known nodes (the address book).
     fn name_of(&self, peer: &PeerState) -> String {
-        let known = || self.membership.memory().book.get(peer.node).map(|known| known.name);
+        let known = || self.membership.state().book.get(peer.node).map(|known| known.name);
         let published = fact(peer, facts::NAME).map(str::to_owned);
         published.or_else(known).unwrap_or_else(|| peer.node.short())
     }
@@ -251,7 +251,7 @@ impl dyn LocalNode {
                 .map(|started| now.saturating_sub(started) / 1_000),
             clock_offset_ms: match is_own {
                 true => Some(0),
-                false => self.membership.memory().clocks.ahead(peer.node, monotonic_now),
+                false => self.membership.state().clocks.ahead(peer.node, monotonic_now),
             },
             rebuilding: node_checks::rebuild_progress(peer),
             votes: fact(peer, facts::VOTES) != Some("no"),
@@ -266,7 +266,7 @@ impl dyn LocalNode {
     /// Returns the status of a member that has been down for so long that gossip no longer lists
     /// it.
     fn unlisted_status(&self, member: &Member) -> NodeStatus {
-        let known = self.membership.memory().book.get(member.node);
+        let known = self.membership.state().book.get(member.node);
         let address = known.as_ref().map(|known| known.address.to_string());
         NodeStatus {
             name: known.map_or_else(|| member.node.short(), |known| known.name),

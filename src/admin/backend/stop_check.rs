@@ -107,7 +107,9 @@ impl dyn LocalNode {
             obstacles.extend(self.link_obstacle(&layout, (nodes, &absent), &evidence, ignored));
         }
         let rebalance = layout.rebalance();
-        if rebalance.goal.is_some() || rebalance.shifts.values().any(|it| rebalance.waits_for(it)) {
+        if rebalance.goal.is_some()
+            || rebalance.reassignments.values().any(|it| rebalance.waits_for(it))
+        {
             let summary = "a layout change is moving data between nodes".to_owned();
             obstacles.push(obstacle("REBALANCING", summary, "quorate transfers --watch"));
         }

@@ -318,7 +318,8 @@ impl dyn LocalNode {
         let (layout, peers) = (self.membership.holder().current()?, self.peers());
         let StorageSummary { usable, requests, protection, .. } = self.storage_summary(&layout);
         // The promise describes the target layout.
-        let is_settled = layout.rebalance().goal.is_none() && layout.rebalance().shifts.is_empty();
+        let is_settled =
+            layout.rebalance().goal.is_none() && layout.rebalance().reassignments.is_empty();
         let readable = match &protection {
             Some(promise) if is_settled && !promise.is_registry_weaker => promise.disks,
             Some(_) => requests.disks.min(1),

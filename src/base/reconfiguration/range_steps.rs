@@ -38,7 +38,7 @@ impl NextLayoutBuilder<'_> {
         for (shard_index, shard) in layout.splits().shards.iter().enumerate() {
             for (range_index, range) in shard.ranges.iter().enumerate() {
                 if let Some(next) = self.advance_range(range) {
-                    self.next.course.splits.shards[shard_index].ranges[range_index] = next;
+                    self.next.rebalance.splits.shards[shard_index].ranges[range_index] = next;
                     self.has_changed = true;
                 }
             }
@@ -103,19 +103,20 @@ impl NextLayoutBuilder<'_> {
         let proposed: Vec<ProposedReplica> = replicas.iter().map(propose).collect();
         let next = current.next(&proposed, &self.progress(partition), self.epoch).ok()?;
         let stored = |it: &ReplicaAssignment| LayoutAssignment { node: it.node, since: it.since };
-        let tenures = next.owners.iter().filter(|it| it.since != Epoch::FIRST);
+        let assignments = next.owners.iter().filter(|it| it.since != Epoch::FIRST);
         // The recorded progress may already have removed former replicas in this step.
-        let recorded = self.next.course.shifts.get(&partition).map(|state| state.leaving.clone());
+        let recorded =
+            self.next.rebalance.reassignments.get(&partition).map(|state| state.leaving.clone());
         let mut leaving = recorded.unwrap_or_default();
         leaving.extend(change.leaving.filter(|node| !self.lost.contains(node)));
         leaving.retain(|node| !replicas.contains(node));
         let state = Reassignment {
             epoch: self.epoch,
-            tenures: tenures.map(stored).collect(),
+            assignments: assignments.map(stored).collect(),
             before: next.before.iter().map(stored).collect(),
             leaving,
         };
-        self.next.course.shifts.insert(partition, state);
+        self.next.rebalance.reassignments.insert(partition, state);
         self.reassigned += 1;
         Some(())
     }

@@ -45,9 +45,9 @@ fn committed(layout: &Layout, names: &BTreeSet<u8>, dead: &BTreeSet<u8>) -> Layo
     let (goal, mut next) = (layout.next(members(names)).unwrap(), layout.successor());
     next.members.retain(|member| goal.member(member.node).is_none());
     next.members.extend(goal.members().iter().cloned());
-    next.course.lost.extend(dead.iter().copied().map(node));
-    next.course.goal = Some(Box::new(goal));
-    next.course.word = 1;
+    next.rebalance.lost.extend(dead.iter().copied().map(node));
+    next.rebalance.goal = Some(Box::new(goal));
+    next.rebalance.nonce = 1;
     layout.succeeded(next).unwrap()
 }
 
@@ -68,7 +68,7 @@ fn run_steps(
         if running < crate::consensus::majority(voters.len()) {
             break;
         }
-        let Some(next) = advance(&layout, &StepInput { told: &reports, copies: factors, word: 1 })
+        let Some(next) = advance(&layout, &StepInput { told: &reports, copies: factors, nonce: 1 })
         else {
             break;
         };
@@ -142,14 +142,14 @@ fn healed(first: &Layout, factors: &BTreeSet<usize>, out: NodeId, width: usize) 
     let (mut next, mut members) = (first.successor(), first.members().to_vec());
     members.iter_mut().filter(|it| it.node == out).for_each(|it| it.capacity = Capacity::GATEWAY);
     let target = first.next(members).unwrap();
-    next.course.goal =
+    next.rebalance.goal =
         Some(Box::new(first.reserve_slots(&target, width, |it| it == out).unwrap_or(target)));
-    next.course.healing.out.insert(out, OutMember { capacity: Capacity(100), since: 0 });
+    next.rebalance.healing.out.insert(out, OutMember { capacity: Capacity(100), since: 0 });
     let mut layout = first.succeeded(next).unwrap();
     for _ in 0..STEPS_MAX {
         let alive = first.members().iter().map(|it| it.node).filter(|it| *it != out);
         let told = alive.map(|it| (it, report_without(&layout, factors, it, out))).collect();
-        let Some(next) = advance(&layout, &StepInput { told: &told, copies: factors, word: 1 })
+        let Some(next) = advance(&layout, &StepInput { told: &told, copies: factors, nonce: 1 })
         else {
             break;
         };
@@ -232,7 +232,7 @@ proptest! {
         let first = Layout::first(ClusterId::from_bytes([7; 16]), partitions, all.clone()).unwrap();
         let run_plan = |layout: &Layout| {
             let mut next = layout.successor();
-            next.course.goal = Some(Box::new(layout.next(all.clone()).unwrap()));
+            next.rebalance.goal = Some(Box::new(layout.next(all.clone()).unwrap()));
             run_steps(layout.succeeded(next).unwrap(), &BTreeSet::new(), &[3].into(), STEPS_MAX)
         };
 

@@ -82,7 +82,7 @@ impl<'a> SplitBuilder<'a> {
     #[must_use]
     pub fn for_widening(layout: &'a Layout, nonce: u32) -> Self {
         let mut next = layout.successor();
-        next.course.word = nonce;
+        next.rebalance.nonce = nonce;
         let epoch = Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), nonce);
         Self { layout, epoch, next, range_count: layout.range_count() }
     }
@@ -96,7 +96,7 @@ impl<'a> SplitBuilder<'a> {
     /// Returns the next layout, or `None` if nothing has changed.
     #[must_use]
     pub fn finish(self) -> Option<LayoutDraft> {
-        (self.next.course.splits != *self.layout.splits()).then_some(self.next)
+        (self.next.rebalance.splits != *self.layout.splits()).then_some(self.next)
     }
 
     /// Starts a new range at each of `boundaries`. Invalid and existing boundaries are skipped. `n`
@@ -132,7 +132,7 @@ impl<'a> SplitBuilder<'a> {
     /// Returns [`SplitError`] if the shard cannot be taken out of its ring partition now.
     pub fn set_replicas(&mut self, routing: &Bytes, n: u8, wanted: u8) -> Result<(), SplitError> {
         let index = self.take_shard(routing, n)?;
-        let splits = &mut self.next.course.splits;
+        let splits = &mut self.next.rebalance.splits;
         splits.needs_placement |= splits.shards[index].wanted_replicas != wanted;
         splits.shards[index].wanted_replicas = wanted;
         Ok(())
@@ -164,12 +164,12 @@ impl<'a> SplitBuilder<'a> {
     /// # Errors
     /// Returns [`SplitError::Joining`] if a replica is joining the ring partition.
     pub fn drop_deleted_shard(&mut self, routing: &[u8]) -> Result<(), SplitError> {
-        let Ok(index) = self.next.course.splits.position(routing) else { return Ok(()) };
+        let Ok(index) = self.next.rebalance.splits.position(routing) else { return Ok(()) };
         let heir = self.layout.partition_without_ranges(routing);
         let state = self.in_new_epoch(heir)?;
         self.record(heir, state);
-        for range in self.next.course.splits.shards.remove(index).ranges {
-            self.next.course.shifts.remove(&range.partition);
+        for range in self.next.rebalance.splits.shards.remove(index).ranges {
+            self.next.rebalance.reassignments.remove(&range.partition);
             self.range_count -= 1;
         }
         Ok(())
@@ -181,8 +181,8 @@ impl<'a> SplitBuilder<'a> {
     /// Returns [`SplitError`] if a replica is joining or the ring has its maximum size.
     pub fn double_ring(mut self) -> Result<LayoutDraft, SplitError> {
         let halves = 1_u16 << self.layout.splits().doublings;
-        self.next.course.splits.doublings += 1;
-        self.next.course.splits.ring_size(self.layout.partitions())?;
+        self.next.rebalance.splits.doublings += 1;
+        self.next.rebalance.splits.ring_size(self.layout.partitions())?;
         for lower in self.layout.ring_partitions() {
             let state = self.in_new_epoch(lower)?;
             self.record(Partition::in_home(lower.home(), lower.serial() + halves), state.clone());
@@ -196,18 +196,18 @@ impl<'a> SplitBuilder<'a> {
     fn in_new_epoch(&self, partition: Partition) -> Result<Reassignment, SplitError> {
         let assignments = ReplicaAssignments::of(self.layout, partition, usize::MAX);
         let ReplicaAssignments { epoch, leaving, .. } = assignments.after_split(self.epoch)?;
-        let current = self.next.course.shifts.get(&partition);
-        let tenures = current.map(|state| state.tenures.clone()).unwrap_or_default();
-        Ok(Reassignment { epoch, tenures, before: Vec::new(), leaving })
+        let current = self.next.rebalance.reassignments.get(&partition);
+        let assignments = current.map(|state| state.assignments.clone()).unwrap_or_default();
+        Ok(Reassignment { epoch, assignments, before: Vec::new(), leaving })
     }
 
     fn record(&mut self, partition: Partition, state: Reassignment) {
-        self.next.course.shifts.insert(partition, state);
-        self.next.course.splits.changes = self.layout.splits().changes + 1;
+        self.next.rebalance.reassignments.insert(partition, state);
+        self.next.rebalance.splits.changes = self.layout.splits().changes + 1;
     }
 
     fn allocate(&mut self, home: Partition) -> Result<Partition, SplitError> {
-        let splits = &mut self.next.course.splits;
+        let splits = &mut self.next.rebalance.splits;
         let allocated = (self.range_count < RANGES_MAX).then(|| splits.allocate_range(home));
         let partition = allocated.flatten().ok_or(SplitError::TooManyRanges)?;
         splits.needs_placement = true;
@@ -228,7 +228,7 @@ impl<'a> SplitBuilder<'a> {
         routing: &Bytes,
         n: u8,
     ) -> Result<usize, SplitError> {
-        let index = match self.next.course.splits.position(routing) {
+        let index = match self.next.rebalance.splits.position(routing) {
             Ok(index) => return Ok(index),
             Err(index) => index,
         };
@@ -243,19 +243,20 @@ impl<'a> SplitBuilder<'a> {
         // A shard that leaves a shared range must not be narrowed before its bucket is examined.
         let shard =
             SplitShard { routing: routing.clone(), wanted_replicas: n.max(replicas), ranges };
-        self.next.course.splits.shards.insert(index, shard);
+        self.next.rebalance.splits.shards.insert(index, shard);
         Ok(index)
     }
 
     /// Divides the range that contains `boundary`. The lower part keeps its number.
     fn split_at(&mut self, shard: usize, boundary: &Bytes) -> Result<(), SplitError> {
-        let ranges = &self.next.course.splits.shards[shard].ranges;
+        let ranges = &self.next.rebalance.splits.shards[shard].ranges;
         let Err(index) = ranges.binary_search_by(|range| range.start.cmp(boundary)) else {
             return Ok(());
         };
         // The first range starts at the empty key, which precedes every valid boundary.
         let lower = ranges[index - 1].clone();
-        let current = self.next.course.shifts.get(&lower.partition).cloned().unwrap_or_default();
+        let current =
+            self.next.rebalance.reassignments.get(&lower.partition).cloned().unwrap_or_default();
         let state = match current.epoch == self.epoch {
             true => current,
             false => self.in_new_epoch(lower.partition)?,
@@ -264,14 +265,14 @@ impl<'a> SplitBuilder<'a> {
         self.record(lower.partition, state.clone());
         self.record(partition, state);
         let upper = ShardRange { partition, start: boundary.clone(), ..lower };
-        self.next.course.splits.shards[shard].ranges.insert(index, upper);
+        self.next.rebalance.splits.shards[shard].ranges.insert(index, upper);
         Ok(())
     }
 }
 
 /// Restricts the state of a ring partition, which covers all replication factors, to `replicas`.
 fn restricted_to(mut state: Reassignment, replicas: &[NodeId]) -> Reassignment {
-    state.tenures.retain(|assignment| replicas.contains(&assignment.node));
+    state.assignments.retain(|assignment| replicas.contains(&assignment.node));
     state.leaving.retain(|node| !replicas.contains(node));
     state
 }

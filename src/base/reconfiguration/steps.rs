@@ -60,7 +60,7 @@ pub struct StepInput<'a> {
     /// The replication factors in use.
     pub copies: &'a BTreeSet<usize>,
     /// The random nonce of the next layout version.
-    pub word: u32,
+    pub nonce: u32,
 }
 
 impl ReplicaAssignments {
@@ -222,7 +222,7 @@ impl<'a> NextLayoutBuilder<'a> {
     fn from(layout: &'a Layout, input: &'a StepInput<'a>) -> Self {
         let version = LayoutVersion(layout.version().0.saturating_add(1));
         let mut next = layout.successor();
-        next.course.word = input.word;
+        next.rebalance.nonce = input.nonce;
         let is_down = |node: &NodeId| !input.told.contains_key(node);
         let lost: BTreeSet<NodeId> =
             layout.rebalance().lost.iter().copied().filter(is_down).collect();
@@ -231,7 +231,7 @@ impl<'a> NextLayoutBuilder<'a> {
         Self {
             layout,
             input,
-            epoch: Epoch::of(version, input.word),
+            epoch: Epoch::of(version, input.nonce),
             max_replication_factor: input.copies.last().copied().unwrap_or(1),
             limits: StepLimits::default(),
             lost,
@@ -315,7 +315,9 @@ impl<'a> NextLayoutBuilder<'a> {
         let is_over = self.is_over(partition);
         let emptied = self.nodes_where(|report| report.emptied.contains(&partition));
         let lost = &self.lost;
-        let Some(reassignment) = self.next.course.shifts.get_mut(&partition) else { return };
+        let Some(reassignment) = self.next.rebalance.reassignments.get_mut(&partition) else {
+            return;
+        };
         let before = reassignment.clone();
         reassignment.leaving.retain(|node| !emptied.contains(node) && !lost.contains(node));
         if is_over {
@@ -405,7 +407,7 @@ impl<'a> NextLayoutBuilder<'a> {
         let list = self.layout.preference_list(partition);
         let (list, max_replication_factor) = (list.all(), self.max_replication_factor);
         let joining = self.propose(partition, &next, max_replication_factor).joining;
-        let former = self.next.course.shifts.get(&partition).cloned().unwrap_or_default();
+        let former = self.next.rebalance.reassignments.get(&partition).cloned().unwrap_or_default();
         let since =
             |node: NodeId| if joining == Some(node) { self.epoch } else { former.since(node) };
         let assignment = |node: &NodeId| LayoutAssignment { node: *node, since: since(*node) };
@@ -424,7 +426,7 @@ impl<'a> NextLayoutBuilder<'a> {
         leaving.retain(|node| Some(*node) != joining);
         let reassignment = Reassignment {
             epoch: self.epoch,
-            tenures: next
+            assignments: next
                 .iter()
                 .take(max_replication_factor)
                 .map(assignment)
@@ -433,7 +435,7 @@ impl<'a> NextLayoutBuilder<'a> {
             before: before.collect(),
             leaving,
         };
-        self.next.course.shifts.insert(partition, reassignment);
+        self.next.rebalance.reassignments.insert(partition, reassignment);
         self.set_list(partition, next);
         self.reassigned += 1;
     }
@@ -472,14 +474,14 @@ impl<'a> NextLayoutBuilder<'a> {
                 next.nodes = nodes;
                 next.shift = Reassignment {
                     epoch: self.epoch,
-                    tenures: changed.owners.iter().map(assignment).filter(later).collect(),
+                    assignments: changed.owners.iter().map(assignment).filter(later).collect(),
                     before: changed.before.iter().map(assignment).collect(),
                     leaving: BTreeSet::new(),
                 };
             }
         }
         if next != voters {
-            self.next.course.deciders = Some(next);
+            self.next.rebalance.deciders = Some(next);
             self.has_changed = true;
         }
     }
@@ -545,11 +547,11 @@ impl<'a> NextLayoutBuilder<'a> {
             && leaving_members.all(is_drained)
         {
             self.next.members = target.members().to_vec();
-            self.next.course.goal = None;
-            self.next.course.lost = BTreeSet::new();
-            self.next.course.origin = Vec::new();
-            self.next.course.automatic = false;
-            self.next.course.healing.origin_out.clear();
+            self.next.rebalance.goal = None;
+            self.next.rebalance.lost = BTreeSet::new();
+            self.next.rebalance.origin = Vec::new();
+            self.next.rebalance.automatic = false;
+            self.next.rebalance.healing.origin_out.clear();
             self.has_changed = true;
         }
     }

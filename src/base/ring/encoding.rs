@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn absences_are_encoded_beside_the_rebalance_state() {
         let (first, mut draft) = (layout(), layout().successor());
-        draft.course.absences.written_off.insert(first.members()[0].node);
+        draft.rebalance.absences.written_off.insert(first.members()[0].node);
         let second = first.succeeded(draft).unwrap();
         let third = second.succeeded(second.successor()).unwrap();
 

@@ -100,7 +100,7 @@ impl Layout {
     pub fn succeeded(&self, next: LayoutDraft) -> Result<Self, LayoutError> {
         let version = self.version.0.checked_add(1);
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
-        let LayoutDraft { members, lists, course: rebalance } = next;
+        let LayoutDraft { members, lists, rebalance } = next;
         let members = sort_and_validate_members(members)?;
         if rebalance.deciders.as_ref().is_some_and(|voters| voters.nodes.is_empty()) {
             return Err(LayoutError::Unsound("it has no metadata voters"));
@@ -148,7 +148,7 @@ impl Layout {
     /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
     pub fn reassignment(&self, partition: Partition) -> Option<&Reassignment> {
-        self.rebalance.shifts.get(&partition)
+        self.rebalance.reassignments.get(&partition)
     }
 
     /// Returns the current epoch of a partition.
@@ -265,7 +265,7 @@ impl Layout {
             lists: self.ring_partitions().map(list).collect(),
             // Record the voters explicitly. Otherwise, a new member could become a voter by
             // default.
-            course: Rebalance { deciders: Some(self.voters()), ..self.rebalance().clone() },
+            rebalance: Rebalance { deciders: Some(self.voters()), ..self.rebalance().clone() },
         }
     }
 

@@ -72,7 +72,7 @@ impl Layout {
             }
         }
         let rebalance = Rebalance { splits, ..Rebalance::default() };
-        target.succeeded(LayoutDraft { course: rebalance, ..target.successor() })
+        target.succeeded(LayoutDraft { rebalance, ..target.successor() })
     }
 }
 

@@ -72,7 +72,7 @@ pub struct Reassignment {
     pub epoch: Epoch,
     /// The current assignments that began after the first layout.
     #[serde(rename = "t")]
-    pub tenures: Vec<LayoutAssignment>,
+    pub assignments: Vec<LayoutAssignment>,
     /// The replicas of the previous epoch, in preference order. The list is cleared once the
     /// current replicas hold all values decided in that epoch.
     #[serde(rename = "b", default, skip_serializing_if = "Vec::is_empty")]
@@ -86,7 +86,7 @@ impl Default for Reassignment {
     fn default() -> Self {
         Self {
             epoch: Epoch::FIRST,
-            tenures: Vec::new(),
+            assignments: Vec::new(),
             before: Vec::new(),
             leaving: BTreeSet::new(),
         }
@@ -98,7 +98,7 @@ impl Reassignment {
     /// recorded.
     #[must_use]
     pub fn since(&self, node: NodeId) -> Epoch {
-        let assignment = self.tenures.iter().find(|assignment| assignment.node == node);
+        let assignment = self.assignments.iter().find(|assignment| assignment.node == node);
         assignment.map_or(Epoch::FIRST, |assignment| assignment.since)
     }
 
@@ -160,10 +160,10 @@ pub struct CommittedPlan {
 pub struct Rebalance {
     /// A random nonce that distinguishes this layout from any other with the same version number.
     #[serde(rename = "w")]
-    pub word: u32,
+    pub nonce: u32,
     /// The state of every partition that has been reassigned since the first layout.
     #[serde(rename = "s", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub shifts: BTreeMap<Partition, Reassignment>,
+    pub reassignments: BTreeMap<Partition, Reassignment>,
     /// The metadata voters. `None` means the first members of the first layout.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub deciders: Option<VoterSet>,
@@ -215,5 +215,5 @@ pub struct LayoutDraft {
     /// The preference list of each ring partition, in the order of [`Layout::ring_partitions`].
     pub lists: Vec<Vec<NodeId>>,
     /// The rebalance state.
-    pub course: Rebalance,
+    pub rebalance: Rebalance,
 }

@@ -173,7 +173,7 @@ impl ErasureReader {
         Ok(Self {
             streams: FragmentStreams::new(fragments.clone(), placed.extent.id, stripes),
             fragments,
-            candidates: plan.keepers.all().to_vec(),
+            candidates: plan.replica_set.all().to_vec(),
             extent: placed.extent,
             stripes,
             sources,

@@ -36,7 +36,7 @@ pub struct PeerRecord {
     pub address: SocketAddr,
     /// The peer's observed incarnations and liveness markers.
     #[serde(rename = "l")]
-    pub lives: IncarnationRecord,
+    pub incarnations: IncarnationRecord,
     /// Whether the peer published [`facts::SUPPORTS_STORAGE_FEATURES`]. Only the previous release
     /// reads this field, after a rollback.
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
@@ -99,7 +99,7 @@ impl AddressBook {
             if record.is_none() && entries.len() >= ENTRIES_MAX {
                 continue;
             }
-            let mut incarnations = record.map(|record| record.lives).unwrap_or_default();
+            let mut incarnations = record.map(|record| record.incarnations).unwrap_or_default();
             let marker =
                 peer.facts.get(facts::ALIVE).and_then(|text| text.parse::<LivenessMarker>().ok());
             marker.into_iter().for_each(|marker| incarnations.observe(marker));
@@ -113,7 +113,7 @@ impl AddressBook {
                 node,
                 name: name.clone(),
                 address,
-                lives: incarnations,
+                incarnations,
                 supports_storage_features,
                 revision,
             };

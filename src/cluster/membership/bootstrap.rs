@@ -138,7 +138,7 @@ impl Membership {
 
     /// Returns the stored state of this node and its peers.
     #[must_use]
-    pub fn memory(&self) -> &MembershipState {
+    pub fn state(&self) -> &MembershipState {
         &self.state
     }
 
@@ -456,7 +456,7 @@ impl Membership {
             MembershipRequest::Clock { about, commits } => {
                 let commits = commits.and_then(|query| self.commit_report(about, query));
                 let TimeVote { system: wall, agreed: time, is_reset } = self.time_vote();
-                let remembered = self.state.book.get(about).map(|record| record.lives);
+                let remembered = self.state.book.get(about).map(|record| record.incarnations);
                 MembershipReply::Clock { wall, time, is_reset, remembered, commits }
             }
             MembershipRequest::WhoWas { name, address } => {

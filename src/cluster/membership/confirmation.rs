@@ -164,7 +164,7 @@ impl Membership {
             witness.receive_response(peer, query.testimony, report.testimony);
             report.others.iter().for_each(|(node, commit)| witness.observe(*node, *commit));
         }
-        if let Some(Err(rollback)) = record.map(|it| check_for_rollback(self.state.awakening, it)) {
+        if let Some(Err(rollback)) = record.map(|it| check_for_rollback(self.state.startup, it)) {
             return self.stop_for_rollback(peer, &rollback.to_string()).await;
         }
         if self.stop_if_commit_is_lost().await {

@@ -112,7 +112,7 @@ impl Identity {
     /// Returns the identity for a member that rejoins with a wiped data directory. The identity has
     /// the old node ID, a new disk ID, and a boot counter far above any that the peers have seen.
     #[must_use]
-    pub fn re_entering(member: &FormerMember, disk: DiskId) -> Self {
+    pub fn rejoining(member: &FormerMember, disk: DiskId) -> Self {
         Self {
             format: FORMAT,
             cluster: Some(member.cluster),

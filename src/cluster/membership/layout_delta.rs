@@ -99,7 +99,7 @@ mod tests {
 
     fn successor(layout: &Layout, nonce: u32) -> Layout {
         let mut draft = layout.successor();
-        draft.course.word = nonce;
+        draft.rebalance.nonce = nonce;
         layout.succeeded(draft).unwrap()
     }
 

@@ -168,7 +168,7 @@ impl Membership {
         let is_compared = !self.confirmation.lock().confirmers.is_empty()
             && !is_rolled_back
             && !self.may_be_clone();
-        let (markers, book) = (Arc::clone(&self.state.signs), Arc::clone(&self.state.book));
+        let (markers, book) = (Arc::clone(&self.state.markers), Arc::clone(&self.state.book));
         let (wall, is_idle) = (self.env.clock.wall().0, self.is_idle());
         let marker_time = blocking(&self.env.tasks, move || {
             book.save()?;
@@ -181,7 +181,7 @@ impl Membership {
         });
         let marker_time = marker_time.await.unwrap_or(Err(StoreError::Stopping))?;
         let Some(alive) = marker_time else { return Ok(()) };
-        let StartupState { boot, life, .. } = self.state.awakening;
+        let StartupState { boot, life, .. } = self.state.startup;
         let marker = LivenessMarker { boot, life, alive };
         self.env.gossip.publish(facts::ALIVE, marker.to_string());
         Ok(())

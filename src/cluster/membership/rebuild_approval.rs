@@ -68,7 +68,7 @@ impl Membership {
         self.state.book.note(own, &peers);
         let known = self.state.book.get(node).ok_or(ApprovalError::Unknown)?;
         let approval = Approval {
-            boot: known.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
+            boot: known.incarnations.boot.max(peer.map_or(0, |peer| peer.boot)),
             expires: deadline_in(&*self.env.clock, REBUILD_APPROVAL_LIFETIME),
         };
         self.rebuild_approvals.0.lock().insert(node, approval);

@@ -55,7 +55,7 @@ impl FormerMember {
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
-    pub fn continue_signs(
+    pub fn continue_markers(
         &self,
         meta: Arc<dyn MetaStore>,
         now: UnixMillis,
@@ -172,8 +172,10 @@ impl Membership {
                 cluster: layout.cluster(),
                 node: record.node,
                 // A node may have committed or gossiped without publishing a liveness marker.
-                boot: boots.chain(peer.map(|peer| peer.boot)).fold(record.lives.boot, u32::max),
-                alive: record.lives.last(),
+                boot: boots
+                    .chain(peer.map(|peer| peer.boot))
+                    .fold(record.incarnations.boot, u32::max),
+                alive: record.incarnations.last(),
                 liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
             });
         }
@@ -238,14 +240,14 @@ mod tests {
     }
 
     fn member(node: u8, name: &str) -> PeerRecord {
-        let lives = IncarnationRecord::default();
+        let incarnations = IncarnationRecord::default();
         let node_id = NodeId::from_bytes([node; 16]);
         let (name, address) = (name.to_owned(), at(node));
         PeerRecord {
             node: node_id,
             name,
             address,
-            lives,
+            incarnations,
             supports_storage_features: true,
             revision: 0,
         }

@@ -18,9 +18,9 @@ pub struct MembershipState {
     /// The records of all peers seen so far.
     pub book: Arc<AddressBook>,
     /// This node's liveness marker.
-    pub signs: Arc<LivenessMarkerStore>,
+    pub markers: Arc<LivenessMarkerStore>,
     /// The state in which this incarnation started.
-    pub awakening: StartupState,
+    pub startup: StartupState,
 }
 
 impl MembershipState {
@@ -34,17 +34,17 @@ impl MembershipState {
         entropy: &dyn Entropy,
         clocks: Arc<PeerClocks>,
     ) -> Result<Self, StoreError> {
-        let signs = LivenessMarkerStore::open(Arc::clone(meta))?;
-        let awakening = StartupState {
+        let markers = LivenessMarkerStore::open(Arc::clone(meta))?;
+        let startup = StartupState {
             boot: identity.boot,
             life: entropy.fork("life").next_u64(),
-            found: signs.last(),
+            found: markers.last(),
         };
         Ok(Self {
             clocks,
             book: AddressBook::open(Arc::clone(meta))?,
-            signs: Arc::new(signs),
-            awakening,
+            markers: Arc::new(markers),
+            startup,
         })
     }
 }

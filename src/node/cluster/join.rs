@@ -66,7 +66,7 @@ impl PeerLinks {
         siblings: Option<&Siblings>,
         gossip_interval: Duration,
     ) -> anyhow::Result<Self> {
-        let previous = previous_address(&*stored_state.seams.meta);
+        let previous = previous_address(&*stored_state.environment.meta);
         let (advertise, resolved) = resolve_addresses(config, previous).await?;
         // The server itself holds the previous address of its first disk.
         let is_held = |it: SocketAddr| it == advertise && siblings.is_some_and(|all| all.holds(it));
@@ -80,7 +80,7 @@ impl PeerLinks {
         let mut gossip =
             GossipConfig { cluster_id, node, boot, advertise, seeds: Vec::new(), interval };
         let Some(siblings) = siblings else {
-            let (seeds, known) = (config.cluster.peers.clone(), stored_state.memory.book.all());
+            let (seeds, known) = (config.cluster.peers.clone(), stored_state.membership.book.all());
             let addresses = resolved.into_iter().chain(known.into_iter().map(|it| it.address));
             gossip.seeds = gossip_seeds(&seeds, addresses);
             return Self::open_separate(stored_state, (port, gossip), seeds, previous).await;
@@ -190,8 +190,8 @@ fn gossip_seeds(hosts: &[HostPort], addresses: impl Iterator<Item = SocketAddr>)
 }
 
 fn transport_environment(stored_state: &StoredState) -> TransportEnvironment {
-    let NodeEnvironment { clock, entropy, tasks, .. } = stored_state.seams.clone();
-    TransportEnvironment { clock, entropy, tasks, metadata: Arc::clone(&stored_state.site) as _ }
+    let NodeEnvironment { clock, entropy, tasks, .. } = stored_state.environment.clone();
+    TransportEnvironment { clock, entropy, tasks, metadata: Arc::clone(&stored_state.context) as _ }
 }
 
 fn peer_limits(config: &Config) -> QuicLimits {

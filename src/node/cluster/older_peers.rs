@@ -36,9 +36,9 @@ impl StoredState {
         let layout = self.holder.current();
         let members = layout.iter().flat_map(|it| it.members()).map(|member| member.node);
         let others: Vec<NodeId> = members.filter(|node| *node != barred.node).collect();
-        check_member_releases(gossip, &*self.seams.clock, &others).await?;
-        let disk = Arc::clone(&self.seams.disk);
-        let saved = blocking(&self.seams.tasks, move || barred.save(&disk).map(|()| barred));
+        check_member_releases(gossip, &*self.environment.clock, &others).await?;
+        let disk = Arc::clone(&self.environment.disk);
+        let saved = blocking(&self.environment.tasks, move || barred.save(&disk).map(|()| barred));
         self.identity = saved.await.unwrap_or(Err(StoreError::Stopping))?;
         Ok(())
     }

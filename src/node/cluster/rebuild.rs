@@ -175,7 +175,7 @@ impl Node {
         last_voted: &mut Option<VoterConfigNumber>,
     ) -> Option<NextStep> {
         let local_status = self.coordinator.replica().local_status();
-        if local_status.electorates.has_vote() {
+        if local_status.voter_state.has_vote() {
             return None;
         }
         // The earlier this is known, the more rebuilt nodes can share one new configuration.

@@ -146,10 +146,10 @@ impl Siblings {
         (transport, gossip): (Arc<dyn Transport>, Arc<dyn Gossip>),
         limits: QuicLimits,
     ) -> Attachment {
-        let (environment, identity) = (&stored_state.seams, &stored_state.identity);
+        let (environment, identity) = (&stored_state.environment, &stored_state.identity);
         let (clock, tasks) = (Arc::clone(&environment.clock), Arc::clone(&environment.tasks));
         // Only the name identifies a sibling, because the server's address may have changed.
-        for known in stored_state.memory.book.all() {
+        for known in stored_state.membership.book.all() {
             if self.names.lock().contains_key(&known.name) {
                 self.hub.network().expect_node(known.node);
             }
@@ -157,7 +157,7 @@ impl Siblings {
         // The borrow keeps the server from moving until the node has attached.
         let host = self.host.borrow();
         let address = at_host(address, *host);
-        let metadata = Arc::clone(&stored_state.site) as _;
+        let metadata = Arc::clone(&stored_state.context) as _;
         let node =
             LocalNode { id: identity.node, clock: Arc::clone(&clock), tasks, metadata, limits };
         // A node that gossip shows as up must be reachable, so the transport comes first.
@@ -190,7 +190,7 @@ impl Siblings {
         addresses.retain(|seed| seed.ip() != advertise.ip() || !ports.contains(&seed.port()));
         let mut has_other_servers = !hosts.is_empty();
         let layout = stored_state.holder.current();
-        for known in stored_state.memory.book.all() {
+        for known in stored_state.membership.book.all() {
             if !nodes.contains_key(&known.name) {
                 has_other_servers |=
                     layout.as_ref().is_none_or(|it| it.member(known.node).is_some());
@@ -212,7 +212,8 @@ impl Siblings {
         transport: &Arc<QuicTransport>,
         gossip: &Arc<HostedGossip>,
     ) -> (TaskHandle, watch::Receiver<Option<String>>) {
-        let (node, clock) = (stored_state.identity.node, Arc::clone(&stored_state.seams.clock));
+        let (node, clock) =
+            (stored_state.identity.node, Arc::clone(&stored_state.environment.clock));
         let (hub, transport, gossip) =
             (self.hub.clone(), Arc::clone(transport), Arc::clone(gossip));
         let (mut hosts, (report, reason)) = (self.host.subscribe(), watch::channel(None));
@@ -238,7 +239,7 @@ impl Siblings {
                 gossip.advertise(moved);
             }
         };
-        (stored_state.seams.tasks.spawn("server address", Box::pin(follow)), reason)
+        (stored_state.environment.tasks.spawn("server address", Box::pin(follow)), reason)
     }
 }
 

@@ -102,7 +102,7 @@ pub async fn serve_opened_disk(
 async fn finish_sibling_calls(running: &RunningNode) {
     let node = &running.process.node;
     let clock = &*node.environment().clock;
-    let deadline = deadline_in(clock, node.settings.patience.answer);
+    let deadline = deadline_in(clock, node.settings.timeouts.answer);
     while running.links.has_sibling_calls() && clock.monotonic() < deadline {
         clock.sleep(REQUEST_POLL_INTERVAL).await;
     }

@@ -52,10 +52,10 @@ pub(crate) async fn record_address(
     if previous == Some(address) {
         return;
     }
-    let NodeEnvironment { meta, tasks, .. } = stored_state.seams.clone();
+    let NodeEnvironment { meta, tasks, .. } = stored_state.environment.clone();
     let mut batch = Batch::new();
     batch.put(Family::Local, ADVERTISED, address.to_string().into_bytes());
-    if previous.is_some() && !stored_state.memory.book.all().is_empty() {
+    if previous.is_some() && !stored_state.membership.book.all().is_empty() {
         return stored_state.witness.suspect_clone(batch);
     }
     // A failed write is harmless, except that the next start may depend on DNS.
@@ -74,11 +74,11 @@ pub(crate) async fn reject_clone(
     if UdpSocket::bind(previous).is_ok() {
         return Ok(());
     }
-    let NodeEnvironment { clock, entropy, tasks, .. } = stored_state.seams.clone();
+    let NodeEnvironment { clock, entropy, tasks, .. } = stored_state.environment.clone();
     let deadline = deadline_in(&*clock, SEARCH_TIMEOUT);
     let transport =
         temporary_transport(config, secrets, &ProcessEnvironment { clock, entropy, tasks })?;
-    let peers = stored_state.memory.book.all().iter().map(|peer| peer.address).collect();
+    let peers = stored_state.membership.book.all().iter().map(|peer| peer.address).collect();
     let node = (stored_state.identity.node, previous);
     let original = find_original(&*transport, node, peers, deadline).await;
     transport.close(Duration::from_millis(100)).await;
@@ -95,7 +95,7 @@ impl Node {
         let membership = Arc::clone(&self.membership);
         let (mut confirmed, mut rollback_reason) = (membership.confirmed(), membership.verdict());
         let local_status = Arc::clone(self.coordinator.replica().local_status());
-        let voter = &local_status.electorates;
+        let voter = &local_status.voter_state;
         drop(self);
         let ask = async move {
             membership.ask_all_members().await;

@@ -29,7 +29,7 @@ impl LocalStorage {
         settings: &NodeSettings,
         stored_state: &StoredState,
     ) -> Result<Self, StartError> {
-        let StoredState { seams: environment, identity, site: context, holder, .. } = stored_state;
+        let StoredState { environment, identity, context, holder, .. } = stored_state;
         let (meta, tasks) = (Arc::clone(&environment.meta), Arc::clone(&environment.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         rows.number_commits(Arc::clone(stored_state.witness.history()));
@@ -39,7 +39,7 @@ impl LocalStorage {
         segments.set_fast_directories(&settings.media.fast_disks, identity.boot.into());
         let local_status =
             LocalStatus::open(&rows, context, identity.directory_state(), holder).await?;
-        local_status.electorates.begin_inquiry(Arc::clone(&stored_state.witness));
+        local_status.voter_state.begin_inquiry(Arc::clone(&stored_state.witness));
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         if let Some(previous) = &stored_state.previous_secret {
             secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;

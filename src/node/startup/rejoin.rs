@@ -256,12 +256,11 @@ pub(crate) async fn adopt_identity(
         name, node = %member.node, boot = member.boot,
         "found an empty data directory; rejoined as an existing member to be rebuilt"
     );
-    let identity =
-        Identity::re_entering(&member, DiskId::from_bytes(environment.entropy.next_id()));
+    let identity = Identity::rejoining(&member, DiskId::from_bytes(environment.entropy.next_id()));
     let (disk, meta, now) =
         (Arc::clone(&environment.disk), Arc::clone(&environment.meta), environment.clock.wall());
     let saved = blocking(&environment.tasks, move || {
-        member.continue_signs(meta, now)?;
+        member.continue_markers(meta, now)?;
         identity.save(&disk)
     });
     Ok(saved.await.context("the node is stopping")??)
@@ -330,11 +329,11 @@ mod tests {
         let member = FormerMember { alive: a_day_ahead, liveness: Liveness::Down, ..known };
 
         adopt_identity(&environment, "n1", member).await.unwrap();
-        let stored_state = StoredState::lay(environment).await.unwrap();
+        let stored_state = StoredState::load(environment).await.unwrap();
 
         assert!(stored_state.identity.rebuilding);
         // Peers treat a directory as rolled back if it is older than the last activity that they
         // remember.
-        assert!(stored_state.memory.awakening.found > a_day_ahead);
+        assert!(stored_state.membership.startup.found > a_day_ahead);
     }
 }

@@ -43,7 +43,7 @@ pub(crate) async fn apply(config: &mut Config, state: &StoredState, gossip: &dyn
     let node = &mut config.node;
     let directories =
         if node.disks.is_empty() { vec![node.data_dir.clone()] } else { node.disks.clone() };
-    let measured = blocking(&state.seams.tasks, move || measure(&directories)).await;
+    let measured = blocking(&state.environment.tasks, move || measure(&directories)).await;
     let Some(mut size) = measured.flatten() else { return };
     size.is_capacity = config.unset.capacity;
     gossip.publish(DiskSize::FACT, serde_json::to_string(&size).unwrap_or_default());

@@ -111,9 +111,9 @@ impl Topology {
         let until = self.time_after(AFTER_CANCELLATION);
         for node in layout.members().iter().map(|member| member.node) {
             if layout.rebalance().automatic
-                && layout.rebalance().is_out(node) != next.course.is_out(node)
+                && layout.rebalance().is_out(node) != next.rebalance.is_out(node)
             {
-                let end = next.course.healing.maintenance.entry(node).or_default();
+                let end = next.rebalance.healing.maintenance.entry(node).or_default();
                 *end = until.max(*end);
             }
         }

@@ -37,7 +37,7 @@ fn only_source(layout: &Layout, partition: Partition) -> Option<NodeId> {
 /// Moves an unfinished join into `epoch`.
 fn restart_join(state: &mut Reassignment, epoch: Epoch) {
     let former = std::mem::replace(&mut state.epoch, epoch);
-    state.tenures.iter_mut().filter(|it| it.since == former).for_each(|it| it.since = epoch);
+    state.assignments.iter_mut().filter(|it| it.since == former).for_each(|it| it.since = epoch);
 }
 
 /// Returns the state in which the replicas for replication factor 1 take over from `holder`.
@@ -62,8 +62,8 @@ fn second_join(
         .map(|node| LayoutAssignment { node, since: state.since(node) })
         .collect();
     for &node in list.owners(1).iter().filter(|node| **node != holder) {
-        state.tenures.retain(|assignment| assignment.node != node);
-        state.tenures.push(LayoutAssignment { node, since: epoch });
+        state.assignments.retain(|assignment| assignment.node != node);
+        state.assignments.push(LayoutAssignment { node, since: epoch });
     }
     Reassignment { epoch, ..state }
 }
@@ -81,13 +81,13 @@ impl Topology {
             return Ok(None);
         }
         let (mut next, factors) = (layout.successor(), self.replication_factors());
-        next.course.word = self.layout_nonce();
+        next.rebalance.nonce = self.layout_nonce();
         let epoch =
-            Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.course.word);
+            Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.rebalance.nonce);
         let is_absent = |node: &NodeId| rebalance.is_out(*node) && !responds(*node);
         let widest = factors.last().copied().unwrap_or(1);
-        let absences = &mut next.course.absences;
-        for (&partition, state) in &mut next.course.shifts {
+        let absences = &mut next.rebalance.absences;
+        for (&partition, state) in &mut next.rebalance.reassignments {
             if state.before.is_empty() {
                 let mut holders = layout.absences().sole_holders_of(partition);
                 if let Some(holder) =
@@ -124,7 +124,7 @@ impl Topology {
         }
         if self.knows_all_buckets(layout).await && !is_needed() {
             let mut next = layout.successor();
-            next.course.absences = absences;
+            next.rebalance.absences = absences;
             self.propose(layout, layout.succeeded(next)?).await?;
         }
         Ok(())

@@ -42,8 +42,8 @@ fn cluster(zones: &str) -> Layout {
 
 fn with(layout: &Layout, change: impl FnOnce(&mut Rebalance)) -> Layout {
     let mut next = layout.successor();
-    next.course.word = 1;
-    change(&mut next.course);
+    next.rebalance.nonce = 1;
+    change(&mut next.rebalance);
     layout.succeeded(next).unwrap()
 }
 
@@ -57,7 +57,7 @@ fn with_out(layout: &Layout, number: u8) -> Layout {
     with(&without_capacity(layout, number), |rebalance| {
         rebalance.healing.out.insert(node(number), OutMember { capacity: Capacity(10), since: 0 });
         let former = Reassignment { leaving: nodes(&[number]), ..Reassignment::default() };
-        rebalance.shifts.insert(Partition(0), former);
+        rebalance.reassignments.insert(Partition(0), former);
     })
 }
 

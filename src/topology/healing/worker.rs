@@ -272,6 +272,6 @@ impl Topology {
     pub(crate) fn has_returned_leaver(&self, layout: &Layout) -> bool {
         let rebalance = layout.rebalance();
         let mut returned = rebalance.healing.out.keys().filter(|node| self.is_up(**node));
-        returned.any(|node| rebalance.shifts.values().any(|it| it.leaving.contains(node)))
+        returned.any(|node| rebalance.reassignments.values().any(|it| it.leaving.contains(node)))
     }
 }

@@ -88,7 +88,7 @@ impl Topology {
         let can_leave = |partition: Partition, node: &NodeId| {
             overdue.contains(node) && !absences.is_sole_holder(partition, *node)
         };
-        let mut states = layout.rebalance().shifts.iter();
+        let mut states = layout.rebalance().reassignments.iter();
         let is_awaited =
             states.any(|(it, state)| state.leaving.iter().any(|node| can_leave(*it, node)));
         let now = self.coordinator.context().clock.monotonic();
@@ -99,15 +99,15 @@ impl Topology {
         }
         self.healer.state.lock().checked_at = Some(now);
         let (complete, mut next) = (self.complete_partitions(layout).await?, layout.successor());
-        for (partition, state) in &mut next.course.shifts {
+        for (partition, state) in &mut next.rebalance.reassignments {
             if state.before.is_empty() && complete.contains(partition) {
                 state.leaving.retain(|node| !can_leave(*partition, node));
             }
         }
-        if added.is_empty() && next.course.shifts == layout.rebalance().shifts {
+        if added.is_empty() && next.rebalance.reassignments == layout.rebalance().reassignments {
             return Ok(());
         }
-        next.course.absences.written_off.extend(overdue);
+        next.rebalance.absences.written_off.extend(overdue);
         self.propose(layout, layout.succeeded(next)?).await?;
         for node in added {
             probe::sometimes("a member is written off");
@@ -140,7 +140,7 @@ impl Topology {
     pub(crate) async fn end_write_off(&self) -> Result<(), TopologyError> {
         let layout = self.coordinator.layout()?;
         let mut next = layout.successor();
-        if next.course.absences.written_off.remove(&self.me()) {
+        if next.rebalance.absences.written_off.remove(&self.me()) {
             self.propose(&layout, layout.succeeded(next)?).await?;
             probe::sometimes("a member that was written off has emptied its disks");
             log::info!("deleted the outdated rows of this node, which can now gain replicas again");
@@ -162,7 +162,8 @@ impl Topology {
                 true => String::new(),
                 false => format!(", of extents and of the partitions of {}", bucket_list(&sloppy)),
             };
-            let needed = layout.rebalance().shifts.values().filter(|it| it.leaving.contains(&node));
+            let needed =
+                layout.rebalance().reassignments.values().filter(|it| it.leaving.contains(&node));
             let needed = match needed.count() as u64 {
                 0 => String::new(),
                 count => format!("; {} may still need its data", counted(count, "partition")),

@@ -76,11 +76,11 @@ impl Server {
             mounts: Arc::new(storage.extra_disks),
             meta: hold(supervisor, storage.meta) as _,
         };
-        let stored_state = StoredState::lay(environment).await?;
+        let stored_state = StoredState::load(environment).await?;
         for (peer, address) in world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        sim.transport.link_facts(Arc::clone(&stored_state.site) as _);
+        sim.transport.link_facts(Arc::clone(&stored_state.context) as _);
         let siblings = &supervisor.shared().siblings;
         let names = (1..=u16::MAX).take(self.nodes.len()).map(|it| launch.record.node_name(it));
         siblings.expect_nodes(names.map(|name| (name, sim.address.port())).collect());

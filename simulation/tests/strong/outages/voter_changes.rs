@@ -119,16 +119,17 @@ fn interrupted_writes_do_not_block_a_join_beside_a_failure() {
 
         install(&harness.cluster, &[2, 3, 4], |draft, epoch| {
             let before = REPLICAS.map(|it| LayoutAssignment { node: id(it), since: Epoch::FIRST });
-            let tenures = vec![LayoutAssignment { node: id(4), since: epoch }];
-            let joined = Reassignment { epoch, tenures, before: before.into(), ..<_>::default() };
-            draft.course.shifts.insert(PARTITION, joined);
+            let assignments = vec![LayoutAssignment { node: id(4), since: epoch }];
+            let joined =
+                Reassignment { epoch, assignments, before: before.into(), ..<_>::default() };
+            draft.rebalance.reassignments.insert(PARTITION, joined);
         });
         harness.reconnect();
 
         let joiner = harness.node(4);
-        let tenures = &joiner.coordinator.replica().local_status().tenures;
-        assert!(tenures.joining(PARTITION).is_some());
-        wait_until(&harness, "the join ends", || tenures.joining(PARTITION).is_none()).await;
+        let catch_up = &joiner.coordinator.replica().local_status().catch_up;
+        assert!(catch_up.joining(PARTITION).is_some());
+        wait_until(&harness, "the join ends", || catch_up.joining(PARTITION).is_none()).await;
         assert_eq!(harness.text(4, "delayed").await.as_deref(), Some("text"));
         harness.put(4, "later", "text", WriteCondition::Absent).await.unwrap();
     });
@@ -150,9 +151,9 @@ fn interrupted_writes_do_not_block_a_move_beside_a_failure() {
             harness.reconnect();
 
             let joiner = harness.node(4);
-            let tenures = &joiner.coordinator.replica().local_status().tenures;
-            assert!(tenures.joining(PARTITION).is_some());
-            wait_until(&harness, "the join ends", || tenures.joining(PARTITION).is_none()).await;
+            let catch_up = &joiner.coordinator.replica().local_status().catch_up;
+            assert!(catch_up.joining(PARTITION).is_some());
+            wait_until(&harness, "the join ends", || catch_up.joining(PARTITION).is_none()).await;
             assert_eq!(harness.text(4, "delayed").await.as_deref(), Some("text"));
             harness.put(4, "later", "text", WriteCondition::Absent).await.unwrap();
         });
@@ -172,15 +173,18 @@ fn wiped_replica_regains_its_vote_although_its_partition_moves_away() {
         network.block_service(Some(REPAIR_SERVICE));
         network.set_deaf(id(5), 0);
         harness.sleep(DETECTION).await;
-        assert!(!status.electorates.has_vote(), "vote recovery was not delayed");
+        assert!(!status.voter_state.has_vote(), "vote recovery was not delayed");
 
         install(&harness.cluster, &[1, 2, 3, 4, 5], |draft, epoch| {
             draft.lists[0] = [1, 2, 4, 5, 3].map(id).into();
-            draft.course.shifts.insert(PARTITION, Reassignment { epoch, ..<_>::default() });
+            draft
+                .rebalance
+                .reassignments
+                .insert(PARTITION, Reassignment { epoch, ..<_>::default() });
         });
         network.block_service(None);
 
-        wait_until(&harness, "the replica votes", || status.electorates.has_vote()).await;
+        wait_until(&harness, "the replica votes", || status.voter_state.has_vote()).await;
     });
 }
 
@@ -206,13 +210,13 @@ fn wiped_replica_reads_the_leaving_replica_before_it_votes() {
         harness.sleep(5).await;
         let row = accept_on(&harness, 3, "model").await;
         harness.sleep(DETECTION).await;
-        assert!(!status.electorates.has_vote(), "vote recovery was not delayed");
+        assert!(!status.voter_state.has_vote(), "vote recovery was not delayed");
         assert_eq!(local_row(&harness, 1, &row).await.record, None, "repair has spread the value");
 
         network.set_deaf(id(5), 0);
-        wait_until(&harness, "the replica votes", || status.electorates.has_vote()).await;
+        wait_until(&harness, "the replica votes", || status.voter_state.has_vote()).await;
 
-        let join = joining.coordinator.replica().local_status().tenures.joining(PARTITION);
+        let join = joining.coordinator.replica().local_status().catch_up.joining(PARTITION);
         assert!(join.is_some(), "the joining replica counts");
         let record = local_row(&harness, 1, &row).await.record;
         assert!(record.is_some(), "the replica votes without the value of the leaving replica");

@@ -67,7 +67,7 @@ impl dyn LocalNode {
     }
 
     fn mismatch_finding(&self) -> Option<Finding> {
-        let known = self.membership.memory().book.all();
+        let known = self.membership.state().book.all();
         let describe = |address: &SocketAddr| match known.iter().find(|it| it.address == *address) {
             Some(peer) => format!("node {} ({address})", peer.name),
             None => format!("the node at {address}"),

@@ -123,7 +123,8 @@ impl ProposerDriver {
     ) -> BoxFuture<'static, VoteResponse> {
         let (coordinator, schema) = (self.coordinator.clone(), Arc::clone(&self.schema));
         let (request, row) = (self.request_number, WireRowKey::of(&self.row));
-        let (layout, n, begun) = (self.plan.keepers.epoch().0, self.plan.n, self.operation.begun);
+        let (layout, n, begun) =
+            (self.plan.replica_set.epoch().0, self.plan.n, self.operation.begun);
         let (electorate, route) = (self.proposer.voter_config().number(), self.route());
         let vote = ReplicaRequest::Vote { layout, electorate, row, n, begun, ask };
         async move {
@@ -231,7 +232,7 @@ impl ProposerDriver {
     fn follow_replica_set(&mut self) -> Result<Option<RetryMode>, ReplicationError> {
         let (layout, n) = (&self.coordinator.layout, self.operation.n);
         let plan = ReplicaPlan::for_row(layout, &self.row, n, Level::Strong)?;
-        if plan.keepers.epoch() == self.plan.keepers.epoch() {
+        if plan.replica_set.epoch() == self.plan.replica_set.epoch() {
             return Ok(None);
         }
         probe::sometimes("a Paxos operation continues on a new replica set");
@@ -374,7 +375,11 @@ impl ProposerDriver {
 
     fn has_all_voters(&self) -> bool {
         let voters = self.proposer.voter_config().members();
-        self.plan.keepers.owners(self.operation.n).iter().all(|replica| voters.contains(replica))
+        self.plan
+            .replica_set
+            .owners(self.operation.n)
+            .iter()
+            .all(|replica| voters.contains(replica))
     }
 
     const fn is_rewrite(&self) -> bool {

@@ -191,8 +191,8 @@ impl Coordinator {
         let (layout, status) = (self.layout.current()?, self.replica.local_status());
         let plan = ReplicaPlan::for_row_in(&layout, row, n, Level::Strong).ok()?;
         // A wiped replica may have voted in this epoch.
-        let has_never_counted = status.tenures.joining(plan.partition)
-            == Some(plan.keepers.epoch())
+        let has_never_counted = status.catch_up.joining(plan.partition)
+            == Some(plan.replica_set.epoch())
             && status.rebuilt.has(plan.partition);
         if !has_never_counted || !row.table.is_index() {
             return None;
@@ -226,7 +226,7 @@ impl Coordinator {
         {
             let assignments = ReplicaAssignments::of(&layout, plan.partition, plan.n.into());
             // The layout may have changed since the plan was made.
-            let is_planned = assignments.epoch == plan.keepers.epoch()
+            let is_planned = assignments.epoch == plan.replica_set.epoch()
                 && *assignments.voter_config().members() == nodes;
             if let Some(spare) = assignments.spare_voter().filter(|_| is_planned) {
                 nodes.remove(&spare);

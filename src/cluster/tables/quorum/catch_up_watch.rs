@@ -78,6 +78,6 @@ impl QuorumCoordinator {
     /// Returns whether a new request for `row` would use another epoch than `plan`.
     pub(in crate::tables) fn is_outdated(&self, plan: &ReplicaPlan, row: &RowKey) -> bool {
         let current = ReplicaPlan::for_row(&self.layout, row, usize::from(plan.n), plan.level);
-        current.is_ok_and(|current| current.keepers.epoch() != plan.keepers.epoch())
+        current.is_ok_and(|current| current.replica_set.epoch() != plan.replica_set.epoch())
     }
 }

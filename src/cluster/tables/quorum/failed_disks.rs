@@ -44,7 +44,7 @@ impl QuorumCoordinator {
         let assignments = ReplicaAssignments::of(&layout, plan.partition, plan.n.into());
         let spare = assignments
             .spare_reader(is_absent)
-            .filter(|_| assignments.epoch == plan.keepers.epoch())?;
+            .filter(|_| assignments.epoch == plan.replica_set.epoch())?;
         let owners = plan.owners.iter().copied().filter(|node| *node != spare).collect();
         Some(ReplicaPlan { owners, ..plan.clone() })
     }

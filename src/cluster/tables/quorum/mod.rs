@@ -168,7 +168,7 @@ pub struct CoordinatorParts {
     pub replica: Arc<Replica>,
     /// The ledger of hints stored on this node. It is also a guard of the local replica, so it can
     /// reject writes.
-    pub kept: Arc<HintLedger>,
+    pub hint_ledger: Arc<HintLedger>,
     /// The current layout.
     pub layout: Arc<LayoutHolder>,
     /// The transport to peers.
@@ -176,21 +176,14 @@ pub struct CoordinatorParts {
     /// The liveness and latency of peers.
     pub peers: Arc<dyn PeerView>,
     /// The timeouts.
-    pub patience: Timeouts,
+    pub timeouts: Timeouts,
 }
 
 impl QuorumCoordinator {
     /// Creates a coordinator for the quorum path.
     #[must_use]
     pub(super) fn new(parts: CoordinatorParts) -> Self {
-        let CoordinatorParts {
-            replica,
-            kept: hint_ledger,
-            layout,
-            transport,
-            peers,
-            patience: timeouts,
-        } = parts;
+        let CoordinatorParts { replica, hint_ledger, layout, transport, peers, timeouts } = parts;
         let context = Arc::clone(&replica.context);
         let state = CoordinatorState {
             diverged: DivergedPartitions::new(Arc::clone(&context.clock)),

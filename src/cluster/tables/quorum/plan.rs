@@ -19,7 +19,7 @@ use crate::tables::replica::row_key::RowKey;
 #[derive(Clone, Debug)]
 pub struct ReplicaPlan {
     /// The replica set of the partition.
-    pub keepers: ReplicaSet,
+    pub replica_set: ReplicaSet,
     /// The partition.
     pub partition: Partition,
     /// The replication factor.
@@ -94,24 +94,24 @@ impl ReplicaPlan {
 
     /// Returns the plan for any row in `partition`, using the given replica set.
     fn for_replica_set(
-        keepers: ReplicaSet,
+        replica_set: ReplicaSet,
         partition: Partition,
         n: usize,
         level: Level,
     ) -> Result<Self, ReplicationError> {
-        let owners = keepers.owners(n).to_vec();
+        let owners = replica_set.owners(n).to_vec();
         if owners.is_empty() {
             return Err(ReplicationError::NoLayout);
         }
         let sloppy = level.is_sloppy();
-        let fallbacks = if sloppy { keepers.fallbacks(n).to_vec() } else { Vec::new() };
+        let fallbacks = if sloppy { replica_set.fallbacks(n).to_vec() } else { Vec::new() };
         let level = if partition.is_range() { level.widened(n, owners.len()) } else { level };
         invariant!(
             level.is_sloppy() || level.overlaps(owners.len()),
             "the quorums of level {level} do not overlap"
         );
         let n = u8::try_from(n).unwrap_or(u8::MAX);
-        Ok(Self { keepers, partition, n, level, owners, fallbacks })
+        Ok(Self { replica_set, partition, n, level, owners, fallbacks })
     }
 
     /// Returns the number of replicas that must respond to a read.

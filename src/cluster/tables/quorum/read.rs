@@ -148,8 +148,11 @@ impl QuorumCoordinator {
         want: ReadDetail,
     ) -> BoxFuture<'static, (NodeId, ReadResponse)> {
         let coordinator = self.clone();
-        let request =
-            ReplicaRequest::Read { layout: plan.keepers.epoch().0, row: WireRowKey::of(row), want };
+        let request = ReplicaRequest::Read {
+            layout: plan.replica_set.epoch().0,
+            row: WireRowKey::of(row),
+            want,
+        };
         async move {
             let timer = coordinator.time_request(replica, RequestKind::Read);
             let reply = coordinator.call_replica(replica, &request, Bytes::new()).await;

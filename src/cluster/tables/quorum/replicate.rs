@@ -118,7 +118,7 @@ impl QuorumCoordinator {
         purpose: WritePurpose,
     ) -> BoxFuture<'static, WriteResponse<Remark>> {
         let coordinator = self.clone();
-        let (layout, row, n) = (plan.keepers.epoch().0, WireRowKey::of(row), plan.n);
+        let (layout, row, n) = (plan.replica_set.epoch().0, WireRowKey::of(row), plan.n);
         let request = ReplicaRequest::Write { layout, row, n, purpose, record };
         async move {
             let timer = coordinator.time_request(node, RequestKind::Write);

@@ -142,7 +142,7 @@ impl QuorumCoordinator {
         candidates: &[NodeId],
     ) -> Result<Bytes, ReplicationError> {
         let request = ReserveRequest {
-            epoch: plan.keepers.epoch().0,
+            epoch: plan.replica_set.epoch().0,
             row: WireRowKey::of(row),
             n: plan.n,
             begun: write.begun,

@@ -36,7 +36,10 @@ impl QuorumCoordinator {
             ReplicaReply::StaleLayout { version } => self.record_epoch_mismatch(Epoch(*version)),
             ReplicaReply::Rebuilding
             | ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. }
-                if self.layout.current().is_some_and(|it| !it.rebalance().shifts.is_empty()) =>
+                if self
+                    .layout
+                    .current()
+                    .is_some_and(|it| !it.rebalance().reassignments.is_empty()) =>
             {
                 self.record_reassignment();
             }

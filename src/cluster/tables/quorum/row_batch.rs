@@ -53,7 +53,7 @@ impl QuorumCoordinator {
     pub fn batch(&self, rows: Vec<(RowKey, usize)>) -> RowBatch<'_> {
         let plan = |(row, n): (RowKey, usize)| {
             let plan = ReplicaPlan::for_row(&self.layout, &row, n, Level::Strict).ok()?;
-            let (epoch, row) = (plan.keepers.epoch().0, WireRowKey::of(&row));
+            let (epoch, row) = (plan.replica_set.epoch().0, WireRowKey::of(&row));
             let item = BatchRow { epoch, row, n: plan.n, record: Bytes::new() };
             Some(PlannedRow { targets: plan.owners.clone(), plan, item })
         };

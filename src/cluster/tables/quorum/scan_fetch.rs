@@ -195,7 +195,7 @@ impl PageScan<'_> {
                 if responses.expects_records() { ScanDetail::Digests } else { ScanDetail::Records };
             responses.asked.insert(node_id, rows);
             responses.pending.insert(node_id);
-            ScanCall { node_id, rows, epoch: plan.keepers.epoch() }
+            ScanCall { node_id, rows, epoch: plan.replica_set.epoch() }
         });
         Ok(calls.collect())
     }
@@ -207,8 +207,11 @@ impl PageScan<'_> {
             let plan = &slices[index].plan;
             let is_usable = |node: &NodeId| plan.is_owner(*node) && self.coordinator.is_live(*node);
             if let Some(node_id) = self.unasked(plan, responses).into_iter().find(is_usable) {
-                let call =
-                    ScanCall { node_id, rows: ScanDetail::Records, epoch: plan.keepers.epoch() };
+                let call = ScanCall {
+                    node_id,
+                    rows: ScanDetail::Records,
+                    epoch: plan.replica_set.epoch(),
+                };
                 calls.entry(call).or_default().push(index);
             }
         }

@@ -383,7 +383,7 @@ impl QuorumCoordinator {
         let LocalWriteRequest { plan, row, .. } = local_write;
         // The reads that precede the commit could hang on a stopped disk.
         self.replica.rows.stopped().map_or(Ok(()), Err)?;
-        match self.locate(plan.keepers.epoch().0, row) {
+        match self.locate(plan.replica_set.epoch().0, row) {
             Ok(_) => {}
             Err(ReplicaReply::StaleLayout { version }) => {
                 self.record_epoch_mismatch(Epoch(version));
@@ -427,7 +427,7 @@ impl QuorumCoordinator {
     ) -> BoxFuture<'static, Result<(), ReplicationError>> {
         let (coordinator, row, partition, n) = (self.clone(), row.clone(), plan.partition, plan.n);
         let (record, inline) = (write.record.clone(), write.inline.clone());
-        let (above, epoch) = (above.cloned(), Some(plan.keepers.epoch()));
+        let (above, epoch) = (above.cloned(), Some(plan.replica_set.epoch()));
         let (result_sender, result_receiver) = oneshot::channel();
         let task = async move {
             let on_versioned = move |record| match record_sender.send(record) {

@@ -136,7 +136,7 @@ impl Coordinator {
         };
         let Some(record) = record else { return Ok(()) };
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All)?;
-        let layout = plan.keepers.epoch().0;
+        let layout = plan.replica_set.epoch().0;
         let request = ReplicaRequest::Refill { layout, row: WireRowKey::of(row), record };
         let offers: Vec<_> =
             plan.owners.iter().map(|it| self.call_replica(*it, &request, inline.clone())).collect();
@@ -288,7 +288,7 @@ impl Coordinator {
         plan: &ReplicaPlan,
         row: &RowKey,
     ) -> Option<RowContents> {
-        let (layout, row) = (plan.keepers.epoch().0, WireRowKey::of(row));
+        let (layout, row) = (plan.replica_set.epoch().0, WireRowKey::of(row));
         let response =
             self.call_replica(replica, &ReplicaRequest::Rescue { layout, row }, Bytes::new()).await;
         match response {

@@ -57,7 +57,7 @@ fn decode_u64(bytes: &[u8]) -> Option<u64> {
 /// Returns the epoch in which the assignment of `node` began. For a node that the current
 /// reassignment removes, returns the epoch of its previous assignment.
 fn since(reassignment: &Reassignment, node: NodeId) -> Epoch {
-    let is_assigned = reassignment.tenures.iter().any(|assignment| assignment.node == node);
+    let is_assigned = reassignment.assignments.iter().any(|assignment| assignment.node == node);
     let before = reassignment.before.iter().find(|assignment| assignment.node == node);
     match before.filter(|_| !is_assigned) {
         Some(assignment) => assignment.since,

@@ -108,7 +108,7 @@ impl LocalStatus {
         // its layout is active.
         for &descent in &changes.created {
             self.floors.inherit(descent, &mut batch)?;
-            self.tenures.inherit(descent, &mut batch);
+            self.catch_up.inherit(descent, &mut batch);
             self.rebuilt.inherit(descent, &mut batch);
         }
         for &partition in &changes.changed {

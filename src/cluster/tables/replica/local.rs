@@ -174,7 +174,7 @@ impl Replica {
     /// Returns this node's voter configuration state.
     #[must_use]
     pub fn voter_state(&self) -> &VoterState {
-        &self.local_status.electorates
+        &self.local_status.voter_state
     }
 
     /// Returns the quorum and voting status of this node's partitions.

@@ -44,11 +44,11 @@ pub struct LocalStatus {
     /// The fences and purge watermarks.
     pub floors: Watermarks,
     /// The voter configuration in which this node votes.
-    pub electorates: VoterState,
+    pub voter_state: VoterState,
     /// The rebuild progress after a loss of the data directory.
     pub rebuilt: RebuildTracker,
     /// The replica assignments for which this node has caught up.
-    pub tenures: CatchUpState,
+    pub catch_up: CatchUpState,
     pub(in crate::tables) stale_leaves: StaleLeaves,
     layout: Arc<LayoutHolder>,
 }
@@ -66,7 +66,7 @@ impl LocalStatus {
         directory: DataDirectoryState,
         layout: &Arc<LayoutHolder>,
     ) -> Result<Arc<Self>, ReplicationError> {
-        let tenures = CatchUpState::open(rows.clone(), context.node, Arc::clone(layout))?;
+        let catch_up = CatchUpState::open(rows.clone(), context.node, Arc::clone(layout))?;
         let floors = Watermarks::open(rows.clone(), Arc::clone(context))?;
         let rebuilt = RebuildTracker::open(rows.clone(), directory)?;
         let memory = match directory {
@@ -76,15 +76,16 @@ impl LocalStatus {
                 VoteMemory::Lost
             }
         };
-        let electorates = VoterState::open(rows.clone(), memory).await?;
+        let voter_state = VoterState::open(rows.clone(), memory).await?;
         // Two cases need no check for a rolled-back data directory. A node on its first start has
         // no votes to forget, and a wiped node cannot vote.
         if context.boot > 1 && directory == DataDirectoryState::Whole {
-            electorates.doubt();
+            voter_state.doubt();
         }
         let stale_leaves = StaleLeaves::open(rows.clone())?;
         let (holder, layout) = (layout, Arc::clone(layout));
-        let status = Arc::new(Self { floors, electorates, rebuilt, tenures, stale_leaves, layout });
+        let status =
+            Arc::new(Self { floors, voter_state, rebuilt, catch_up, stale_leaves, layout });
         holder.prepare_with(Arc::<Self>::downgrade(&status));
         Ok(status)
     }
@@ -104,13 +105,13 @@ impl LocalStatus {
     /// Returns the status of the local replica of a partition.
     #[must_use]
     pub fn of(&self, partition: Partition) -> PartitionStatus {
-        let is_joining = self.tenures.joining(partition).is_some() && !has_bug("newcomer-counts");
+        let is_joining = self.catch_up.joining(partition).is_some() && !has_bug("newcomer-counts");
         let is_caught_up = self.rebuilt.has(partition) && !is_joining;
         let counts = match is_caught_up || has_bug("count-rebuilding") {
             true => QuorumStatus::Counted,
             false => QuorumStatus::Rebuilding,
         };
-        let (electorate, memory) = self.electorates.vote();
+        let (electorate, memory) = self.voter_state.vote();
         let memory = if is_joining { VoteMemory::Lost } else { memory };
         let watermark = self.floors.of(partition);
         let vote_state = PartitionVoteState {
@@ -146,7 +147,7 @@ impl LocalStatus {
         requested: Option<Epoch>,
     ) -> Result<(), ReplicationError> {
         let scope = if table.is_full_copy() { METADATA_PARTITION } else { partition };
-        let is_served = requested.is_none_or(|requested| self.tenures.serves(scope, requested));
+        let is_served = requested.is_none_or(|requested| self.catch_up.serves(scope, requested));
         if is_served { Ok(()) } else { Err(ReplicationError::Moved) }
     }
 }
@@ -252,6 +253,6 @@ mod tests {
         let vote_state = PartitionVoteState { electorate, memory, fence, purged };
         let counts = QuorumStatus::Counted;
         assert_eq!(status.of(Partition(3)), PartitionStatus { counts, ground: vote_state });
-        assert_eq!(status.electorates.known(), VoterConfigNumber(8));
+        assert_eq!(status.voter_state.known(), VoterConfigNumber(8));
     }
 }

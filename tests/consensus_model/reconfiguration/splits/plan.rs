@@ -147,7 +147,7 @@ impl Plan {
             }
             Some(Fault::AssignmentNotInherited) => {
                 let state = reassignment(&mut draft, upper);
-                state.tenures = vec![LayoutAssignment { node: JOINING, since: state.epoch }];
+                state.assignments = vec![LayoutAssignment { node: JOINING, since: state.epoch }];
             }
             _ => {}
         }
@@ -156,7 +156,7 @@ impl Plan {
 }
 
 fn reassignment(draft: &mut LayoutDraft, partition: Partition) -> &mut Reassignment {
-    draft.course.shifts.get_mut(&partition).unwrap()
+    draft.rebalance.reassignments.get_mut(&partition).unwrap()
 }
 
 pub(super) fn assignments(layout: &Layout, partition: Partition) -> ReplicaAssignments {
@@ -177,12 +177,12 @@ fn moved(layout: &Layout, partition: Partition) -> LayoutDraft {
     let stored = |assignments: &[ReplicaAssignment]| {
         assignments.iter().map(|it| LayoutAssignment { node: it.node, since: it.since }).collect()
     };
-    let (tenures, before) = (stored(&next.owners), stored(&next.before));
+    let (assignments, before) = (stored(&next.owners), stored(&next.before));
     let mut draft = layout.successor();
-    let state = Reassignment { epoch, tenures, before, leaving: next.leaving };
-    draft.course.shifts.insert(partition, state);
+    let state = Reassignment { epoch, assignments, before, leaving: next.leaving };
+    draft.rebalance.reassignments.insert(partition, state);
     let list = next.owners.iter().map(|assignment| assignment.node).chain([LEAVING]).collect();
-    let mut ranges = draft.course.splits.shards.iter_mut().flat_map(|shard| &mut shard.ranges);
+    let mut ranges = draft.rebalance.splits.shards.iter_mut().flat_map(|shard| &mut shard.ranges);
     match ranges.find(|range| range.partition == partition) {
         Some(range) => range.nodes = list,
         None => draft.lists[layout.ring_index(partition).unwrap()] = list,

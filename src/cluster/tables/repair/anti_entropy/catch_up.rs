@@ -51,7 +51,7 @@ impl Repair {
         // A replica that is being rebuilt has lost the data for which it counted. An abandoned
         // replica that returns may have kept an assignment for which it never counted.
         let status = self.local_status();
-        let is_joining = status.tenures.joining(partition).is_some();
+        let is_joining = status.catch_up.joining(partition).is_some();
         let local = (status.rebuilt.has(partition) && !is_joining).then_some(me);
         let Some(this) = self.this.upgrade() else { return Ok(false) };
         let merge = |source| {

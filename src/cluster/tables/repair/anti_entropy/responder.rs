@@ -130,7 +130,7 @@ impl Repair {
             self.coordinator.observe_epoch(Epoch(request.layout));
             return without_attachment(RepairReply::StaleLayout { version: epoch.0 });
         }
-        if concerns_rows && !self.local_status().tenures.is_settled(epoch) {
+        if concerns_rows && !self.local_status().catch_up.is_settled(epoch) {
             let reason =
                 "the replica is still committing writes from before the partition was reassigned"
                     .to_owned();
@@ -430,7 +430,7 @@ impl Repair {
         exchange: HybridTime,
         complete: Completion,
     ) -> ResponseResult {
-        let Sender { node: peer, watermark: current_watermark, quorum_status } = sender;
+        let Sender { node: peer, quorum_status, .. } = sender;
         let partition = scope.partition;
         // Ignore an exchange that started before this node restarted, because the disk may have
         // been rolled back since.

@@ -420,8 +420,11 @@ impl Repair {
             return;
         }
         observed.next_survey = None;
-        let reassignments =
-            layout.rebalance().shifts.iter().filter(|(_, it)| layout.rebalance().waits_for(it));
+        let reassignments = layout
+            .rebalance()
+            .reassignments
+            .iter()
+            .filter(|(_, it)| layout.rebalance().waits_for(it));
         let moving = reassignments.map(|(partition, _)| *partition).collect();
         let moved = std::mem::replace(&mut observed.moving, moving);
         for partition in ReplicaSet::partitions_of(layout, self.me(), replication_factor) {
