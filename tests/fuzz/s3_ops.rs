@@ -102,6 +102,6 @@ fn event_filter_patterns() {
         };
         assert!(!stored.prefix.contains('*') && !stored.suffix.contains('*'), "{stored:?}");
         assert_eq!(event_filters::as_written(&stored), rule);
-        stored.position.to_string()
+        format!("{:?}", stored.spelling)
     });
 }

@@ -42,7 +42,7 @@ pub use class::{InvalidStorageClass, StorageClass};
 pub use cors::{CorsRequest, CorsRule};
 pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
 pub use event_kind::EventKind;
-pub use filter_spelling::FilterSpelling;
+pub use filter_spelling::{EncodingStyle, FilterEncoding, FilterSpelling};
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use logging::{AccessLogging, LogKeyFormat};

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::event_kind::EventKind;
+use super::filter_spelling::{FilterSpelling, StoredRule};
 
 /// The kinds of change that cause an event, each with MinIO's name if that differs.
 const CHANGES: [(EventKind, Option<&str>); 14] = [
@@ -95,7 +96,7 @@ pub enum DestinationKind {
 
 /// One rule of a notification configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredRule", into = "StoredRule")]
 pub struct NotificationRule {
     /// The rule's ID, which events report as `configurationId`.
     pub id: String,
@@ -109,8 +110,10 @@ pub struct NotificationRule {
     pub suffix: String,
     /// The element in which the bucket owner listed the rule.
     pub kind: DestinationKind,
-    /// The index of the rule in the configuration, which spans all targets.
+    /// The index of the rule in the configuration, which spans all targets. It is below 100.
     pub position: u16,
+    /// The way in which the bucket owner wrote the prefix and the suffix.
+    pub spelling: FilterSpelling,
 }
 
 impl NotificationRule {

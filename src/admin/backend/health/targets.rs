@@ -5,9 +5,7 @@ use crate::backend::LocalNode;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::counted;
 use quorate_catalog::{Catalog, TargetBacklog};
-use quorate_registry::settings::{
-    FilterSpelling, NotificationRule, Purpose, Subscription, SubscriptionRules,
-};
+use quorate_registry::settings::{NotificationRule, Purpose, Subscription, SubscriptionRules};
 use quorate_registry::{BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, Registry};
 use quorate_sync::backup::backup_status;
 use quorate_sync::bucket_replication::{
@@ -59,7 +57,7 @@ impl dyn LocalNode {
 
     /// Returns a notice if notification filters look URL-encoded but are compared literally.
     pub(crate) fn literal_encoding_notice(&self) -> Option<Finding> {
-        let names = self.buckets_with_rule(FilterSpelling::is_undecoded);
+        let names = self.buckets_with_rule(NotificationRule::is_undecoded);
         let next = format!(
             "give a new ID to the rules with + or % that this command shows: aws s3api \
              get-bucket-notification-configuration --bucket {}",

@@ -1,8 +1,7 @@
 //! The two dialects of the key filters of notification rules and listeners.
 //!
 //! Amazon S3 expects a URL-encoded filter without wildcards, whereas MinIO decodes nothing and reads
-//! `in/*` and `*.jpg` as patterns. Both are stored as the equivalent literal filter, which every
-//! release evaluates alike.
+//! `in/*` and `*.jpg` as patterns. Both are stored as the equivalent literal filter.
 //!
 //! # Invariants
 //! 1. A stored rule keeps its meaning, whichever client writes the configuration back.
@@ -12,44 +11,30 @@ use std::fmt::Write as _;
 
 use crate::s3::error::S3Error;
 use crate::s3::percent;
-use quorate_registry::settings::{FilterSpelling, NotificationRule};
-
-/// The bits of `NotificationRule::position` that record a removed asterisk. The struct is exported
-/// and cannot gain a field, and the position affects only the rendering of a configuration.
-const PREFIX_WILDCARD: u16 = 1 << 15;
-const SUFFIX_WILDCARD: u16 = 1 << 14;
-const WILDCARDS: u16 = PREFIX_WILDCARD | SUFFIX_WILDCARD;
-
-/// The bits of a style of URL encoding, which cover the choices in which common encoders differ.
-const ESCAPES_PUNCTUATION: u8 = 1;
-const ESCAPES_NON_ASCII: u8 = 1 << 1;
-const ESCAPES_MARKS: u8 = 1 << 2;
-const ESCAPES_SLASH: u8 = 1 << 3;
-const ESCAPES_SPACE: u8 = 1 << 4;
-const LOWERCASE: u8 = 1 << 5;
+use quorate_registry::settings::{EncodingStyle, FilterEncoding, FilterSpelling, NotificationRule};
 
 /// Encodes a literal filter. Every style decodes to `literal`.
-fn encode(literal: &str, style: u8) -> String {
+fn encode(literal: &str, style: EncodingStyle) -> String {
     let mut text = String::with_capacity(literal.len());
     for character in literal.chars() {
         let is_escaped = match character {
             '-' | '_' | '.' | '~' | '0'..='9' | 'A'..='Z' | 'a'..='z' => false,
             '%' | '+' => true,
-            ' ' => style & ESCAPES_SPACE != 0,
-            '/' => style & ESCAPES_SLASH != 0,
-            '!' | '*' | '\'' | '(' | ')' => style & ESCAPES_MARKS != 0,
+            ' ' => style.space,
+            '/' => style.slash,
+            '!' | '*' | '\'' | '(' | ')' => style.marks,
             _ if character.is_control() => true,
-            _ if character.is_ascii() => style & ESCAPES_PUNCTUATION != 0,
-            _ => style & ESCAPES_NON_ASCII != 0,
+            _ if character.is_ascii() => style.punctuation,
+            _ => style.non_ascii,
         };
         if !is_escaped {
             text.push(if character == ' ' { '+' } else { character });
             continue;
         }
         for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-            let _ = match style & LOWERCASE {
-                0 => write!(text, "%{byte:02X}"),
-                _ => write!(text, "%{byte:02x}"),
+            let _ = match style.lowercase {
+                false => write!(text, "%{byte:02X}"),
+                true => write!(text, "%{byte:02x}"),
             };
         }
     }
@@ -62,23 +47,15 @@ fn decoded(rule: NotificationRule) -> NotificationRule {
     let decode = |text: &String| percent::decode_query(text).unwrap_or_else(|_| text.clone());
     let (prefix, suffix) = (decode(&rule.prefix), decode(&rule.suffix));
     if prefix == rule.prefix && suffix == rule.suffix {
-        return verbatim(rule);
+        return rule.taken_literally();
     }
-    let reproduces = |style: &u8| {
+    let reproduces = |style: &EncodingStyle| {
         encode(&prefix, *style) == rule.prefix && encode(&suffix, *style) == rule.suffix
     };
-    let style = (0..FilterSpelling::STYLES).find(reproduces);
-    let spelling =
-        FilterSpelling::Encoded(style.unwrap_or(ESCAPES_PUNCTUATION | ESCAPES_NON_ASCII));
-    NotificationRule { prefix, suffix, position: spelling.record_in(rule.position), ..rule }
-}
-
-/// Marks a new literal filter that looks URL-encoded, so that no health check reports it.
-fn verbatim(mut rule: NotificationRule) -> NotificationRule {
-    if FilterSpelling::is_undecoded(&rule) {
-        rule.position = FilterSpelling::Verbatim.record_in(rule.position);
-    }
-    rule
+    let usual = EncodingStyle { punctuation: true, non_ascii: true, ..EncodingStyle::default() };
+    let encoding = FilterEncoding::Encoded(EncodingStyle::all().find(reproduces).unwrap_or(usual));
+    let spelling = FilterSpelling { encoding, ..FilterSpelling::default() };
+    NotificationRule { prefix, suffix, spelling, ..rule }
 }
 
 /// Returns the literal prefix and suffix that select the same keys as MinIO's patterns.
@@ -119,15 +96,16 @@ fn unsupported_pattern(pattern: &str) -> S3Error {
 /// Returns a stored rule as its client wrote it. A filter that mixes styles of URL encoding is
 /// returned in one style.
 pub(crate) fn as_written(stored: &NotificationRule) -> NotificationRule {
-    let asterisk = |bit: u16| if stored.position & bit == 0 { "" } else { "*" };
-    let spelled = |literal: &String| match FilterSpelling::of(stored) {
-        FilterSpelling::Encoded(style) => encode(literal, style),
-        FilterSpelling::Plain | FilterSpelling::Verbatim => literal.clone(),
+    let FilterSpelling { encoding, prefix_wildcard, suffix_wildcard } = stored.spelling;
+    let asterisk = |is_present: bool| if is_present { "*" } else { "" };
+    let spelled = |literal: &String| match encoding {
+        FilterEncoding::Encoded(style) => encode(literal, style),
+        FilterEncoding::Plain | FilterEncoding::Verbatim => literal.clone(),
     };
     NotificationRule {
-        prefix: format!("{}{}", spelled(&stored.prefix), asterisk(PREFIX_WILDCARD)),
-        suffix: format!("{}{}", asterisk(SUFFIX_WILDCARD), spelled(&stored.suffix)),
-        position: FilterSpelling::Plain.record_in(stored.position & !WILDCARDS),
+        prefix: format!("{}{}", spelled(&stored.prefix), asterisk(prefix_wildcard)),
+        suffix: format!("{}{}", asterisk(suffix_wildcard), spelled(&stored.suffix)),
+        spelling: FilterSpelling::default(),
         ..stored.clone()
     }
 }
@@ -148,9 +126,7 @@ pub(crate) fn to_stored(
     });
     if let Some(stored) = unchanged {
         let (prefix, suffix) = (stored.prefix.clone(), stored.suffix.clone());
-        let position =
-            FilterSpelling::of(stored).record_in(rule.position | (stored.position & WILDCARDS));
-        return Ok(NotificationRule { prefix, suffix, position, ..rule });
+        return Ok(NotificationRule { prefix, suffix, spelling: stored.spelling, ..rule });
     }
     if !rule.arn.starts_with("arn:minio:") && !user_agent.starts_with("MinIO ") {
         return Ok(decoded(rule));
@@ -159,15 +135,17 @@ pub(crate) fn to_stored(
         return Err(unsupported_pattern(pattern));
     }
     let (prefix, suffix) = literal_filter(&rule.prefix, &rule.suffix)?;
-    let prefix_bit = if prefix == rule.prefix { 0 } else { PREFIX_WILDCARD };
-    let suffix_bit = if suffix == rule.suffix { 0 } else { SUFFIX_WILDCARD };
-    let position = rule.position | prefix_bit | suffix_bit;
-    Ok(verbatim(NotificationRule { prefix, suffix, position, ..rule }))
+    let spelling = FilterSpelling {
+        encoding: FilterEncoding::Plain,
+        prefix_wildcard: prefix != rule.prefix,
+        suffix_wildcard: suffix != rule.suffix,
+    };
+    Ok(NotificationRule { prefix, suffix, spelling, ..rule }.taken_literally())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{FilterSpelling, NotificationRule, as_written, encode, percent, to_stored};
+    use super::{EncodingStyle, NotificationRule, as_written, encode, percent, to_stored};
 
     const MC: &str = "MinIO (linux; amd64) minio-go/v7";
 
@@ -175,7 +153,6 @@ mod tests {
         NotificationRule { prefix: prefix.to_owned(), position: 99, ..<_>::default() }
     }
 
-    /// Earlier releases compare the stored text with the key, and know nothing of its spelling.
     #[test]
     fn an_encoded_filter_is_stored_literally_and_read_as_written() {
         for (written, literal) in [
@@ -191,14 +168,14 @@ mod tests {
             assert_eq!(stored[0].prefix, literal);
             assert_eq!(as_written(&stored[0]), with_prefix(written));
             assert_eq!(to_stored(with_prefix(written), &stored, MC).unwrap(), stored[0]);
-            assert!(!FilterSpelling::is_undecoded(&stored[0]), "{written}");
+            assert!(!stored[0].is_undecoded(), "{written}");
         }
     }
 
     #[test]
     fn every_style_decodes_to_the_literal() {
         let literal: String = ('\0'..='\u{100}').chain("%41".chars()).collect();
-        for style in 0..FilterSpelling::STYLES {
+        for style in EncodingStyle::all() {
             assert_eq!(percent::decode_query(&encode(&literal, style)).unwrap(), literal);
         }
     }
@@ -208,8 +185,8 @@ mod tests {
         let stored = [with_prefix("day%3D2/")];
 
         assert_eq!(to_stored(as_written(&stored[0]), &stored, "Boto3").unwrap(), stored[0]);
-        assert!(FilterSpelling::is_undecoded(&stored[0]));
-        assert!(!FilterSpelling::is_undecoded(&to_stored(with_prefix("c++/"), &[], MC).unwrap()));
+        assert!(stored[0].is_undecoded());
+        assert!(!to_stored(with_prefix("c++/"), &[], MC).unwrap().is_undecoded());
     }
 
     #[test]
