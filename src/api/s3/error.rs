@@ -9,6 +9,7 @@ use quorate_base::env::log;
 use quorate_catalog::{BodyError, CatalogError};
 use quorate_cluster::tables::Outcome;
 use quorate_network::signature::{AuthCode, AuthError};
+use quorate_registry::settings::InvalidSetting;
 use quorate_registry::{BucketRecord, RegistryError};
 
 use super::error_details;
@@ -342,6 +343,24 @@ impl From<BodyError> for S3Error {
                 Ok(own) => *own,
                 Err(other) => Self::with(Code::InvalidRequest, other.to_string()),
             },
+        }
+    }
+}
+
+impl From<InvalidSetting> for S3Error {
+    fn from(error: InvalidSetting) -> Self {
+        match error {
+            InvalidSetting::OutsideSchema(_) => Self::new(Code::MalformedXml),
+            InvalidSetting::Malformed(reason) => super::xml::malformed(reason),
+            InvalidSetting::Argument { name, value, message } => {
+                Self::with(Code::InvalidArgument, message)
+                    .detail("ArgumentName", name)
+                    .or_detail("ArgumentValue", value.as_deref())
+            }
+            InvalidSetting::OutOfRange(message) => Self::with(Code::InvalidArgument, message),
+            InvalidSetting::Rejected(message) => Self::with(Code::InvalidRequest, message),
+            InvalidSetting::Unsupported(message) => Self::with(Code::NotImplemented, message),
+            InvalidSetting::RetentionPeriod => Self::new(Code::InvalidRetentionPeriod),
         }
     }
 }

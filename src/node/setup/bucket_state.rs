@@ -2,12 +2,11 @@
 
 use serde_json::{Value, json};
 
-use quorate_api::s3::BucketConfiguration;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
-    BlockedEncryption, BucketSettings, DefaultEncryption, DefaultKey, EventSupport, FilterSpelling,
-    KvMode, NotificationRule, Policy, PublicAccessBlock, Quota, RateLimits, RateLimitsChange,
-    ReplicationRule, StorageClass, Tags,
+    BlockedEncryption, BucketSettings, DefaultEncryption, DefaultKey, KvMode, NotificationRule,
+    Policy, PublicAccessBlock, Quota, RateLimits, RateLimitsChange, ReplicationRule, StorageClass,
+    Tags,
 };
 use quorate_registry::{
     BucketName, CompressionMode, LockRule, MAX_REPLICATION_FACTOR, RetentionMode, RetentionPeriod,
@@ -21,10 +20,6 @@ use super::schema::Entity;
 
 /// The replication factor of a bucket whose creator names none.
 pub(super) const DEFAULT_REPLICAS: u8 = 3;
-
-/// The limits of the S3 API.
-const TAGS_MAX: usize = 50;
-const NOTIFICATIONS_MAX: usize = 100;
 
 const BLOCKS: [&str; 4] =
     ["block_public_acls", "ignore_public_acls", "block_public_policy", "restrict_public_buckets"];
@@ -94,7 +89,7 @@ impl BucketState {
             "rate_limits" => settings.rate_limits = read_rate_limits(input)?,
             "tags" => {
                 settings.tags =
-                    Tags::new(input.pairs()?, TAGS_MAX).map_err(|it| input.problem(it))?
+                    Tags::new(input.pairs()?, Tags::BUCKET_MAX).map_err(|it| input.problem(it))?
             }
             "ownership" => settings.ownership = input.variant()?,
             "website" => settings.website = rules::read_website(input)?,
@@ -165,24 +160,14 @@ fn read_lock(input: &Input<'_>) -> Parsed<Option<LockRule>> {
         return Ok((input.value == true).then(LockRule::default));
     }
     input.only(&["mode", "days", "years"])?;
-    let mode = input.get("mode").text()?.to_ascii_uppercase();
-    if mode != "GOVERNANCE" && mode != "COMPLIANCE" {
-        return Err(input.get("mode").problem("expected \"governance\" or \"compliance\""));
-    }
-    let period = match (input.get("days").number()?, input.get("years").number()?) {
-        (Some(days), None) => format!("<Days>{days}</Days>"),
-        (None, Some(years)) => format!("<Years>{years}</Years>"),
-        _ => return Err(input.problem("set either 'days' or 'years'")),
+    let mode = match input.get("mode").text()?.to_ascii_uppercase().as_str() {
+        "GOVERNANCE" => RetentionMode::Governance,
+        "COMPLIANCE" => RetentionMode::Compliance,
+        _ => return Err(input.get("mode").problem("expected \"governance\" or \"compliance\"")),
     };
-    let document = format!(
-        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
-         <DefaultRetention><Mode>{mode}</Mode>{period}</DefaultRetention></Rule>\
-         </ObjectLockConfiguration>"
-    );
-    match BucketConfiguration::parse("", "object-lock", document.as_bytes()) {
-        Ok(BucketConfiguration::Lock(rule)) => Ok(Some(rule)),
-        other => Err(rules::rejection(input, &other.err().unwrap_or_default())),
-    }
+    let count = |key| input.get(key).number().map(|it| it.map(u64::cast_signed));
+    let period = input.checked(RetentionPeriod::new(count("days")?, count("years")?))?;
+    Ok(Some(LockRule { default: Some((mode, period)) }))
 }
 
 fn lock_value(rule: LockRule) -> Value {
@@ -307,44 +292,25 @@ fn block_value(block: PublicAccessBlock) -> Value {
 
 fn read_notification(input: &Input<'_>, position: u16) -> Parsed<NotificationRule> {
     input.only(&["target", "events", "prefix", "suffix", "id"])?;
-    let events = input.get("events").texts()?;
-    if events.is_empty() {
-        return Err(input.problem("a rule needs 'events', such as [\"s3:ObjectCreated:*\"]"));
-    }
-    if let Some(event) = events.iter().find(|it| EventSupport::of(it) != EventSupport::Supported) {
-        let message = format!("'{event}' is not a supported event, such as \"s3:ObjectCreated:*\"");
-        return Err(input.get("events").problem(message));
-    }
-    let text = |key: &str, bytes_max: usize| match input.get(key).text()? {
-        text if text.len() <= bytes_max => Ok(text.to_owned()),
-        _ => Err(input.get(key).problem(format!("expected at most {bytes_max} bytes"))),
-    };
-    let id = Some(text("id", 255)?).filter(|it| !it.is_empty());
-    let mut rule = NotificationRule {
+    let id = Some(input.get("id").text()?.to_owned()).filter(|it| !it.is_empty());
+    let rule = NotificationRule {
         id: id.unwrap_or_else(|| default_id(usize::from(position) + 1)),
         arn: format!("arn:aws:sqs:::{}", input.get("target").required()?),
-        events,
-        prefix: text("prefix", 1024)?,
-        suffix: text("suffix", 1024)?,
-        kind: <_>::default(),
+        events: input.get("events").texts()?,
+        prefix: input.get("prefix").text()?.to_owned(),
+        suffix: input.get("suffix").text()?.to_owned(),
         position,
+        ..NotificationRule::default()
     };
-    if FilterSpelling::is_undecoded(&rule) {
-        rule.position = FilterSpelling::Verbatim.record_in(position);
-    }
-    Ok(rule)
+    Ok(rule.taken_literally())
 }
 
 fn read_notifications(input: &Input<'_>) -> Parsed<Vec<NotificationRule>> {
     let (items, mut rules) = (input.items()?, Vec::<NotificationRule>::new());
-    if items.len() > NOTIFICATIONS_MAX {
-        return Err(input.problem(format!("a bucket can have at most {NOTIFICATIONS_MAX} rules")));
-    }
+    input.checked(NotificationRule::check_count(items.len()))?;
     for (input, position) in items.iter().zip(0..) {
         let rule = read_notification(input, position)?;
-        if rules.iter().any(|other| other.id == rule.id) {
-            return Err(input.problem(format!("another rule has the ID '{}'", rule.id)));
-        }
+        input.checked(rule.validate(&rules))?;
         if rules.iter().any(|other| other.arn == rule.arn && other.overlaps(&rule)) {
             return Err(
                 input.problem("an earlier rule sends some of these events to the same target")

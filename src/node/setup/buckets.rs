@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_api::s3::BucketConfiguration;
 use quorate_catalog::key_name_of_id;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
@@ -18,7 +17,7 @@ use quorate_registry::{
 use super::bucket_state::{BucketState, replacing};
 use super::input::Parsed;
 use super::plan::EntityPlan;
-use super::rules::target_of;
+use super::rules::{by_target, target_of};
 use super::schema::{Entity, Kind};
 use super::scope::Scope;
 use super::targets::is_internal;
@@ -37,7 +36,7 @@ pub(super) fn state_of(registry: &Registry, bucket: &BucketRecord) -> BucketStat
             replication.extend(subscription.replication_rules().iter().cloned());
         }
     }
-    notifications.sort_by_key(BucketConfiguration::position_of);
+    notifications.sort_by_key(|rule| rule.position);
     replication.sort_by_key(|rule: &ReplicationRule| rule.form.position);
     let resolved = || settings.policy.as_ref().map(|it| it.text().to_owned());
     BucketState {
@@ -52,15 +51,6 @@ pub(super) fn state_of(registry: &Registry, bucket: &BucketRecord) -> BucketStat
         notifications,
         replication,
     }
-}
-
-/// Groups rules by the name of their target.
-fn by_target<T: Clone>(rules: &[T], arn: fn(&T) -> &str) -> BTreeMap<String, Vec<T>> {
-    let mut groups: BTreeMap<String, Vec<T>> = BTreeMap::new();
-    for rule in rules {
-        groups.entry(target_of(arn(rule)).to_owned()).or_default().push(rule.clone());
-    }
-    groups
 }
 
 /// Returns the reason why a field cannot change from its value in `old`, if there is one.
@@ -135,7 +125,7 @@ impl Scope<'_> {
         if policy.is_public() && new.settings.blocked().block_public_policy {
             return Err("the bucket blocks public access; add 'block_public_access = false'".into());
         }
-        BucketConfiguration::policy_change(policy, text, &self.owner, self.registry())
+        self.registry().policy_change(policy, text, &self.owner).map_err(|error| error.to_string())
     }
 
     /// Checks that the written rules name suitable targets. `planned` has the targets that change.

@@ -4,6 +4,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use quorate_base::types::ByteCount;
+use quorate_registry::settings::InvalidSetting;
 
 /// An error in the value at `path`, such as `buckets.site.quota`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +66,16 @@ pub(super) fn size(bytes: Option<u64>) -> Value {
 impl<'a> Input<'a> {
     pub(super) fn problem(&self, message: impl ToString) -> Problem {
         Problem { path: self.path.clone(), message: message.to_string() }
+    }
+
+    /// Reports the failed validation of the setting that this value declares.
+    pub(super) fn checked<T>(&self, result: Result<T, InvalidSetting>) -> Parsed<T> {
+        result.map_err(|error| match error {
+            InvalidSetting::Argument { value: Some(value), message, .. } if !value.is_empty() => {
+                self.problem(format!("{} ({})", message.trim_end_matches('.'), quoted(&value)))
+            }
+            other => self.problem(other),
+        })
     }
 
     pub(super) fn is_absent(&self) -> bool {

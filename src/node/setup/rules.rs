@@ -1,80 +1,70 @@
-//! The lifecycle, CORS, website and replication rules of a setup file. A rule is converted into the
-//! XML of the S3 API and parsed by that API's code, so that both accept exactly the same rules.
+//! The lifecycle, CORS, website and replication rules of a setup file. The registry validates them as
+//! it does for the S3 API.
+//!
+//! The history stores digests of what the `*_value` functions return, so their results must not change.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use serde_json::Value;
 
-use quorate_api::s3::BucketConfiguration;
 use quorate_network::signature::dates;
 use quorate_registry::parse_target_arn;
-use quorate_registry::settings::lifecycle::{Expiration, TransitionTime};
+use quorate_registry::settings::lifecycle::{
+    Expiration, LifecycleFilter, NoncurrentExpiration, NoncurrentTransition, Transition,
+    TransitionTime,
+};
 use quorate_registry::settings::{
-    CorsRule, KeyReplacement, LifecycleRule, ReplicationRule, RoutingRule, SettingsChange, Tags,
-    Website, WebsiteProtocol,
+    CorsRule, KeyReplacement, LifecycleRule, RedirectInput, ReplicationRule, ReplicationRuleForm,
+    RoutingRule, RoutingRuleInput, StorageClass, Tags, Website, WebsiteInput, WebsiteProtocol,
 };
 
-use super::input::{Input, Parsed, Problem, size, table, unless};
+use super::input::{Input, Parsed, size, table, unless};
 
-/// Returns an element with text.
-fn leaf(name: &str, text: &str) -> String {
-    let escaped = text.chars().map(|it| match it {
-        '&' | '<' | '>' | '\r' => format!("&#{};", u32::from(it)),
-        other => other.to_string(),
-    });
-    format!("<{name}>{}</{name}>", escaped.collect::<String>())
+/// Returns the items of a list, or else the value itself, without those that are off.
+fn values<'a>(input: &Input<'a>) -> Parsed<Vec<Input<'a>>> {
+    let mut values = if input.value.is_array() { input.items()? } else { vec![input.clone()] };
+    values.retain(|it| !it.is_off());
+    Ok(values)
 }
 
-/// Returns an element with children, or nothing if there are no children.
-fn parent(name: &str, children: &str) -> String {
-    if children.is_empty() { String::new() } else { format!("<{name}>{children}</{name}>") }
+fn single<'a>(input: &Input<'a>) -> Parsed<Option<Input<'a>>> {
+    let mut values = values(input)?;
+    let last = values.pop();
+    if values.is_empty() { Ok(last) } else { Err(input.problem("expected a single value")) }
 }
 
-/// Returns one element for each value of the keys that are present. `names` maps keys to elements.
-fn leaves(input: &Input<'_>, names: &[(&str, &str)]) -> Parsed<String> {
-    let mut xml = String::new();
-    for (key, name) in names {
-        let input = input.get(key);
-        let values = if input.value.is_array() { input.items()? } else { vec![input] };
-        for input in values.iter().filter(|it| !it.is_off()) {
-            xml += &match input.value {
-                Value::String(text) if *name == "Date" && text.len() == "2030-01-31".len() => {
-                    leaf(name, &format!("{text}T00:00:00Z"))
-                }
-                _ if name.starts_with("ObjectSize") => {
-                    leaf(name, &input.size()?.unwrap_or(0).to_string())
-                }
-                Value::String(text) => leaf(name, text),
-                Value::Bool(_) => leaf(name, "true"),
-                _ => leaf(name, &input.number()?.unwrap_or(0).to_string()),
-            };
-        }
-    }
-    Ok(xml)
+/// Returns a value as text. In a rule, quotes around a number or a flag make no difference.
+fn spelled(input: &Input<'_>) -> Parsed<String> {
+    Ok(match input.value {
+        Value::String(text) => text.clone(),
+        Value::Bool(flag) => flag.to_string(),
+        _ => input.number()?.unwrap_or(0).to_string(),
+    })
 }
 
-fn status(name: &str, input: &Input<'_>) -> Parsed<String> {
-    Ok(parent(name, &leaf("Status", if input.flag()? { "Enabled" } else { "Disabled" })))
+fn text(table: &Input<'_>, key: &str) -> Parsed<Option<String>> {
+    single(&table.get(key))?.as_ref().map(spelled).transpose()
 }
 
-/// Returns the ID, the status and the filter of a lifecycle or replication rule.
-fn rule_head(rule: &Input<'_>, number: usize) -> Parsed<String> {
-    let sizes = [("larger_than", "ObjectSizeGreaterThan"), ("smaller_than", "ObjectSizeLessThan")];
-    let mut conditions = vec![leaves(rule, &[("prefix", "Prefix")])?];
-    for (key, value) in rule.get("tags").pairs()? {
-        conditions.push(parent("Tag", &(leaf("Key", &key) + &leaf("Value", &value))));
-    }
-    for size in sizes {
-        conditions.push(leaves(rule, &[size])?);
-    }
-    conditions.retain(|it| !it.is_empty());
-    let filter = if conditions.len() > 1 {
-        parent("And", &conditions.concat())
-    } else {
-        conditions.concat()
-    };
-    let id = Some(rule.get("id").text()?.to_owned()).filter(|it| !it.is_empty());
-    let id = leaf("ID", &id.unwrap_or_else(|| default_id(number)));
-    let status = leaf("Status", if rule.get("disabled").flag()? { "Disabled" } else { "Enabled" });
-    Ok(format!("{id}{status}<Filter>{filter}</Filter>"))
+fn parsed<T: FromStr>(table: &Input<'_>, key: &str, expected: &str) -> Parsed<Option<T>> {
+    let value = text(table, key)?.map(|text| text.trim().parse()).transpose();
+    value.map_err(|_| table.get(key).problem(format!("expected {expected}")))
+}
+
+fn integer<T: FromStr>(table: &Input<'_>, key: &str) -> Parsed<Option<T>> {
+    parsed(table, key, "a whole number that is not too large")
+}
+
+/// Returns a time in the form of RFC 3339. A date alone stands for its midnight.
+fn date(table: &Input<'_>, key: &str) -> Parsed<Option<String>> {
+    let is_day = |text: &str| text.len() == "2030-01-31".len();
+    Ok(text(table, key)?.map(|text| if is_day(&text) { text + "T00:00:00Z" } else { text }))
+}
+
+fn read_tags(rule: &Input<'_>) -> Parsed<Tags> {
+    let tags = rule.get("tags");
+    Tags::new(tags.pairs()?, Tags::OBJECT_MAX).map_err(|error| tags.problem(error))
 }
 
 pub(super) fn default_id(number: usize) -> String {
@@ -85,70 +75,86 @@ pub(super) fn tags_value(tags: &Tags) -> Value {
     Value::Object(tags.iter().map(|(key, value)| (key.to_owned(), value.into())).collect())
 }
 
-/// Reports an error of the S3 API without its code and its words about XML.
-pub(super) fn rejection(input: &Input<'_>, message: &str) -> Problem {
-    let reason = message.split_once("Reason: ").or_else(|| message.split_once(": "));
-    input.problem(reason.map_or(message, |(_, reason)| reason))
+fn read_filter(rule: &Input<'_>) -> Parsed<LifecycleFilter> {
+    let size = |key| single(&rule.get(key))?.map_or(Ok(None), |it| it.size());
+    let (prefix, tags) = (text(rule, "prefix")?, read_tags(rule)?);
+    let (larger_than, smaller_than) = (size("larger_than")?, size("smaller_than")?);
+    let sizes = larger_than.iter().chain(&smaller_than).count();
+    let is_and = usize::from(prefix.is_some()) + tags.len() + sizes > 1;
+    Ok(LifecycleFilter { prefix, tags, larger_than, smaller_than, is_bare: false, is_and })
 }
 
-/// Parses the document of an S3 resource.
-fn parse(input: &Input<'_>, resource: &str, document: &str) -> Parsed<SettingsChange> {
-    match BucketConfiguration::parse("", resource, document.as_bytes()) {
-        Ok(BucketConfiguration::Setting(change)) => Ok(*change),
-        Ok(_) => Err(input.problem("not a setting")),
-        Err(message) => Err(rejection(input, &message)),
+fn read_transitions(input: &Input<'_>, rule: &mut LifecycleRule) -> Parsed<()> {
+    let class = |item: &Input<'_>| text(item, "class").map(Option::unwrap_or_default);
+    for item in input.get("transitions").items()?.iter().filter(|it| !it.is_off()) {
+        item.only(&["days", "date", "class"])?;
+        let (days, date) = (integer(item, "days")?, date(item, "date")?);
+        rule.transitions.push(item.checked(Transition::new(
+            days,
+            date.as_deref(),
+            &class(item)?,
+        ))?);
     }
+    for item in input.get("noncurrent_transitions").items()?.iter().filter(|it| !it.is_off()) {
+        item.only(&["days", "keep", "class"])?;
+        let (days, kept) = (integer(item, "days")?, integer(item, "keep")?);
+        let transition = NoncurrentTransition::new(days, kept, &class(item)?);
+        rule.noncurrent_transitions.push(item.checked(transition)?);
+    }
+    Ok(())
 }
 
-fn lifecycle_rule(rule: &Input<'_>, number: usize) -> Parsed<String> {
-    let expiration = [
-        ("expire_days", "Days"),
-        ("expire_date", "Date"),
-        ("expire_delete_markers", "ExpiredObjectDeleteMarker"),
-    ];
-    let noncurrent = [
-        ("noncurrent_expire_days", "NoncurrentDays"),
-        ("noncurrent_keep", "NewerNoncurrentVersions"),
-    ];
-    let uploads = [("abort_uploads_days", "DaysAfterInitiation")];
-    let mut known = vec!["id", "disabled", "prefix", "tags", "larger_than", "smaller_than"];
-    known.extend(expiration.iter().chain(&noncurrent).chain(&uploads).map(|it| it.0));
-    rule.only(&[&known[..], &["transitions", "noncurrent_transitions"]].concat())?;
-    let mut xml = rule_head(rule, number)?;
-    xml += &parent("Expiration", &leaves(rule, &expiration)?);
-    xml += &parent("NoncurrentVersionExpiration", &leaves(rule, &noncurrent)?);
-    xml += &parent("AbortIncompleteMultipartUpload", &leaves(rule, &uploads)?);
-    let class = ("class", "StorageClass");
-    for (key, element, names) in [
-        ("transitions", "Transition", [("days", "Days"), ("date", "Date"), class]),
-        (
-            "noncurrent_transitions",
-            "NoncurrentVersionTransition",
-            [("days", "NoncurrentDays"), ("keep", "NewerNoncurrentVersions"), class],
-        ),
-    ] {
-        for transition in rule.get(key).items()? {
-            transition.only(&names.map(|it| it.0))?;
-            xml += &parent(element, &leaves(&transition, &names)?);
-        }
+fn read_lifecycle_rule(input: &Input<'_>, number: usize) -> Parsed<LifecycleRule> {
+    input.only(&[
+        "id",
+        "disabled",
+        "prefix",
+        "tags",
+        "larger_than",
+        "smaller_than",
+        "expire_days",
+        "expire_date",
+        "expire_delete_markers",
+        "noncurrent_expire_days",
+        "noncurrent_keep",
+        "abort_uploads_days",
+        "transitions",
+        "noncurrent_transitions",
+    ])?;
+    let id = Some(input.get("id").text()?).filter(|it| !it.is_empty());
+    let markers = parsed(input, "expire_delete_markers", "true or false")?;
+    let mut rule = LifecycleRule {
+        id: id.map_or_else(|| default_id(number), |id| id.trim().to_owned()),
+        enabled: !input.get("disabled").flag()?,
+        filter: read_filter(input)?,
+        keeps_markers: markers == Some(false),
+        ..LifecycleRule::default()
+    };
+    let (days, date) = (integer(input, "expire_days")?, date(input, "expire_date")?);
+    if days.is_some() || date.is_some() || markers.is_some() {
+        rule.expiration = input.checked(Expiration::new(days, date.as_deref(), markers))?;
     }
-    Ok(parent("Rule", &xml))
+    let (days, kept) =
+        (integer(input, "noncurrent_expire_days")?, integer(input, "noncurrent_keep")?);
+    if days.is_some() || kept.is_some() {
+        rule.noncurrent = Some(input.checked(NoncurrentExpiration::new(days, kept))?);
+    }
+    if let Some(days) = integer(input, "abort_uploads_days")? {
+        input.checked(rule.abort_uploads_after(Some(days)))?;
+    }
+    read_transitions(input, &mut rule)?;
+    input.checked(rule.validate()).map(|()| rule)
 }
 
 pub(super) fn read_lifecycle(input: &Input<'_>) -> Parsed<Vec<LifecycleRule>> {
-    let parse = |input: &Input<'_>, rules: &str| {
-        parse(input, "lifecycle", &parent("LifecycleConfiguration", rules))
-    };
-    let mut rules = String::new();
+    let mut rules = Vec::new();
     for (rule, number) in input.items()?.iter().zip(1..) {
-        let xml = lifecycle_rule(rule, number)?;
-        parse(rule, &xml)?;
-        rules += &xml;
+        rules.push(read_lifecycle_rule(rule, number)?);
     }
-    match (!rules.is_empty()).then(|| parse(input, &rules)).transpose()? {
-        Some(SettingsChange::Lifecycle(rules, _)) => Ok(rules),
-        _ => Ok(Vec::new()),
+    if !rules.is_empty() {
+        input.checked(LifecycleRule::validate_all(&rules))?;
     }
+    Ok(rules)
 }
 
 pub(super) fn lifecycle_value(rule: &LifecycleRule, number: usize) -> Value {
@@ -186,31 +192,29 @@ pub(super) fn lifecycle_value(rule: &LifecycleRule, number: usize) -> Value {
     ])
 }
 
+fn read_cors_rule(input: &Input<'_>) -> Parsed<CorsRule> {
+    input.only(&["id", "origins", "methods", "headers", "expose_headers", "max_age_seconds"])?;
+    let trimmed = |text: String| text.trim().to_owned();
+    let list = |key| -> Parsed<Vec<String>> {
+        values(&input.get(key))?.iter().map(|it| spelled(it).map(trimmed)).collect()
+    };
+    let rule = CorsRule {
+        id: text(input, "id")?.map(trimmed),
+        origins: list("origins")?,
+        methods: list("methods")?,
+        headers: list("headers")?,
+        exposed: list("expose_headers")?,
+        max_age: integer(input, "max_age_seconds")?,
+    };
+    input.checked(rule.validate()).map(|()| rule)
+}
+
 pub(super) fn read_cors(input: &Input<'_>) -> Parsed<Vec<CorsRule>> {
-    let names = [
-        ("id", "ID"),
-        ("origins", "AllowedOrigin"),
-        ("methods", "AllowedMethod"),
-        ("headers", "AllowedHeader"),
-        ("expose_headers", "ExposeHeader"),
-        ("max_age_seconds", "MaxAgeSeconds"),
-    ];
-    let parse =
-        |input: &Input<'_>, rules: &str| parse(input, "cors", &parent("CORSConfiguration", rules));
-    let mut rules = String::new();
-    for rule in input.items()? {
-        rule.only(&names.map(|it| it.0))?;
-        if rule.get("origins").is_off() || rule.get("methods").is_off() {
-            return Err(rule.problem("a CORS rule needs 'origins' and 'methods'"));
-        }
-        let xml = parent("CORSRule", &leaves(&rule, &names)?);
-        parse(&rule, &xml)?;
-        rules += &xml;
+    let items = input.items()?;
+    if !items.is_empty() {
+        input.checked(CorsRule::check_count(items.len()))?;
     }
-    match (!rules.is_empty()).then(|| parse(input, &rules)).transpose()? {
-        Some(SettingsChange::Cors(rules)) => Ok(rules),
-        _ => Ok(Vec::new()),
-    }
+    items.iter().map(read_cors_rule).collect()
 }
 
 pub(super) fn cors_value(rule: &CorsRule) -> Value {
@@ -224,36 +228,38 @@ pub(super) fn cors_value(rule: &CorsRule) -> Value {
     ])
 }
 
+fn read_redirect(input: &Input<'_>) -> Parsed<RedirectInput> {
+    Ok(RedirectInput {
+        host: text(input, "host")?,
+        protocol: text(input, "protocol")?,
+        replace_prefix: text(input, "replace_prefix")?,
+        replace_key: text(input, "replace_key")?,
+        status: text(input, "redirect_code")?,
+    })
+}
+
+fn read_routing_rule(input: &Input<'_>) -> Parsed<RoutingRuleInput> {
+    let redirect = ["host", "protocol", "replace_prefix", "replace_key", "redirect_code"];
+    input.only(&[&["prefix", "error_code"][..], &redirect].concat())?;
+    let (key_prefix, error_status) = (text(input, "prefix")?, text(input, "error_code")?);
+    Ok(RoutingRuleInput { key_prefix, error_status, redirect: read_redirect(input)? })
+}
+
 pub(super) fn read_website(input: &Input<'_>) -> Parsed<Option<Website>> {
     if input.is_off() {
         return Ok(None);
     }
     input.only(&["index", "error", "redirect_all", "rules"])?;
-    let (all, host) = (input.get("redirect_all"), [("host", "HostName"), ("protocol", "Protocol")]);
-    all.only(&host.map(|it| it.0))?;
-    let condition = [("prefix", "KeyPrefixEquals"), ("error_code", "HttpErrorCodeReturnedEquals")];
-    let redirect = [
-        host[0],
-        host[1],
-        ("replace_prefix", "ReplaceKeyPrefixWith"),
-        ("replace_key", "ReplaceKeyWith"),
-        ("redirect_code", "HttpRedirectCode"),
-    ];
-    let mut rules = String::new();
-    for rule in input.get("rules").items()? {
-        rule.only(&condition.iter().chain(&redirect).map(|it| it.0).collect::<Vec<_>>())?;
-        let condition = parent("Condition", &leaves(&rule, &condition)?);
-        let redirect = leaves(&rule, &redirect)?;
-        rules += &format!("<RoutingRule>{condition}<Redirect>{redirect}</Redirect></RoutingRule>");
-    }
-    let xml = parent("RedirectAllRequestsTo", &leaves(&all, &host)?)
-        + &parent("IndexDocument", &leaves(input, &[("index", "Suffix")])?)
-        + &parent("ErrorDocument", &leaves(input, &[("error", "Key")])?)
-        + &parent("RoutingRules", &rules);
-    match parse(input, "website", &format!("<WebsiteConfiguration>{xml}</WebsiteConfiguration>"))? {
-        SettingsChange::Website(website) => Ok(website),
-        _ => Ok(None),
-    }
+    let all = input.get("redirect_all");
+    all.only(&["host", "protocol"])?;
+    let rules: Parsed<Vec<_>> = input.get("rules").items()?.iter().map(read_routing_rule).collect();
+    let website = WebsiteInput {
+        redirect_all: Some(read_redirect(&all)?).filter(|it| *it != RedirectInput::default()),
+        index_suffix: text(input, "index")?,
+        error_key: text(input, "error")?,
+        rules: Some(rules?).filter(|it| !it.is_empty()),
+    };
+    input.checked(website.validate()).map(Some)
 }
 
 pub(super) fn website_value(website: &Website) -> Value {
@@ -292,37 +298,66 @@ pub(super) fn target_of(arn: &str) -> &str {
     parse_target_arn(arn).map_or(arn, |(name, _)| name)
 }
 
-pub(super) fn read_replication(input: &Input<'_>) -> Parsed<Vec<ReplicationRule>> {
-    let flags = [
-        ("delete_markers", "DeleteMarkerReplication"),
-        ("version_deletions", "DeleteReplication"),
-        ("existing_objects", "ExistingObjectReplication"),
-    ];
-    let parse = |input: &Input<'_>, rules: &str| {
-        let document = parent("ReplicationConfiguration", rules);
-        BucketConfiguration::parse_replication(document.as_bytes())
-            .map_err(|it| rejection(input, &it))
-    };
-    let mut rules = String::new();
-    for (rule, number) in input.items()?.iter().zip(1..) {
-        let known = ["target", "id", "disabled", "prefix", "tags", "priority", "class", "kms_key"];
-        rule.only(&[&known[..], &flags.map(|it| it.0)].concat())?;
-        let destination =
-            leaf("Bucket", &format!("arn:aws:s3:::{}", rule.get("target").required()?))
-                + &leaves(rule, &[("class", "StorageClass")])?
-                + &parent(
-                    "EncryptionConfiguration",
-                    &leaves(rule, &[("kms_key", "ReplicaKmsKeyID")])?,
-                );
-        let mut xml = rule_head(rule, number)? + &parent("Destination", &destination);
-        xml += &leaves(rule, &[("priority", "Priority")])?;
-        for (key, element) in flags {
-            xml += &status(element, &rule.get(key))?;
-        }
-        parse(rule, &parent("Rule", &xml))?;
-        rules += &parent("Rule", &xml);
+/// Groups rules by the name of their target.
+pub(super) fn by_target<T: Clone>(rules: &[T], arn: fn(&T) -> &str) -> BTreeMap<String, Vec<T>> {
+    let mut groups: BTreeMap<String, Vec<T>> = BTreeMap::new();
+    for rule in rules {
+        groups.entry(target_of(arn(rule)).to_owned()).or_default().push(rule.clone());
     }
-    if rules.is_empty() { Ok(Vec::new()) } else { parse(input, &rules) }
+    groups
+}
+
+fn read_replication_rule(input: &Input<'_>, position: usize) -> Parsed<ReplicationRule> {
+    let flags = ["delete_markers", "version_deletions", "existing_objects"];
+    let known = ["target", "id", "disabled", "prefix", "tags", "priority", "class", "kms_key"];
+    input.only(&[&known[..], &flags].concat())?;
+    let name = |field, text: Option<String>| {
+        input.checked(ReplicationRule::checked_name(field, text.as_deref()))
+    };
+    let [delete_markers, version_deletions, existing_objects] =
+        flags.map(|it| input.get(it).flag());
+    let (prefix, priority) = (text(input, "prefix")?, integer(input, "priority")?);
+    let form = ReplicationRuleForm {
+        position,
+        has_filter: true,
+        has_prefix: prefix.is_some(),
+        has_priority: priority.is_some(),
+        delete_markers: Some(delete_markers?),
+        version_deletions: Some(version_deletions?),
+        existing_objects: Some(existing_objects?),
+        ..ReplicationRuleForm::default()
+    };
+    let id = name("ID", Some(input.get("id").text()?.to_owned()))?;
+    let arn = format!("arn:aws:s3:::{}", input.get("target").required()?);
+    let class = name("StorageClass", text(input, "class")?)?.map(|it| it.parse::<StorageClass>());
+    Ok(ReplicationRule {
+        id: id.unwrap_or_else(|| default_id(position + 1)),
+        arn: name("Bucket", Some(arn))?.unwrap_or_default(),
+        enabled: !input.get("disabled").flag()?,
+        priority: priority.unwrap_or_default(),
+        prefix: prefix.unwrap_or_default(),
+        tags: read_tags(input)?,
+        delete_markers: form.delete_markers == Some(true),
+        version_deletions: form.version_deletions == Some(true),
+        existing_objects: form.existing_objects == Some(true),
+        storage_class: class.transpose().map_err(|error| input.get("class").problem(error))?,
+        kms_key: name("ReplicaKmsKeyID", text(input, "kms_key")?)?,
+        form,
+        ..ReplicationRule::default()
+    })
+}
+
+pub(super) fn read_replication(input: &Input<'_>) -> Parsed<Vec<ReplicationRule>> {
+    let mut rules = Vec::new();
+    for (position, item) in input.items()?.iter().enumerate() {
+        let rule = read_replication_rule(item, position)?;
+        item.checked(rule.validate(&rules))?;
+        rules.push(rule);
+    }
+    for rules in by_target(&rules, |rule| &rule.arn).values() {
+        input.checked(ReplicationRule::check_priorities(rules))?;
+    }
+    Ok(rules)
 }
 
 pub(super) fn replication_value(rule: &ReplicationRule, number: usize) -> Value {

@@ -99,6 +99,14 @@ fn errors_name_the_line_and_the_cause() {
             "line 2: buckets.site.lifecycle[1].expire_days: expected a whole",
         ),
         (
+            "[buckets.site]\ncors = { origins = '*', methods = 'PATCH' }",
+            "line 2: buckets.site.cors: Found unsupported HTTP method",
+        ),
+        (
+            "[buckets.site]\nnotifications = { target = 'a', events = 's3:Put' }",
+            "The event is not supported for notifications (\"s3:Put\")",
+        ),
+        (
             "[users.app]\nsecret = 'hunter2-hunter2'",
             "line 2: users.app.secret: a secret must not be in this file",
         ),
@@ -110,6 +118,58 @@ fn errors_name_the_line_and_the_cause() {
         let message = parse(text).err().unwrap().to_string();
         assert!(message.contains(expected) && !message.contains("hunter2"), "{text}: {message}");
     }
+}
+
+/// Stored histories hold digests of these texts, so another text would look like a changed file.
+#[test]
+fn the_recorded_form_of_rules_is_stable() {
+    let state = parse(EXAMPLE).unwrap().state;
+    for (bucket, field, expected) in [
+        (
+            "example.com",
+            "cors",
+            r#"[{"headers":["*"],"max_age_seconds":600,"methods":["GET","PUT"],"origins":["https://*.example.com"]}]"#,
+        ),
+        (
+            "example.com",
+            "website",
+            r#"{"error":"404.html","index":"index.html","rules":[{"prefix":"old/","replace_prefix":""}]}"#,
+        ),
+        (
+            "media",
+            "notifications",
+            r#"[{"events":["s3:ObjectCreated:*"],"prefix":"new scans+/","target":"hook"}]"#,
+        ),
+        (
+            "media",
+            "replication",
+            r#"[{"delete_markers":true,"prefix":"keep/","priority":2,"target":"mirror"}]"#,
+        ),
+        (
+            "media",
+            "lifecycle",
+            concat!(
+                r#"[{"expire_days":30,"larger_than":"1 KiB","prefix":"a&b<c>/","tags":{"kind":"log"},"#,
+                r#""transitions":[{"class":"GLACIER_IR","days":7}]},"#,
+                r#"{"abort_uploads_days":2,"expire_delete_markers":true,"id":"versions","#,
+                r#""noncurrent_expire_days":14,"noncurrent_keep":3},"#,
+                r#"{"disabled":true,"expire_date":"2040-01-31T00:00:00.000Z"}]"#
+            ),
+        ),
+        ("vault", "object_lock", r#"{"days":1,"mode":"governance"}"#),
+    ] {
+        assert_eq!(state[&Kind::Bucket.named(bucket)][field].to_string(), expected);
+    }
+}
+
+#[test]
+fn quotes_around_the_numbers_of_a_rule_make_no_difference() {
+    let state = |rule: &str| parse(&format!("[buckets.site]\nlifecycle = {rule}")).unwrap().state;
+
+    assert_eq!(
+        state("{ prefix = 2030, expire_days = '7', noncurrent_keep = false }"),
+        state("{ prefix = '2030', expire_days = 7 }")
+    );
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod rate_limits;
 mod replication;
 mod subscriptions;
 mod tags;
+mod validation;
 mod website;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +59,7 @@ pub use subscriptions::{
     Subscriptions,
 };
 pub use tags::{InvalidTag, Tags};
+pub use validation::{InvalidSetting, RedirectInput, RoutingRuleInput, WebsiteInput};
 pub use website::{KeyReplacement, RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
 
 /// The settings of one bucket.

@@ -39,6 +39,11 @@ pub enum InvalidTag {
 }
 
 impl Tags {
+    /// The maximum number of tags that a request may give an object or a rule, as in Amazon S3.
+    pub const OBJECT_MAX: usize = 10;
+    /// The maximum number of tags on a bucket, as in Amazon S3.
+    pub const BUCKET_MAX: usize = 50;
+
     /// The maximum number of tags that a stored object can have. An S3 request can set only ten, but
     /// an import keeps all tags of an object from a store that allows more.
     pub const STORED_MAX: usize = 50;
@@ -171,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_stored_as_the_map_that_older_releases_know() {
+    fn tags_are_stored_as_a_map() {
         let tags = tags(&[("a", "1"), ("b", "2")]).unwrap();
         let map = BTreeMap::from([("a", "1"), ("b", "2")]);
 

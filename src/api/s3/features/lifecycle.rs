@@ -1,37 +1,23 @@
-//! Parsing, validation and rendering of `LifecycleConfiguration` documents.
+//! Parsing and rendering of `LifecycleConfiguration` documents.
 //!
 //! MinIO's clients omit an element whose value is zero or empty, so the parser supplies such values.
-
-use std::borrow::Cow;
 
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::xml::{self, Element, Schema, Xml, malformed};
-use quorate_base::env::UnixMillis;
-use quorate_base::types::SortedSet;
+use quorate_registry::settings::Tags;
 use quorate_registry::settings::lifecycle::{
-    DAY, Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,
+    Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,
     Transition, TransitionTime,
 };
-use quorate_registry::settings::{StorageClass, Tags};
 
-use super::tagging::{self, OBJECT_TAGS_MAX};
-
-/// Maximum number of rules. This limit and the next two match AWS.
-const RULES_MAX: usize = 1_000;
-const ID_CHARS_MAX: usize = 255;
-const NEWER_VERSIONS_MAX: u32 = 100;
+use super::tagging;
 
 /// The alternative to MinIO's actions that delete all versions of a key at once.
 const ALL_VERSIONS_REMEDY: &str = "Use Expiration together with NoncurrentVersionExpiration \
     (mc ilm rule add --expire-days N --noncurrent-expire-days N).";
 const MARKER_REMEDY: &str = "Use ExpiredObjectDeleteMarker together with \
     NoncurrentVersionExpiration (mc ilm rule add --expire-delete-marker --noncurrent-expire-days N).";
-
-/// Returns the error for an invalid value of the element `name`.
-fn invalid(name: &str, message: impl Into<Cow<'static, str>>) -> S3Error {
-    S3Error::with(Code::InvalidArgument, message).detail("ArgumentName", name)
-}
 
 const PREFIX: Schema = Schema::text("Prefix");
 const TAGS: Schema = tagging::TAG.repeated();
@@ -90,15 +76,8 @@ const SCHEMA: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
 /// mistake.
 pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
-    if !(1..=RULES_MAX).contains(&root.children.len()) {
-        return Err(malformed(format!("specify between 1 and {RULES_MAX} Rule elements")));
-    }
     let rules = root.children.iter().map(rule).collect::<Result<Vec<_>, _>>()?;
-    let mut names = SortedSet::new();
-    if rules.iter().any(|rule| !rule.id.is_empty() && !names.insert(rule.id.as_str())) {
-        let message = "Rule ID must be unique. Found same ID for more than one rule.";
-        return Err(invalid("ID", message));
-    }
+    LifecycleRule::validate_all(&rules)?;
     Ok(rules)
 }
 
@@ -109,20 +88,23 @@ fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
         match child.name {
             "Expiration" => (rule.expiration, rule.keeps_markers) = expiration(child)?,
             "NoncurrentVersionExpiration" => {
-                let after = noncurrent(child)?;
-                // Without either limit, the rule would delete every noncurrent version at once.
-                if after.kept.is_none() {
-                    days(child, "NoncurrentDays")?;
-                }
-                rule.noncurrent = Some(after);
+                let (days, kept) = noncurrent(child)?;
+                rule.noncurrent = Some(NoncurrentExpiration::new(days, kept)?);
             }
-            "Transition" => rule.transitions.push(transition(child)?),
+            "Transition" => {
+                let (days, date) = (integer(child, "Days")?, child.child("Date"));
+                rule.transitions.push(Transition::new(days, date, class(child))?);
+            }
             "NoncurrentVersionTransition" => {
-                let (after, class) = (noncurrent(child)?, target(child)?);
-                rule.noncurrent_transitions.push(NoncurrentTransition { after, class });
+                let (days, kept) = noncurrent(child)?;
+                rule.noncurrent_transitions.push(NoncurrentTransition::new(
+                    days,
+                    kept,
+                    class(child),
+                )?);
             }
             "AbortIncompleteMultipartUpload" => {
-                rule.abort_uploads = Some(days(child, "DaysAfterInitiation")?);
+                rule.abort_uploads_after(integer(child, "DaysAfterInitiation")?)?;
             }
             // The other elements of the schema are not actions.
             _ => {}
@@ -134,7 +116,7 @@ fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
         _ => return Err(malformed("Status must be Enabled or Disabled")),
     };
     rule.filter = rule_filter(element)?;
-    check(&rule)?;
+    rule.validate()?;
     Ok(rule)
 }
 
@@ -153,94 +135,6 @@ fn rule_filter(rule: &Element) -> Result<LifecycleFilter, S3Error> {
         ));
     }
     Ok(LifecycleFilter { prefix: Some(prefix.to_owned()), is_bare: true, ..blank })
-}
-
-fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
-    let reject = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
-    if rule.id.chars().count() > ID_CHARS_MAX {
-        return Err(invalid("ID", "ID length should not exceed allowed limit of 255")
-            .detail("ArgumentValue", &rule.id));
-    }
-    let expires = rule.expiration.is_some() || rule.keeps_markers;
-    if !expires && rule.noncurrent.is_none() && rule.abort_uploads.is_none() && !rule.moves() {
-        return reject("At least one action needs to be specified in a rule.");
-    }
-    check_transitions(rule)?;
-    let filter = &rule.filter;
-    let by_object =
-        !filter.tags.is_empty() || filter.larger_than.is_some() || filter.smaller_than.is_some();
-    if by_object && rule.abort_uploads.is_some() {
-        return reject(
-            "AbortIncompleteMultipartUpload cannot be specified with Tags or object sizes. \
-             Move it to a rule that filters only by prefix.",
-        );
-    }
-    if by_object && rule.expiration == Some(Expiration::DeleteMarker) {
-        return reject(
-            "ExpiredObjectDeleteMarker cannot be specified with Tags or object sizes. \
-             Move it to a rule that filters only by prefix.",
-        );
-    }
-    Ok(())
-}
-
-/// Checks that transitions have distinct storage classes, do not mix days with dates, and precede
-/// the expiration.
-fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
-    let reject = |code, message: String| Err(S3Error::with(code, message));
-    let prefix = rule.filter.prefix.as_deref().unwrap_or_default();
-    let current = rule.transitions.iter().map(|it| it.class);
-    let noncurrent = rule.noncurrent_transitions.iter().map(|it| it.class);
-    let actions: [(_, Vec<StorageClass>); 2] =
-        [("Transition", current.collect()), ("NoncurrentVersionTransition", noncurrent.collect())];
-    for (action, classes) in actions {
-        if classes.iter().collect::<SortedSet<_>>().len() < classes.len() {
-            let message = format!(
-                "'StorageClass' must be different for '{action}' actions in same 'Rule' with prefix \
-                 '{prefix}'"
-            );
-            return reject(Code::InvalidRequest, message);
-        }
-    }
-    for transition in &rule.transitions {
-        let is_mixed = match (transition.after, rule.expiration) {
-            (TransitionTime::Days(_), Some(Expiration::Date(_)))
-            | (TransitionTime::Date(_), Some(Expiration::Days(_))) => true,
-            (TransitionTime::Days(transition_time), Some(Expiration::Days(expiry)))
-                if expiry <= transition_time =>
-            {
-                let message = format!(
-                    "'Days' in the Expiration action for prefix '{prefix}' must be greater than 'Days' in the \
-                     Transition action"
-                );
-                return reject(Code::InvalidArgument, message);
-            }
-            _ => false,
-        };
-        let first = rule.transitions.first().map(|first| first.after);
-        let is_days = |time| matches!(time, TransitionTime::Days(_));
-        if is_mixed || first.map(is_days) != Some(is_days(transition.after)) {
-            let message = format!(
-                "Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule \
-                 for prefix '{prefix}'"
-            );
-            return reject(Code::InvalidRequest, message);
-        }
-    }
-    if let Some(expiry) = rule.noncurrent
-        && expiry.days > 0
-        && rule
-            .noncurrent_transitions
-            .iter()
-            .any(|transition_time| expiry.days <= transition_time.after.days)
-    {
-        let message = format!(
-            "'NoncurrentDays' in the NoncurrentVersionExpiration action for prefix '{prefix}' must be \
-             greater than 'NoncurrentDays' in the NoncurrentVersionTransition action"
-        );
-        return reject(Code::InvalidArgument, message);
-    }
-    Ok(())
 }
 
 /// Parses a `Filter`, which has no criteria, one criterion, or several inside an `And`. AWS
@@ -285,7 +179,7 @@ fn parse_filter(element: &Element) -> Result<LifecycleFilter, S3Error> {
             name => return Err(repeated(name)),
         }
     }
-    let tags = Tags::new(pairs, OBJECT_TAGS_MAX);
+    let tags = Tags::new(pairs, Tags::OBJECT_MAX);
     filter.tags = tags.map_err(|error| S3Error::with(Code::InvalidRequest, error.to_string()))?;
     Ok(filter)
 }
@@ -294,24 +188,6 @@ fn parse_filter(element: &Element) -> Result<LifecycleFilter, S3Error> {
 fn integer(action: &Element, name: &str) -> Result<Option<i64>, S3Error> {
     let number = action.child(name).map(|text| text.trim().parse::<i64>()).transpose();
     number.map_err(|_| malformed(format!("{name} in {} must be an integer", action.name)))
-}
-
-/// Parses a required, positive number of days.
-fn days(action: &Element, name: &str) -> Result<u32, S3Error> {
-    let missing = || malformed(format!("{} needs {name}", action.name));
-    let days = u32::try_from(integer(action, name)?.ok_or_else(missing)?).ok();
-    days.filter(|days| *days > 0).ok_or_else(|| {
-        invalid(name, format!("'{name}' for {} action must be a positive integer", action.name))
-            .or_detail("ArgumentValue", action.child(name))
-    })
-}
-
-/// Parses a number of days whose default is zero.
-fn days_or_zero(action: &Element, name: &str) -> Result<u32, S3Error> {
-    u32::try_from(integer(action, name)?.unwrap_or(0)).map_err(|_| {
-        invalid(name, format!("'{name}' in {} action must be nonnegative", action.name))
-            .or_detail("ArgumentValue", action.child(name))
-    })
 }
 
 /// Parses an `Expiration`. The returned flag is true if `ExpiredObjectDeleteMarker` is explicitly
@@ -323,72 +199,18 @@ fn expiration(element: &Element) -> Result<(Option<Expiration>, bool), S3Error> 
         Some(_) => return Err(malformed("ExpiredObjectDeleteMarker must be true or false")),
         None => None,
     };
-    let expiration = match (element.child("Days"), element.child("Date"), marker) {
-        (Some(_), None, None | Some(false)) => Some(Expiration::Days(days(element, "Days")?)),
-        (None, Some(text), None | Some(false)) => Some(Expiration::Date(midnight(text)?)),
-        (None, None, Some(true)) => Some(Expiration::DeleteMarker),
-        (None, None, Some(false)) => None,
-        _ => {
-            return Err(malformed(
-                "Expiration needs exactly one of Days, Date and ExpiredObjectDeleteMarker; use a \
-                 separate rule for each",
-            ));
-        }
-    };
+    let expiration = Expiration::new(integer(element, "Days")?, element.child("Date"), marker)?;
     Ok((expiration, marker == Some(false)))
 }
 
-fn midnight(text: &str) -> Result<UnixMillis, S3Error> {
-    let seconds = dates::parse_iso(text.trim()).and_then(|date| u64::try_from(date).ok());
-    let seconds =
-        seconds.ok_or_else(|| malformed("Date must have the form 2030-01-31T00:00:00Z"))?;
-    if seconds % DAY.as_secs() != 0 {
-        return Err(invalid("Date", "'Date' must be at midnight GMT").detail(
-            "ArgumentValue",
-            dates::iso_seconds(UnixMillis(seconds.saturating_mul(1_000))),
-        ));
-    }
-    Ok(UnixMillis(seconds.saturating_mul(1_000)))
+fn class(transition: &Element) -> &str {
+    transition.child("StorageClass").unwrap_or_default()
 }
 
-/// Parses the target storage class of a transition. `STANDARD` and `REDUCED_REDUNDANCY` are not
-/// valid targets.
-fn target(element: &Element) -> Result<StorageClass, S3Error> {
-    let text = element.child("StorageClass").unwrap_or_default().trim();
-    let targets =
-        || StorageClass::ALL.into_iter().filter(|it| *it > StorageClass::ReducedRedundancy);
-    targets().find(|class| class.name() == text).ok_or_else(|| {
-        let names: Vec<_> = targets().map(|class| class.name().to_owned()).collect();
-        malformed(format!(
-            "StorageClass in {} must be one of {}; remote tiers are not supported",
-            element.name,
-            names.join(", ")
-        ))
-    })
-}
-
-fn transition(element: &Element) -> Result<Transition, S3Error> {
-    let after = match (element.child("Days"), element.child("Date")) {
-        (_, None) => TransitionTime::Days(days_or_zero(element, "Days")?),
-        (None, Some(text)) => TransitionTime::Date(midnight(text)?),
-        _ => return Err(malformed("specify either Days or Date in a Transition")),
-    };
-    Ok(Transition { after, class: target(element)? })
-}
-
-fn noncurrent(action: &Element) -> Result<NoncurrentExpiration, S3Error> {
-    let kept = integer(action, "NewerNoncurrentVersions")?.map(|count| {
-        let count = u32::try_from(count).ok().filter(|it| (1..=NEWER_VERSIONS_MAX).contains(it));
-        count.ok_or_else(|| {
-            invalid(
-                "NewerNoncurrentVersions",
-                "'NewerNoncurrentVersions' must be between 1 and 100",
-            )
-            .or_detail("ArgumentValue", action.child("NewerNoncurrentVersions"))
-        })
-    });
-    let days = days_or_zero(action, "NoncurrentDays")?;
-    Ok(NoncurrentExpiration { days, kept: kept.transpose()? })
+/// Returns the days of an action on noncurrent versions, and the number of versions that it exempts.
+fn noncurrent(action: &Element) -> Result<(Option<i64>, Option<i64>), S3Error> {
+    let kept = integer(action, "NewerNoncurrentVersions")?;
+    Ok((integer(action, "NoncurrentDays")?, kept))
 }
 
 /// Renders `rules` as a `LifecycleConfiguration` document.

@@ -8,10 +8,6 @@ use crate::s3::xml::{self, Element, Schema, Xml};
 use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::settings::{InvalidTag, Tags};
 
-/// Maximum number of tags on an object, as in AWS.
-pub(crate) const OBJECT_TAGS_MAX: usize = 10;
-/// Maximum number of tags on a bucket, as in AWS.
-pub(crate) const BUCKET_TAGS_MAX: usize = 50;
 /// Size limit for a `Tagging` document. It fits 50 fully escaped tags of maximum length.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 /// The schema of a `Tag` element.
@@ -42,7 +38,7 @@ pub(crate) fn from_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
         let key = percent::decode_query(key).map_err(|_| malformed())?;
         pairs.push((key, percent::decode_query(value).map_err(|_| malformed())?));
     }
-    validate(&pairs, OBJECT_TAGS_MAX).map_err(|(cause, error)| match cause {
+    validate(&pairs, Tags::OBJECT_MAX).map_err(|(cause, error)| match cause {
         InvalidTag::Repeated => malformed(),
         _ => *error,
     })

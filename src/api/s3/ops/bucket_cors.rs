@@ -12,9 +12,6 @@ use quorate_registry::settings::{CorsRule, SettingsChange};
 
 /// Size limit for a CORS document, as in AWS.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const RULES_MAX: usize = 100;
-const ID_CHARS_MAX: usize = 255;
-const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
 const SCHEMA: Schema = Schema::of(
     "CORSConfiguration",
@@ -86,63 +83,23 @@ impl DeleteBucketCors {
 /// Parses the rules of a `CORSConfiguration`.
 pub(super) fn parse(document: &[u8]) -> Result<Vec<CorsRule>, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
-    if root.children.is_empty() {
-        return Err(Code::MalformedXml.into());
-    }
-    if root.children.len() > RULES_MAX {
-        let message = format!(
-            "The number of CORS rules should not exceed allowed limit of {RULES_MAX} rules."
-        );
-        return Err(S3Error::with(Code::InvalidRequest, message));
-    }
+    CorsRule::check_count(root.children.len())?;
     root.children.iter().map(rule).collect()
 }
 
 fn rule(element: &Element) -> Result<CorsRule, S3Error> {
-    let mut rule = CorsRule::default();
-    for child in &element.children {
-        let text = child.text.trim().to_owned();
-        match child.name {
-            "ID" => rule.id = Some(text),
-            "AllowedOrigin" => rule.origins.push(check_wildcards(child.name, text)?),
-            "AllowedMethod" => rule.methods.push(method(text)?),
-            "AllowedHeader" => rule.headers.push(check_wildcards(child.name, text)?),
-            "ExposeHeader" if text.contains('*') => {
-                let message = format!(
-                    "ExposeHeader \"{text}\" contains wildcard. We currently do not support \
-                     wildcard for ExposeHeader."
-                );
-                return Err(S3Error::with(Code::InvalidRequest, message));
-            }
-            "ExposeHeader" => rule.exposed.push(text),
-            "MaxAgeSeconds" => {
-                rule.max_age = Some(text.parse().map_err(|_| Code::MalformedXml)?);
-            }
-            _ => return Err(Code::MalformedXml.into()),
-        }
-    }
-    let id_too_long = rule.id.as_ref().is_some_and(|id| id.chars().count() > ID_CHARS_MAX);
-    if rule.origins.is_empty() || rule.methods.is_empty() || id_too_long {
-        return Err(Code::MalformedXml.into());
-    }
+    let texts = |name| element.all(name).map(|child| child.text.trim().to_owned()).collect();
+    let max_age = element.child("MaxAgeSeconds").map(|text| text.trim().parse());
+    let rule = CorsRule {
+        id: element.child("ID").map(|id| id.trim().to_owned()),
+        origins: texts("AllowedOrigin"),
+        methods: texts("AllowedMethod"),
+        headers: texts("AllowedHeader"),
+        exposed: texts("ExposeHeader"),
+        max_age: max_age.transpose().map_err(|_| Code::MalformedXml)?,
+    };
+    rule.validate()?;
     Ok(rule)
-}
-
-fn check_wildcards(name: &str, text: String) -> Result<String, S3Error> {
-    if text.matches('*').count() <= 1 {
-        return Ok(text);
-    }
-    let message = format!("{name} \"{text}\" can not have more than one wildcard.");
-    Err(S3Error::with(Code::InvalidRequest, message))
-}
-
-fn method(text: String) -> Result<String, S3Error> {
-    if METHODS.contains(&text.as_str()) {
-        return Ok(text);
-    }
-    let message =
-        format!("Found unsupported HTTP method in CORS config. Unsupported method is {text}");
-    Err(S3Error::with(Code::InvalidRequest, message))
 }
 
 fn document(rules: &[CorsRule]) -> Xml {

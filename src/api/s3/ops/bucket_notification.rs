@@ -13,22 +13,15 @@ use crate::s3::features::event_filters::{as_written, to_stored};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
-use quorate_base::types::{SortSmall, SortedSet};
+use quorate_base::types::SortSmall;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
-    BucketSettings, DestinationKind, EventSupport, NotificationRule, Purpose, SubscriptionRules,
+    BucketSettings, DestinationKind, NotificationRule, Purpose, SubscriptionRules,
 };
 use quorate_registry::{BucketRecord, Registry, TargetKind};
 
 /// The size limit for the document, in bytes. Every member stores the rules with the bucket.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-
-/// The maximum number of rules of a bucket, as in Amazon S3.
-const RULES_MAX: usize = 100;
-
-/// The maximum lengths of a rule's ID and of a filter value, in bytes.
-const ID_BYTES_MAX: usize = 255;
-const FILTER_BYTES_MAX: usize = 1024;
 
 /// Each kind of rule, with the names of its element and of the child that holds its ARN.
 const KINDS: [(DestinationKind, &str, &str); 3] = [
@@ -175,7 +168,7 @@ fn group_by_target(
             None => groups.push((target.name.clone(), vec![rule])),
             // Unlike Amazon S3, Quorate lets rules overlap if their targets differ.
             Some((_, others)) if others.iter().any(|other| other.overlaps(&rule)) => {
-                return Err(overlap_error(&rule));
+                return Err(rule.overlap_error().into());
             }
             Some((_, others)) => others.push(rule),
         }
@@ -184,33 +177,18 @@ fn group_by_target(
     Ok(groups.into_iter().map(subscription).collect())
 }
 
-/// Returns the error for overlapping rules. `mc event add --ignore-existing` recognizes the error by
-/// its second sentence.
-fn overlap_error(rule: &NotificationRule) -> S3Error {
-    let message = "Configuration is ambiguously defined. An object key name filtering rule defined \
-                   with overlapping prefixes, overlapping suffixes, or overlapping combinations of \
-                   prefixes and suffixes for the same event types. Two rules for the same target \
-                   must not select the same event type for the same key.";
-    S3Error::argument("Id", &rule.id, message)
-}
-
 pub(super) fn parse(document: &[u8]) -> Result<Vec<NotificationRule>, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
-    if root.children.len() > RULES_MAX {
-        let message = format!("A bucket can have at most {RULES_MAX} notification rules.");
-        return Err(S3Error::with(Code::InvalidArgument, message));
-    }
-    let (mut rules, mut ids) = (Vec::new(), SortedSet::new());
+    NotificationRule::check_count(root.children.len())?;
+    let mut rules: Vec<NotificationRule> = Vec::new();
     for (element, position) in root.children.iter().zip(0..) {
         let rule = parse_rule(element, position)?;
-        if !ids.insert(rule.id.clone()) {
-            // A derived ID repeats only if the whole rule does.
-            if element.child("Id").is_none_or(str::is_empty) {
-                return Err(overlap_error(&rule));
-            }
-            let message = "Same ID used for multiple configurations. IDs must be unique.";
-            return Err(S3Error::argument("Id", &rule.id, message));
+        // A derived ID repeats only if the whole rule does.
+        let is_derived = element.child("Id").is_none_or(str::is_empty);
+        if is_derived && rules.iter().any(|other| other.id == rule.id) {
+            return Err(rule.overlap_error().into());
         }
+        rule.validate(&rules)?;
         rules.push(rule);
     }
     Ok(rules)
@@ -220,16 +198,9 @@ fn parse_rule(element: &Element, position: u16) -> Result<NotificationRule, S3Er
     let found = KINDS.into_iter().find(|kind| kind.1 == element.name);
     let (kind, _, destination) = found.ok_or(Code::MalformedXml)?;
     let arn = element.child(destination).ok_or(Code::MalformedXml)?.trim().to_owned();
-    let events: Vec<String> = element.all("Event").map(parse_event).collect::<Result<_, _>>()?;
-    if events.is_empty() {
-        return Err(Code::MalformedXml.into());
-    }
+    let events: Vec<_> = element.all("Event").map(|event| event.text.trim().to_owned()).collect();
     let (prefix, suffix) = parse_filter(element)?;
     let id = match element.child("Id").filter(|id| !id.is_empty()) {
-        Some(id) if id.len() > ID_BYTES_MAX => {
-            let message = format!("The ID must not be longer than {ID_BYTES_MAX} bytes.");
-            return Err(S3Error::argument("Id", id, message));
-        }
         Some(id) => id.to_owned(),
         // A derived ID makes a repeated request leave the configuration unchanged.
         None => {
@@ -237,21 +208,7 @@ fn parse_rule(element: &Element, position: u16) -> Result<NotificationRule, S3Er
             hex::encode(&digest(&SHA256, identity.as_bytes()).as_ref()[..16])
         }
     };
-    Ok(NotificationRule { id, arn, events, prefix, suffix, kind, position })
-}
-
-fn parse_event(element: &Element) -> Result<String, S3Error> {
-    let name = element.text.trim();
-    match EventSupport::of(name) {
-        EventSupport::Supported => Ok(name.to_owned()),
-        EventSupport::Unsupported => {
-            let message = format!("The event {name} is not supported. Remove it from the rule.");
-            Err(S3Error::with(Code::NotImplemented, message))
-        }
-        EventSupport::Unknown => {
-            Err(S3Error::argument("Event", name, "The event is not supported for notifications."))
-        }
-    }
+    Ok(NotificationRule { id, arn, events, prefix, suffix, kind, position, ..<_>::default() })
 }
 
 /// Returns the prefix and the suffix of a rule.
@@ -267,9 +224,6 @@ fn parse_filter(rule: &Element) -> Result<(String, String), S3Error> {
             _ => return Err(invalid("The filter rule name must be prefix or suffix.".to_owned())),
         };
         let value = filter.child("Value").unwrap_or_default();
-        if value.len() > FILTER_BYTES_MAX {
-            return Err(invalid(format!("A filter value has at most {FILTER_BYTES_MAX} bytes.")));
-        }
         if slot.replace(value.to_owned()).is_some() {
             return Err(invalid(format!("Cannot specify more than one {name} rule in a filter.")));
         }

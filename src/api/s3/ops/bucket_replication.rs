@@ -14,11 +14,11 @@ use crate::s3::access::permission::Action;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::features::tagging::{OBJECT_TAGS_MAX, TAG};
+use crate::s3::features::tagging::TAG;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
-use quorate_base::types::{KEY_BYTES_MAX, SortSmall, SortedSet};
+use quorate_base::types::SortSmall;
 use quorate_registry::settings::{
     Purpose, ReplicationRule, ReplicationRuleForm, StorageClass, Tags,
 };
@@ -26,12 +26,6 @@ use quorate_registry::{BucketRecord, TargetKind};
 
 /// Size limit for the document. Every node keeps the rules in memory.
 const DOCUMENT_BYTES_MAX: usize = 512 << 10;
-
-/// Maximum number of rules, as in AWS.
-const RULES_MAX: usize = 1000;
-
-/// Maximum length of a rule ID, a role or a key ID, in bytes.
-const NAME_BYTES_MAX: usize = 255;
 
 const STATUS: &[Schema] = &[Schema::text("Status")];
 
@@ -117,7 +111,7 @@ impl PutBucketReplication {
             check_values_readable(&call, bucket, &rule)?;
             by_target.entry(target_of(&call, bucket, &rule)?).or_default().push(rule);
         }
-        by_target.values().try_for_each(|rules| check_priorities(rules))?;
+        by_target.values().try_for_each(|rules| ReplicationRule::check_priorities(rules))?;
         call.registry().set_replication(bucket, &by_target).await?;
         Ok(reply::empty(StatusCode::OK))
     }
@@ -199,46 +193,16 @@ fn target_of(
     })
 }
 
-/// Checks that priorities decide between all rules of one target that can match the same object.
-pub(super) fn check_priorities(rules: &[ReplicationRule]) -> Result<(), S3Error> {
-    for (index, rule) in rules.iter().enumerate() {
-        let is_tied = |other: &&ReplicationRule| {
-            let is_distinct = |(name, value)| other.tags.get(name).is_some_and(|it| it != value);
-            other.priority == rule.priority
-                && (other.prefix.starts_with(&rule.prefix)
-                    || rule.prefix.starts_with(&other.prefix))
-                && !rule.tags.iter().any(is_distinct)
-        };
-        if let Some(other) = rules[..index].iter().find(is_tied) {
-            return Err(invalid(format!(
-                "The rules '{}' and '{}' overlap and have the same destination, so they need \
-                 different priorities.",
-                other.id, rule.id
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn invalid(message: String) -> S3Error {
-    S3Error::with(Code::InvalidRequest, message)
-}
-
 /// Parses a `ReplicationConfiguration`.
 ///
 /// # Errors
 /// Returns `MalformedXML`, `InvalidRequest`, `InvalidArgument`, `InvalidTag` or `NotImplemented`.
-pub(super) fn parse(document: &[u8]) -> Result<Vec<ReplicationRule>, S3Error> {
+fn parse(document: &[u8]) -> Result<Vec<ReplicationRule>, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
-    let (mut rules, mut ids) = (Vec::new(), SortedSet::new());
+    let mut rules = Vec::new();
     for (position, element) in root.all("Rule").enumerate() {
-        if position == RULES_MAX {
-            return Err(invalid(format!("A configuration can have at most {RULES_MAX} rules.")));
-        }
         let rule = parse_rule(element, position)?;
-        if !ids.insert(rule.id.clone()) {
-            return Err(S3Error::argument("ID", &rule.id, "Rule IDs must be unique."));
-        }
+        rule.validate(&rules)?;
         rules.push(rule);
     }
     let first: &mut ReplicationRule = rules.first_mut().ok_or(Code::MalformedXml)?;
@@ -275,7 +239,7 @@ fn parse_rule(rule: &Element, position: usize) -> Result<ReplicationRule, S3Erro
         kms_objects: criterion("SseKmsEncryptedObjects")?,
         replica_modifications: criterion("ReplicaModifications")?,
     };
-    let parsed = ReplicationRule {
+    Ok(ReplicationRule {
         id: name_in(rule, "ID")?.unwrap_or_else(|| format!("rule-{}", position + 1)),
         arn: name_in(destination, "Bucket")?.ok_or(Code::MalformedXml)?,
         enabled: status(rule, &[])?.ok_or(Code::MalformedXml)?,
@@ -289,27 +253,7 @@ fn parse_rule(rule: &Element, position: usize) -> Result<ReplicationRule, S3Erro
         kms_key: encryption.map(|it| name_in(it, "ReplicaKmsKeyID")).transpose()?.flatten(),
         form,
         ..ReplicationRule::default()
-    };
-    check_rule(&parsed).map(|()| parsed)
-}
-
-fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
-    if rule.prefix.len() > KEY_BYTES_MAX {
-        return Err(invalid(format!("A prefix must not exceed {KEY_BYTES_MAX} bytes.")));
-    }
-    if rule.delete_markers && !rule.tags.is_empty() {
-        return Err(invalid(format!(
-            "The rule '{}' cannot replicate delete markers, because it filters by tags and delete \
-             markers have none.",
-            rule.id
-        )));
-    }
-    if rule.form.kms_objects == Some(false) {
-        let message = "Objects encrypted with SSE-KMS are always replicated, so \
-                       SseKmsEncryptedObjects cannot be Disabled. Nothing was changed.";
-        return Err(S3Error::with(Code::NotImplemented, message));
-    }
-    Ok(())
+    })
 }
 
 /// Returns the prefix and the tags of a filter.
@@ -324,7 +268,7 @@ fn parse_filter(filter: &Element) -> Result<(Option<String>, Tags), S3Error> {
         let text = |name| tag.child(name).unwrap_or_default().to_owned();
         (text("Key"), text("Value"))
     };
-    let tags = Tags::new(scope.all("Tag").filter(|tag| !is_blank(tag)).map(pair), OBJECT_TAGS_MAX)
+    let tags = Tags::new(scope.all("Tag").filter(|tag| !is_blank(tag)).map(pair), Tags::OBJECT_MAX)
         .map_err(|error| S3Error::with(Code::InvalidTag, error.to_string()))?;
     Ok((scope.child("Prefix").map(str::to_owned), tags))
 }
@@ -349,12 +293,7 @@ fn status(rule: &Element, path: &[&str]) -> Result<Option<bool>, S3Error> {
 
 /// Returns the text of the child `name`, or `None` if it is absent or empty.
 fn name_in(parent: &Element, name: &str) -> Result<Option<String>, S3Error> {
-    match parent.child(name).map(str::trim).filter(|text| !text.is_empty()) {
-        Some(text) if text.len() > NAME_BYTES_MAX || text.contains(char::is_control) => Err(
-            invalid(format!("{name} must be at most {NAME_BYTES_MAX} bytes of printable text.")),
-        ),
-        text => Ok(text.map(str::to_owned)),
-    }
+    Ok(ReplicationRule::checked_name(name, parent.child(name))?)
 }
 
 fn render(rules: &[&ReplicationRule]) -> Xml {
@@ -421,7 +360,7 @@ const fn status_name(status: Option<bool>) -> &'static str {
 mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
-    use super::{check_priorities, parse, render};
+    use super::{parse, render};
     use crate::s3::error::{Code, S3Error};
     use quorate_registry::settings::ReplicationRule;
 
@@ -461,9 +400,10 @@ mod tests {
         let both = "<Filter><Prefix>a</Prefix><Tag><Key>k</Key><Value>v</Value></Tag></Filter>";
         assert_eq!(rules(&[both]).unwrap_err().code, Code::MalformedXml);
         let overlapping = rules(&["<Prefix>a</Prefix>", "<Prefix>ab</Prefix>"]).unwrap();
-        assert_eq!(check_priorities(&overlapping).unwrap_err().code, Code::InvalidRequest);
+        let error = ReplicationRule::check_priorities(&overlapping).unwrap_err();
+        assert_eq!(S3Error::from(error).code, Code::InvalidRequest);
         let disjoint = rules(&["<Prefix>a</Prefix>", "<Prefix>b</Prefix>"]).unwrap();
-        assert!(check_priorities(&disjoint).is_ok());
+        assert!(ReplicationRule::check_priorities(&disjoint).is_ok());
     }
 
     proptest! {

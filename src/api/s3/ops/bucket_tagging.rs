@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX, DOCUMENT_BYTES_MAX};
+use crate::s3::features::tagging::{self, DOCUMENT_BYTES_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_registry::BucketRecord;
@@ -64,7 +64,7 @@ impl PutBucketTagging {
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let tags = tagging::from_document(&document, BUCKET_TAGS_MAX)?;
+        let tags = tagging::from_document(&document, Tags::BUCKET_MAX)?;
         check_history_tag(&call, Some(call.bucket()?), &tags)?;
         call.registry().change_settings(call.bucket()?, SettingsChange::Tags(tags)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))

@@ -1,7 +1,5 @@
 //! The GetBucketWebsite, PutBucketWebsite and DeleteBucketWebsite operations.
 
-use std::ops::RangeInclusive;
-
 use http::StatusCode;
 
 use crate::s3::body::{UnreadBody, read_document};
@@ -11,18 +9,12 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Schema, Xml};
 use quorate_registry::settings::{
-    KeyReplacement, RoutingRule, SettingsChange, Website, WebsiteDocuments, WebsiteProtocol,
+    KeyReplacement, RedirectInput, RoutingRule, RoutingRuleInput, SettingsChange, Website,
+    WebsiteDocuments, WebsiteInput, WebsiteProtocol,
 };
 
 /// Size limit for a website document, as in AWS.
 const DOCUMENT_BYTES_MAX: usize = 128 << 10;
-const RULES_MAX: usize = 50;
-/// Maximum length of a key, a prefix or a replacement, in bytes.
-const KEY_BYTES_MAX: usize = 1024;
-const HOST_BYTES_MAX: usize = 255;
-/// The statuses that browsers follow as redirects.
-const REDIRECT_STATUSES: [u16; 5] = [301, 302, 303, 307, 308];
-const ERROR_STATUSES: RangeInclusive<u16> = 400..=599;
 
 const CONDITION: Schema = Schema::of(
     "Condition",
@@ -103,133 +95,39 @@ impl DeleteBucketWebsite {
 /// Parses a `WebsiteConfiguration`.
 pub(in crate::s3) fn parse(document: &[u8]) -> Result<Website, S3Error> {
     let root = xml::parse(document, &SCHEMA)?;
-    if let Some(redirect) = root.all("RedirectAllRequestsTo").next() {
-        if root.children.len() > 1 {
-            let message = "RedirectAllRequestsTo cannot be provided in conjunction with other \
-                           Routing/Redirect rules.";
-            return Err(S3Error::argument("RedirectAllRequestsTo", "", message));
-        }
-        let host = host(redirect)?.ok_or(Code::MalformedXml)?;
-        return Ok(Website::RedirectAll { host, protocol: protocol(redirect)? });
-    }
-    let Some(index) = root.all("IndexDocument").next() else {
-        let message = "A value for IndexDocument Suffix must be provided if RedirectAllRequestsTo \
-                       is empty";
-        return Err(S3Error::argument("IndexDocument", "", message));
+    let part = |name| root.all(name).next();
+    let text = |parent, name| part(parent).map(|it| it.child(name).unwrap_or_default().to_owned());
+    let rules = part("RoutingRules").map(|rules| rules.children.iter().map(rule).collect());
+    let input = WebsiteInput {
+        redirect_all: part("RedirectAllRequestsTo").map(redirect),
+        index_suffix: text("IndexDocument", "Suffix"),
+        error_key: text("ErrorDocument", "Key"),
+        rules: rules.transpose()?,
     };
-    let index_suffix = key_text(index, "Suffix")?.unwrap_or_default();
-    if index_suffix.is_empty() || index_suffix.contains('/') {
-        let message = "The IndexDocument Suffix is not well formed. It must not be empty or \
-                       contain a slash.";
-        return Err(S3Error::argument("IndexDocument", &index_suffix, message));
-    }
-    let error_key = root.all("ErrorDocument").next().map(|error| {
-        let message = "The ErrorDocument Key is not well formed. It must not be empty.";
-        let key = key_text(error, "Key")?.filter(|key| !key.is_empty());
-        key.ok_or_else(|| S3Error::argument("ErrorDocument", "", message))
-    });
-    let error_key = error_key.transpose()?;
-    let rules = root.all("RoutingRules").next().map_or(&[][..], |rules| &rules.children[..]);
-    if rules.len() > RULES_MAX {
-        let message = format!(
-            "{} routing rules provided, the number of routing rules in a website configuration is \
-             limited to {RULES_MAX}.",
-            rules.len()
-        );
+    Ok(input.validate()?)
+}
+
+fn rule(element: &Element) -> Result<RoutingRuleInput, S3Error> {
+    let redirect = redirect(element.all("Redirect").next().ok_or(Code::MalformedXml)?);
+    let condition = element.all("Condition").next();
+    if condition.is_some_and(|it| it.children.is_empty()) {
+        let message = "Condition cannot be empty. To redirect all requests without a condition, omit \
+                       the Condition element.";
         return Err(S3Error::with(Code::InvalidRequest, message));
     }
-    let rules = rules.iter().map(rule).collect::<Result<_, _>>()?;
-    Ok(Website::Objects(WebsiteDocuments { index_suffix, error_key, rules }))
+    let text = |name| condition?.child(name).map(str::to_owned);
+    let (key_prefix, error_status) = (text("KeyPrefixEquals"), text("HttpErrorCodeReturnedEquals"));
+    Ok(RoutingRuleInput { key_prefix, error_status, redirect })
 }
 
-fn rule(element: &Element) -> Result<RoutingRule, S3Error> {
-    let invalid = |message: &'static str| S3Error::with(Code::InvalidRequest, message);
-    let redirect = element.all("Redirect").next().ok_or(Code::MalformedXml)?;
-    if redirect.children.is_empty() {
-        return Err(invalid("Redirect must contain at least one element."));
-    }
-    let replacements =
-        (key_text(redirect, "ReplaceKeyPrefixWith")?, key_text(redirect, "ReplaceKeyWith")?);
-    let replacement = match replacements {
-        (Some(_), Some(_)) => {
-            return Err(invalid(
-                "You can only define ReplaceKeyPrefix or ReplaceKey but not both.",
-            ));
-        }
-        (prefix, key) => prefix.map(KeyReplacement::Prefix).or(key.map(KeyReplacement::Key)),
-    };
-    let is_redirect = |status| REDIRECT_STATUSES.contains(&status);
-    let mut rule = RoutingRule {
-        host: host(redirect)?,
-        protocol: protocol(redirect)?,
-        replacement,
-        redirect_status: status(
-            redirect,
-            "HttpRedirectCode",
-            (is_redirect, "301, 302, 303, 307 or 308"),
-        )?,
-        ..RoutingRule::default()
-    };
-    if let Some(condition) = element.all("Condition").next() {
-        if condition.children.is_empty() {
-            return Err(invalid(
-                "Condition cannot be empty. To redirect all requests without a condition, omit \
-                 the Condition element.",
-            ));
-        }
-        let errors = (|status| ERROR_STATUSES.contains(&status), "between 400 and 599");
-        rule.key_prefix = key_text(condition, "KeyPrefixEquals")?;
-        rule.error_status = status(condition, "HttpErrorCodeReturnedEquals", errors)?;
-    }
-    Ok(rule)
-}
-
-/// Returns the text of the child `name`, which is a key or a part of one.
-fn key_text(parent: &Element, name: &str) -> Result<Option<String>, S3Error> {
-    match parent.child(name) {
-        Some(text) if text.len() > KEY_BYTES_MAX => {
-            let message = format!("{name} must not be longer than {KEY_BYTES_MAX} bytes.");
-            Err(S3Error::argument(name, "", message))
-        }
-        text => Ok(text.map(str::to_owned)),
-    }
-}
-
-/// Parses the HTTP status in the child `name`. `allowed` describes the statuses that `is_allowed`
-/// accepts.
-fn status(
-    parent: &Element,
-    name: &str,
-    (is_allowed, allowed): (impl Fn(u16) -> bool, &str),
-) -> Result<Option<u16>, S3Error> {
-    let Some(text) = parent.child(name) else { return Ok(None) };
-    match text.trim().parse::<u16>() {
-        Ok(status) if is_allowed(status) => Ok(Some(status)),
-        _ => Err(S3Error::with(Code::InvalidRequest, format!("{name} must be {allowed}."))),
-    }
-}
-
-fn host(parent: &Element) -> Result<Option<String>, S3Error> {
-    let Some(host) = parent.child("HostName").map(str::trim) else { return Ok(None) };
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
-    if (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_allowed) {
-        return Ok(Some(host.to_owned()));
-    }
-    let message =
-        "HostName must be a host name with an optional port, without a protocol or a path.";
-    Err(S3Error::with(Code::InvalidRequest, message))
-}
-
-fn protocol(parent: &Element) -> Result<Option<WebsiteProtocol>, S3Error> {
-    match parent.child("Protocol").map(str::trim) {
-        None => Ok(None),
-        Some("http") => Ok(Some(WebsiteProtocol::Http)),
-        Some("https") => Ok(Some(WebsiteProtocol::Https)),
-        Some(_) => {
-            let message = "Invalid protocol, protocol can be http or https. If not defined the \
-                           protocol will be selected automatically.";
-            Err(S3Error::with(Code::InvalidRequest, message))
-        }
+fn redirect(element: &Element) -> RedirectInput {
+    let text = |name| element.child(name).map(str::to_owned);
+    RedirectInput {
+        host: text("HostName"),
+        protocol: text("Protocol"),
+        replace_prefix: text("ReplaceKeyPrefixWith"),
+        replace_key: text("ReplaceKeyWith"),
+        status: text("HttpRedirectCode"),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl::{self, RequestedAcl};
-use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX};
+use crate::s3::features::tagging;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::headers;
@@ -196,7 +196,7 @@ pub(super) fn configuration(document: &[u8], region: &str) -> Result<Configurati
         return Ok(Configuration::default());
     }
     let root = xml::parse(document, &SCHEMA)?;
-    let tags = root.all("Tags").next().map(|tags| tagging::from_tag_set(tags, BUCKET_TAGS_MAX));
+    let tags = root.all("Tags").next().map(|tags| tagging::from_tag_set(tags, Tags::BUCKET_MAX));
     let tags = tags.transpose()?.unwrap_or_default();
     let location = root.child("LocationConstraint").unwrap_or_default().trim();
     // `EU` is the legacy AWS name for `eu-west-1`.

@@ -32,9 +32,6 @@ const SCHEMA: Schema = Schema::of(
         ),
     ],
 );
-/// Maximum default retention period, as in AWS.
-const DAYS_MAX: u32 = 36_500;
-const YEARS_MAX: u32 = 100;
 
 /// The GetObjectLockConfiguration operation, which has no parameters.
 #[derive(Debug)]
@@ -98,17 +95,9 @@ pub(super) fn parse(document: &[u8]) -> Result<LockRule, S3Error> {
     let default = rule.all("DefaultRetention").next().ok_or_else(malformed)?;
     let mode = default.child("Mode").and_then(|mode| lock_headers::parse_mode(mode.trim()));
     let mode = mode.ok_or_else(malformed)?;
-    let count = |text: &str, max: u32| {
-        let count = text.trim().parse::<i64>().map_err(|_| malformed())?;
-        let count = u32::try_from(count).ok().filter(|count| (1..=max).contains(count));
-        count.ok_or_else(|| S3Error::new(Code::InvalidRetentionPeriod))
-    };
-    let period = match (default.child("Days"), default.child("Years")) {
-        (Some(days), None) => RetentionPeriod::Days(count(days, DAYS_MAX)?),
-        (None, Some(years)) => RetentionPeriod::Years(count(years, YEARS_MAX)?),
-        _ => return Err(malformed()),
-    };
-    Ok(LockRule { default: Some((mode, period)) })
+    let count = |name| default.child(name).map(|text| text.trim().parse()).transpose();
+    let [days, years] = ["Days", "Years"].map(|name| count(name).map_err(|_| malformed()));
+    Ok(LockRule { default: Some((mode, RetentionPeriod::new(days?, years?)?)) })
 }
 
 #[cfg(test)]

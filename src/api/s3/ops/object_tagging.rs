@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
-use crate::s3::features::tagging::{self, DOCUMENT_BYTES_MAX, OBJECT_TAGS_MAX};
+use crate::s3::features::tagging::{self, DOCUMENT_BYTES_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::types::Key;
@@ -45,7 +45,7 @@ impl PutObjectTagging {
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let tags = tagging::from_document(&document, OBJECT_TAGS_MAX)?;
+        let tags = tagging::from_document(&document, Tags::OBJECT_MAX)?;
         let permit = call.access.target()?.with_tags(tags.clone());
         let receipt = permit.set_tags(call.catalog(), &self.0, tags).await?;
         call.announce_write("PutTagging", &receipt.head);

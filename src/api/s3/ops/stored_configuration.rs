@@ -1,17 +1,15 @@
-//! Bucket configurations from another store or a setup file, parsed as the body of the corresponding PUT.
+//! Bucket configurations from another store, parsed as the body of the corresponding PUT.
 
 use quorate_registry::settings::policy::Policy;
-use quorate_registry::settings::{
-    NotificationRule, ReplicationRule, SettingsChange, SmallObjectRule,
-};
-use quorate_registry::{LockRule, OwnerId, Registry, Versioning};
+use quorate_registry::settings::{NotificationRule, SettingsChange, SmallObjectRule, Tags};
+use quorate_registry::{LockRule, Versioning};
 
 use super::{
-    bucket_cors, bucket_encryption, bucket_notification, bucket_policy, bucket_replication,
-    bucket_website, lock_configuration, public_access_block, versioning,
+    bucket_cors, bucket_encryption, bucket_notification, bucket_website, lock_configuration,
+    public_access_block, versioning,
 };
 use crate::s3::error::{Code, S3Error};
-use crate::s3::features::event_filters::{as_written, to_stored};
+use crate::s3::features::event_filters::to_stored;
 use crate::s3::features::{lifecycle, tagging};
 
 /// One configuration of a bucket.
@@ -35,38 +33,6 @@ impl BucketConfiguration {
     pub fn parse(bucket: &str, resource: &str, document: &[u8]) -> Result<Self, String> {
         parse(bucket, resource, document).map_err(|error| error.to_string())
     }
-
-    /// Parses a `ReplicationConfiguration`.
-    ///
-    /// # Errors
-    /// Returns the message with which a PUT would reject the document.
-    pub fn parse_replication(document: &[u8]) -> Result<Vec<ReplicationRule>, String> {
-        let rules = bucket_replication::parse(document).map_err(|error| error.to_string())?;
-        for rule in &rules {
-            let same: Vec<_> = rules.iter().filter(|it| it.arn == rule.arn).cloned().collect();
-            bucket_replication::check_priorities(&same).map_err(|error| error.to_string())?;
-        }
-        Ok(rules)
-    }
-
-    /// Returns the change that gives a bucket of `owner` the policy that was parsed from `text`.
-    ///
-    /// # Errors
-    /// Returns a message if the policy names an unknown principal.
-    pub fn policy_change(
-        policy: Policy,
-        text: &str,
-        owner: &OwnerId,
-        registry: &Registry,
-    ) -> Result<SettingsChange, String> {
-        bucket_policy::change_to(policy, text, owner, registry)
-    }
-
-    /// Returns the position of a stored rule in its bucket's configuration.
-    #[must_use]
-    pub fn position_of(rule: &NotificationRule) -> u16 {
-        as_written(rule).position
-    }
 }
 
 fn parse(bucket: &str, resource: &str, document: &[u8]) -> Result<BucketConfiguration, S3Error> {
@@ -88,9 +54,7 @@ fn parse(bucket: &str, resource: &str, document: &[u8]) -> Result<BucketConfigur
             SettingsChange::Lifecycle(lifecycle::parse(document)?, SmallObjectRule::default())
         }
         "encryption" => SettingsChange::Encryption(Some(bucket_encryption::parse(document)?)),
-        "tagging" => {
-            SettingsChange::Tags(tagging::from_document(document, tagging::BUCKET_TAGS_MAX)?)
-        }
+        "tagging" => SettingsChange::Tags(tagging::from_document(document, Tags::BUCKET_MAX)?),
         "publicAccessBlock" => {
             SettingsChange::PublicAccess(Some(public_access_block::parse(document)?))
         }
