@@ -21,6 +21,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("base/merkle", 2),
     ("base/env", 2),
     ("network/headers", 2),
+    ("network/xml", 2),
     ("base/consensus", 3),
     ("minio", 3),
     ("store", 3),

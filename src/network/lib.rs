@@ -1,7 +1,8 @@
-//! Peer connections, HTTP listeners, request signatures and HTTP clients.
+//! Peer connections, HTTP listeners, request signatures, HTTP clients and the XML writer.
 
 pub mod client;
 pub mod headers;
 pub mod http;
 pub mod net;
 pub mod signature;
+pub mod xml;

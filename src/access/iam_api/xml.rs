@@ -1,4 +1,4 @@
-//! Writer for the XML responses of the query APIs.
+//! The XML responses of the query APIs, with their forms of dates, policies and lists.
 
 use std::fmt::Display;
 
@@ -6,10 +6,11 @@ use http::{HeaderValue, Response, StatusCode, header};
 
 use quorate_base::env::UnixMillis;
 use quorate_network::signature::{dates, percent};
+use quorate_network::xml::{self, is_forbidden};
 
 /// A sequence of XML elements. All text is escaped when it is added.
 #[derive(Default)]
-pub(super) struct Xml(String);
+pub(super) struct Xml(xml::Xml);
 
 impl Xml {
     /// Creates an empty sequence.
@@ -18,20 +19,9 @@ impl Xml {
     }
 
     /// Appends an element with text. Characters that XML 1.0 forbids are replaced with U+FFFD.
-    pub(super) fn text(self, name: &'static str, value: impl Display) -> Self {
-        let mut escaped = String::new();
-        for character in value.to_string().chars() {
-            match character {
-                '&' => escaped.push_str("&amp;"),
-                '<' => escaped.push_str("&lt;"),
-                '>' => escaped.push_str("&gt;"),
-                '\r' => escaped.push_str("&#xd;"),
-                '\t' | '\n' => escaped.push(character),
-                '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => escaped.push('\u{fffd}'),
-                _ => escaped.push(character),
-            }
-        }
-        self.element(name, Self(escaped))
+    pub(super) fn text(mut self, name: &'static str, value: impl Display) -> Self {
+        self.0.text(name, &value.to_string().replace(is_forbidden, "\u{fffd}"));
+        self
     }
 
     /// Appends an element with text if there is a value.
@@ -51,12 +41,12 @@ impl Xml {
     pub(super) fn document(self, name: &'static str, text: &str) -> Self {
         let mut encoded = String::new();
         percent::encode_component(&mut encoded, text);
-        self.element(name, Self(encoded))
+        self.text(name, encoded)
     }
 
     /// Appends an element that contains `children`.
-    pub(super) fn element(mut self, name: &'static str, children: Self) -> Self {
-        self.0.extend(["<", name, ">", children.0.as_str(), "</", name, ">"]);
+    pub(super) fn element(mut self, name: &str, children: Self) -> Self {
+        self.0.element(name, children.0);
         self
     }
 
@@ -77,8 +67,9 @@ impl Xml {
     }
 
     /// Returns the elements as text.
+    #[cfg(test)]
     pub(super) fn into_string(self) -> String {
-        self.0
+        self.0.finish()
     }
 }
 
@@ -89,11 +80,8 @@ pub(super) fn response(
     namespace: &str,
     contents: Xml,
 ) -> Response<axum::body::Body> {
-    let text = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root} xmlns=\"{namespace}\">{}</{root}>",
-        contents.into_string()
-    );
-    let mut response = Response::new(axum::body::Body::from(text));
+    let document = contents.0.inside(root, namespace).into_bytes();
+    let mut response = Response::new(axum::body::Body::from(document));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/xml"));
     // Responses can contain secret keys, and a client may send its request with GET.
@@ -103,7 +91,8 @@ pub(super) fn response(
 
 /// Returns the contents of a successful response to `action`.
 pub(super) fn success(action: &str, result: Xml, request_id: &str) -> Xml {
-    Xml(format!("<{action}Result>{}</{action}Result>", result.0))
+    Xml::new()
+        .element(&format!("{action}Result"), result)
         .element("ResponseMetadata", Xml::new().text("RequestId", request_id))
 }
 

@@ -19,6 +19,7 @@ use quorate_base::env::Clock;
 use quorate_macros::boxed;
 use quorate_network::client::outbound::boxed_body;
 use quorate_network::http::Limits;
+use quorate_network::xml::Xml;
 use quorate_sync::sites::Sites;
 
 use crate::config::Config;
@@ -132,13 +133,13 @@ impl S3Port {
         if self.awaits_take_over.load(Ordering::Relaxed)
             && !request.uri().path().starts_with("/minio/health/")
         {
-            let error = format!(
-                "<Error><Code>ServiceUnavailable</Code><Message>Retry the request, because {TAKING_OVER}.</Message></Error>"
-            );
+            let (mut error, message) =
+                (Xml::bare("Error"), format!("Retry the request, because {TAKING_OVER}."));
+            error.text("Code", "ServiceUnavailable").text("Message", &message);
             return (
                 StatusCode::SERVICE_UNAVAILABLE,
                 [("content-type", "application/xml"), ("retry-after", "1")],
-                error,
+                error.finish(),
             )
                 .into_response();
         }

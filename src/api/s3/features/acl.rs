@@ -3,8 +3,9 @@
 use http::HeaderMap;
 
 use crate::s3::error::{Code, S3Error};
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_network::headers::HeaderLookup as _;
+use quorate_network::xml::Xml;
 use quorate_registry::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 
@@ -240,7 +241,7 @@ pub(crate) fn document(owner: &OwnerId, acl: Option<&Acl>, registry: &Registry) 
     for (grantee, permission) in &acl.unwrap_or(&private).0 {
         xml.open("Grant");
         match grantee {
-            Grantee::User(id) => write_owner(xml.open_grantee("CanonicalUser"), id, registry),
+            Grantee::User(id) => write_owner(open_grantee(xml, "CanonicalUser"), id, registry),
             Grantee::Everybody => write_group(&mut xml, ALL_USERS_URI),
             Grantee::AnybodySigned => write_group(&mut xml, AUTHENTICATED_USERS_URI),
         }
@@ -265,7 +266,7 @@ pub(crate) fn owner_element(
 }
 
 fn write_group(xml: &mut Xml, uri: &str) {
-    xml.open_grantee("Group").text("URI", uri);
+    open_grantee(xml, "Group").text("URI", uri);
 }
 
 /// Writes the owner's ID and display name. If the owner no longer has a credential, the ID is also
@@ -274,6 +275,12 @@ fn write_owner(xml: &mut Xml, owner: &OwnerId, registry: &Registry) {
     let credential = registry.credential_of(owner);
     let name = credential.as_ref().map_or(&owner.0, |credential| &credential.name);
     xml.text("ID", &owner.0).text("DisplayName", name);
+}
+
+/// Opens a `Grantee` element of the type `kind`.
+fn open_grantee<'a>(xml: &'a mut Xml, kind: &str) -> &'a mut Xml {
+    let namespace = ("xmlns:xsi", "http://www.w3.org/2001/XMLSchema-instance");
+    xml.open_with("Grantee", &[namespace, ("xsi:type", kind)])
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::xml::{self, Element, Schema, Xml, malformed};
+use crate::s3::xml::{self, Element, Schema, malformed};
+use quorate_network::xml::Xml;
 use quorate_registry::settings::Tags;
 use quorate_registry::settings::lifecycle::{
     Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,

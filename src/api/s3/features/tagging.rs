@@ -4,8 +4,9 @@ use http::HeaderMap;
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::percent;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_network::headers::HeaderLookup as _;
+use quorate_network::xml::Xml;
 use quorate_registry::settings::{InvalidTag, Tags};
 
 /// Size limit for a `Tagging` document. It fits 50 fully escaped tags of maximum length.

@@ -8,7 +8,7 @@ use http::{StatusCode, Uri, header};
 use crate::s3::percent;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
+use quorate_network::xml::Xml;
 
 /// The kind of success response that a form requests.
 #[derive(Debug, PartialEq, Eq)]

@@ -7,7 +7,8 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
+use quorate_network::xml::Xml;
 use quorate_registry::settings::{CorsRule, SettingsChange};
 
 /// Size limit for a CORS document, as in AWS.

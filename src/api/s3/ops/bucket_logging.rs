@@ -8,8 +8,9 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_base::types::SortedSet;
+use quorate_network::xml::Xml;
 use quorate_registry::settings::{AccessLogging, LogKeyFormat, SettingsChange};
 use quorate_registry::{BucketName, BucketRecord};
 

@@ -12,9 +12,10 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::features::event_filters::{as_written, to_stored};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_base::types::SortSmall;
 use quorate_cluster::tables::Level;
+use quorate_network::xml::Xml;
 use quorate_registry::settings::{
     BucketSettings, DestinationKind, NotificationRule, Purpose, SubscriptionRules,
 };

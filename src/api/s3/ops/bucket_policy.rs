@@ -7,7 +7,7 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
+use quorate_network::xml::Xml;
 use quorate_registry::settings::SettingsChange;
 use quorate_registry::settings::policy::{MAX_POLICY_BYTES, Policy};
 

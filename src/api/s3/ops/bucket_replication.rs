@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
+use quorate_network::xml::Xml;
 use quorate_registry::identities::CallContext;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 
@@ -17,7 +18,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::features::tagging::TAG;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_base::types::SortSmall;
 use quorate_registry::settings::{
     Purpose, ReplicationRule, ReplicationRuleForm, StorageClass, Tags,

@@ -8,7 +8,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::router::BUCKET_SETTINGS;
-use crate::s3::xml::Xml;
+use quorate_network::xml::Xml;
 
 /// The parameters of `GET /bucket?location` and similar requests.
 #[derive(Debug)]

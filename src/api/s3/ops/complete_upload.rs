@@ -8,12 +8,13 @@ use crate::s3::reply::keepalive::{self, LateFailure, OperationOutput};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::conditions;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{
     Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, CompletionRequest, ExpectedChecksum,
     PreparedCompletion, WriteCondition,
 };
+use quorate_network::xml::Xml;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
 use super::create_upload::checksum_kind;

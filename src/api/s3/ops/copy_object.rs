@@ -11,13 +11,13 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::conditions;
 use crate::s3::request::headers;
-use crate::s3::xml::Xml;
 use quorate_base::types::Key;
 use quorate_catalog::{
     ChecksumAlgorithm, NewObject, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
     PutReceipt, WriteCondition,
 };
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::Xml;
 use quorate_registry::settings::StorageClass;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};

@@ -8,9 +8,9 @@ use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::headers;
-use crate::s3::xml::Xml;
 use quorate_base::types::Key;
 use quorate_catalog::{ChecksumAlgorithm, ChecksumKind, NewObject};
+use quorate_network::xml::Xml;
 
 use super::bucket_lifecycle::add_abort_headers;
 use super::lock_headers;

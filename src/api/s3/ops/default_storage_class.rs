@@ -9,7 +9,8 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Schema, Xml};
+use crate::s3::xml::{self, Schema};
+use quorate_network::xml::Xml;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{SettingsChange, StorageClass};
 

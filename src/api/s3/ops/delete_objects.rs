@@ -15,11 +15,12 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::conditions::match_attributes;
 use crate::s3::request::{Request, VersionSyntax, to_key};
 use crate::s3::sites::condition_needs_home;
-use crate::s3::xml::{self, Element, Schema, Xml};
+use crate::s3::xml::{self, Element, Schema};
 use quorate_access::audit::{self, DeletedKey, clipped};
 use quorate_base::types::SortedMap;
 use quorate_catalog::{DeletionRequest, DeletionResult, VersionId, WriteCondition};
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::Xml;
 
 use super::lock_headers;
 use super::version;

@@ -7,9 +7,9 @@ use crate::s3::error::S3Error;
 use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 use quorate_base::types::Key;
 use quorate_catalog::{Checksum, ObjectRecord};
+use quorate_network::xml::Xml;
 
 use super::get_object::check_version;
 use super::version;

@@ -8,8 +8,8 @@ use crate::s3::error::S3Error;
 use crate::s3::features::acl;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 use quorate_base::types::SortSmall;
+use quorate_network::xml::Xml;
 
 use super::listing::{decode_token, encode_token};
 

@@ -7,9 +7,9 @@ use crate::s3::error::S3Error;
 use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{ListParts as Page, PartsPage};
+use quorate_network::xml::Xml;
 
 use super::bucket_lifecycle::add_abort_headers;
 use super::list_uploads::checksum_elements;

@@ -8,10 +8,10 @@ use crate::s3::dates;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 use quorate_base::types::UploadId;
 use quorate_catalog::{ListUploads, UploadSummary, UploadsPage};
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::Xml;
 
 use super::listing::{self, Listing};
 

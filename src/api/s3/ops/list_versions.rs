@@ -8,11 +8,11 @@ use crate::s3::dates;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Dated, Lifetime};
 use quorate_catalog::{ListVersions, ListedVersion, VersionEntry, VersionId, VersionsPage};
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::Xml;
 
 use super::listing::{self, Listing};
 use super::version;

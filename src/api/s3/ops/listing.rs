@@ -17,11 +17,11 @@ use crate::s3::percent;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::headers::PARTIAL_HEADER;
-use crate::s3::xml::Xml;
 use quorate_base::codec::Crc32c;
 use quorate_catalog::{ListEntry, ListObjects, ListPage, ObjectRecord, ObjectSettings};
 use quorate_cluster::tables::{ScanGaps, ServiceLevel};
 use quorate_network::headers::HeaderLookup as _;
+use quorate_network::xml::Xml;
 use quorate_registry::BucketRecord;
 
 /// Maximum number of entries per page, as in AWS.

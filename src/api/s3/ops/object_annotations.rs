@@ -6,8 +6,8 @@ use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 use quorate_base::types::Key;
+use quorate_network::xml::Xml;
 
 use super::get_object::check_version;
 

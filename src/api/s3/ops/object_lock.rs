@@ -9,10 +9,11 @@ use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Schema, Xml};
+use crate::s3::xml::{self, Schema};
 use quorate_base::types::Key;
 use quorate_catalog::{LegalHold, ObjectLock, PutReceipt};
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::Xml;
 use quorate_registry::Retention;
 
 use super::get_object::check_version;

@@ -11,9 +11,9 @@ use crate::s3::reply::keepalive::{self, LateFailure, OperationOutput};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::range;
-use crate::s3::xml::Xml;
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::NewPart;
+use quorate_network::xml::Xml;
 
 use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, run_copy};
 use super::upload_part::{part_number, upload_id};

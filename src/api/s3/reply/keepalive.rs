@@ -15,9 +15,9 @@ use crate::s3::audit_notes;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
-use crate::s3::xml::{DECLARATION, Xml};
 use quorate_base::env::log;
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::{DECLARATION, Xml};
 
 /// Time after which a 200 response starts even though the operation is still running. The delay is
 /// longer than the timeout for an unresponsive replica and shorter than client timeouts. According

@@ -12,10 +12,10 @@ use crate::s3::error::S3Error;
 use crate::s3::percent;
 use crate::s3::request::Request;
 use crate::s3::request::headers;
-use crate::s3::xml::Xml;
 use quorate_base::env::{Entropy, UnixMillis};
 use quorate_catalog::{Checksum, ChecksumKind};
 use quorate_cluster::tables::ServiceLevel;
+use quorate_network::xml::{Xml, is_forbidden};
 
 /// The HTTP response of an operation.
 pub(crate) type Reply = Response<Body>;
@@ -56,12 +56,12 @@ pub(crate) fn empty(status: StatusCode) -> Reply {
 
 /// Returns a 200 response with an XML document.
 pub(crate) fn xml(document: Xml) -> Reply {
-    xml_text(StatusCode::OK, document.finish())
+    xml_text(StatusCode::OK, document.into_bytes())
 }
 
 /// Returns a response with already serialized XML.
-pub(crate) fn xml_text(status: StatusCode, text: String) -> Reply {
-    let mut reply = Response::new(Body::from(text));
+pub(crate) fn xml_text(status: StatusCode, text: impl Into<Body>) -> Reply {
+    let mut reply = Response::new(text.into());
     *reply.status_mut() = status;
     reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     reply
@@ -155,10 +155,7 @@ pub(crate) fn error_document(error: &S3Error, resource: &str, ids: &RequestIds) 
     let mut xml = Xml::bare("Error");
     xml.text("Code", error.code.text()).text("Message", &error.message);
     // XML 1.0 cannot carry these characters, and a client that fails to parse loses the error code.
-    let is_illegal = |it: char| {
-        (it < ' ' && !matches!(it, '\t' | '\n' | '\r')) || matches!(it, '\u{fffe}' | '\u{ffff}')
-    };
-    for (name, value) in error.details.iter().filter(|(_, value)| !value.contains(is_illegal)) {
+    for (name, value) in error.details.iter().filter(|(_, value)| !value.contains(is_forbidden)) {
         xml.text(name, value);
     }
     xml.text("Resource", resource).text("RequestId", &ids.request).text("HostId", &ids.host);

@@ -1,9 +1,7 @@
-//! A minimal XML reader and writer for S3 documents.
+//! The reader of S3 request documents.
 
 mod reader;
 mod schema;
-mod writer;
 
 pub(crate) use reader::{Element, parse};
 pub(crate) use schema::{Schema, malformed};
-pub(crate) use writer::{DECLARATION, Xml};

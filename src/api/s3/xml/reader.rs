@@ -225,7 +225,7 @@ mod tests {
 
         #[test]
         fn written_text_round_trips(key in any::<String>()) {
-            let mut xml = crate::s3::xml::Xml::document("Delete");
+            let mut xml = quorate_network::xml::Xml::document("Delete");
             xml.text("Key", &key);
 
             let text = xml.finish();

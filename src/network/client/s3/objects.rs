@@ -1,16 +1,15 @@
 //! Object, multipart upload and tagging operations on a remote bucket.
 
-use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;
 
 use http::{HeaderMap, Method, Response, StatusCode};
-use quick_xml::escape::escape;
 
 use quorate_macros::boxed;
 
 use crate::client::outbound::OutboundBody;
 use crate::signature::dates;
+use crate::xml::Xml;
 use quorate_base::env::UnixMillis;
 
 use super::error::RemoteError;
@@ -335,20 +334,16 @@ impl S3Client {
         parts: &[RemotePart],
         headers: HeaderMap,
     ) -> Result<Written, RemoteError> {
-        let mut document = String::from("<CompleteMultipartUpload>");
+        let mut document = Xml::default();
+        document.open("CompleteMultipartUpload");
         for RemotePart { number, etag, .. } in parts {
-            let etag = escape(etag.as_str());
-            let _ = write!(
-                document,
-                "<Part><PartNumber>{number}</PartNumber><ETag>\"{etag}\"</ETag></Part>"
-            );
+            document.open("Part").value("PartNumber", number).etag(etag).close();
         }
-        document.push_str("</CompleteMultipartUpload>");
         let request = S3Request::new(Method::POST, key)
             .query("uploadId", upload_id)
             .headers(headers)
             .stall_timeout(COMPLETION_TIMEOUT)
-            .bytes(document);
+            .bytes(document.into_bytes());
         let (headers, result) = self.document(request, "CompleteMultipartUploadResult").await?;
         Ok(Written { etag: unquote(result.required("ETag")?), ..Written::of(&headers) })
     }
@@ -398,15 +393,14 @@ impl S3Client {
         version_id: Option<&str>,
         tags: &[(String, String)],
     ) -> Result<(), RemoteError> {
-        let mut document = String::from("<Tagging><TagSet>");
+        let mut document = Xml::default();
+        document.open("Tagging").open("TagSet");
         for (name, value) in tags {
-            let (name, value) = (escape(name.as_str()), escape(value.as_str()));
-            let _ = write!(document, "<Tag><Key>{name}</Key><Value>{value}</Value></Tag>");
+            document.open("Tag").text("Key", name).text("Value", value).close();
         }
-        document.push_str("</TagSet></Tagging>");
         let request = match tags.is_empty() {
             true => S3Request::new(Method::DELETE, key),
-            false => S3Request::new(Method::PUT, key).bytes(document),
+            false => S3Request::new(Method::PUT, key).bytes(document.into_bytes()),
         };
         let request = request.query("tagging", "").optional_query("versionId", version_id);
         self.execute(request).await.map(drop)

@@ -10,6 +10,7 @@ use http::{HeaderMap, Method};
 use quorate_catalog::{LegalHold, ObjectRecord};
 use quorate_network::client::s3::{RemoteHead, S3Request};
 use quorate_network::signature::dates;
+use quorate_network::xml::Xml;
 use quorate_registry::{Retention, RetentionMode};
 
 use super::evidence::is_unsupported;
@@ -158,17 +159,18 @@ impl PlainDelivery<'_> {
             let is_stricter = mode == RetentionMode::Compliance && !is_compliance;
             if ours > theirs || (ours == theirs && is_stricter) {
                 let mode = if is_compliance { "COMPLIANCE" } else { mode_name(mode) };
-                let document = format!(
-                    "<Retention><Mode>{mode}</Mode><RetainUntilDate>{}</RetainUntilDate></Retention>",
-                    dates::iso(until)
-                );
-                changes.push(("retention", document));
+                let mut xml = Xml::default();
+                xml.open("Retention")
+                    .text("Mode", mode)
+                    .text("RetainUntilDate", &dates::iso(until));
+                changes.push(("retention", xml.finish()));
             }
         }
         let status = record.lock.hold.map(|hold| if hold == LegalHold::On { "ON" } else { "OFF" });
         if let Some(status) = status.filter(|it| head.header(HOLD).unwrap_or("OFF") != *it) {
-            changes
-                .push(("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>")));
+            let mut xml = Xml::default();
+            xml.open("LegalHold").text("Status", status);
+            changes.push(("legal-hold", xml.finish()));
         }
         changes
     }
