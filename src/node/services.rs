@@ -123,7 +123,7 @@ impl Services {
     /// Handles a request to the key-value port.
     #[boxed]
     pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
-        self.port.frontends.handle_kv(request.map(Body::new)).await.map(boxed_body)
+        self.port.frontends.kv.handle(request.map(Body::new)).await.map(boxed_body)
     }
 
     /// Handles a request to the admin port.

@@ -22,7 +22,7 @@ pub(super) struct Call<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) clock: &'a dyn Clock,
     pub(super) limiter: &'a RateLimiter,
-    pub(super) hub: Option<&'a WatchHub>,
+    pub(super) hub: &'a WatchHub,
     pub(super) principal: &'a Principal,
     pub(super) caller: Option<Caller>,
     pub(super) request: &'a RequestParts,
@@ -70,7 +70,7 @@ impl Call<'_> {
     /// # Errors
     /// Returns the error of the write.
     pub(super) async fn write(&self, key: &Key, write: KvWrite) -> Result<KvState, KvError> {
-        let mut announcement = Announcement(self.hub, self.bucket, key);
+        let mut announcement = Announcement(Some(self.hub), self.bucket, key);
         let written = self.catalog.kv().write(self.bucket, key, write).await;
         let may_have_changed = matches!(
             written,

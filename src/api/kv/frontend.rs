@@ -22,11 +22,12 @@ use quorate_macros::boxed;
 use quorate_network::http::admission::Permit;
 use quorate_network::http::{Caller, Limits};
 use quorate_network::signature::{
-    Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates,
+    Address, Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates,
 };
 use quorate_registry::identities::CallContext;
 use quorate_registry::{BucketRecord, OwnerId, Principal};
 use quorate_sync::events::WatchHub;
+use quorate_sync::sites::Placements;
 
 use super::admission::Admission;
 use super::auth::authenticate;
@@ -35,7 +36,7 @@ use super::error::{Kind, KvError};
 use super::headers::{self, Accepted};
 use super::rate_limits::{pace_response, pace_write, request_kind};
 use super::response::{self, KvResponse};
-use super::route::{Operation, Route, route};
+use super::route::{Operation, Route, bucket_and_key, route};
 use super::scan::ScanQuery;
 use super::waiting::{Subject, WaitingReads};
 use super::{access, batch, bucket, metrics, openapi, request, scan, value};
@@ -56,6 +57,16 @@ pub struct KvConfig {
     pub clock: Arc<dyn Clock>,
     /// The source of random request IDs.
     pub entropy: Arc<dyn Entropy>,
+    /// The consistency level of the buckets that this API creates.
+    pub default_level: Level,
+    /// The maximum number of waiting reads.
+    pub waiting_max: usize,
+    /// The rate limiter of the S3 API, so that a limit covers the sum of both APIs.
+    pub limiter: RateLimiter,
+    /// The hub that announces writes and wakes waiting reads.
+    pub watch_hub: WatchHub,
+    /// The data plane that routes requests between sites.
+    pub placements: Arc<Placements>,
 }
 
 /// The request handler of the key-value API. Clones are cheap and share their state.
@@ -63,8 +74,8 @@ pub struct KvConfig {
 pub struct KvFrontend {
     shared: Arc<FrontendState>,
     limiter: RateLimiter,
-    /// The feed of changes, without which a read cannot wait.
-    watch_hub: Option<WatchHub>,
+    watch_hub: WatchHub,
+    placements: Arc<Placements>,
     waiting: Arc<WaitingReads>,
     /// The consistency level of the buckets that this API creates.
     default_level: Level,
@@ -102,46 +113,31 @@ impl KvFrontend {
     /// Creates a frontend that serves values from `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: KvConfig) -> Self {
-        let KvConfig { region, root_domains, clock, entropy } = config;
-        let authenticator = Authenticator::new(region.as_deref());
+        let KvConfig { root_domains, clock, entropy, limiter, watch_hub, placements, .. } = config;
+        let authenticator = Authenticator::new(config.region.as_deref());
         let admission = Admission::new(catalog.bodies_max());
-        let (registry, requests_max) = (catalog.registry().clone(), Limits::default().requests_max);
-        let limiter = RateLimiter::new(registry, clock.clone(), requests_max, catalog.bodies_max());
-        let waiting = WaitingReads::new(catalog.clone(), Limits::default().waiting_max());
-        let shared =
-            FrontendState { catalog, authenticator, admission, root_domains, clock, entropy };
+        let waiting = WaitingReads::new(catalog.clone(), config.waiting_max);
+        let shared = Arc::new(FrontendState {
+            catalog,
+            authenticator,
+            admission,
+            root_domains,
+            clock,
+            entropy,
+        });
         Self {
-            shared: Arc::new(shared),
+            shared,
             limiter,
-            watch_hub: None,
+            watch_hub,
+            placements,
             waiting,
-            default_level: Level::Strong,
+            default_level: config.default_level,
         }
-    }
-
-    /// Returns this frontend with the limits of its listeners and the default level of new buckets.
-    #[must_use]
-    pub fn with_settings(self, limits: &Limits, default_level: Level) -> Self {
-        let waiting = WaitingReads::new(self.shared.catalog.clone(), limits.waiting_max());
-        Self { waiting, default_level, ..self }
     }
 
     /// Adapts the number of waiting readers to changed limits of the listeners.
     pub fn set_limits(&self, limits: &Limits) {
         self.waiting.set_readers_max(limits.waiting_max());
-    }
-
-    /// Returns this frontend with the hub that announces its writes and wakes its waiting reads.
-    #[must_use]
-    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
-        Self { watch_hub: Some(hub), ..self }
-    }
-
-    /// Returns this frontend with the rate limiter of another API, so that a limit covers the sum
-    /// of both APIs.
-    #[must_use]
-    pub fn with_rate_limiter(self, limiter: RateLimiter) -> Self {
-        Self { limiter, ..self }
     }
 
     pub(super) fn catalog(&self) -> &Catalog {
@@ -154,12 +150,22 @@ impl KvFrontend {
 
     /// Handles one request, and converts any error into an error response. The body is polled only
     /// after the request is authenticated and authorized.
-    pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
-    where
-        B: http_body::Body<Data = Bytes> + Send + 'static,
-        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-    {
-        self.serve_here(request.map(Body::new)).await
+    pub async fn handle(&self, request: http::Request<Body>) -> Response<Body> {
+        match self.placements.is_active() {
+            true => self.route_between_sites(&self.placements, request).await,
+            false => self.serve_here(request).await,
+        }
+    }
+
+    /// Returns the bucket and the key that a request addresses, if it has a bucket. The key may be
+    /// empty. The result stays with the request, and the frontend of any node reuses it.
+    pub fn locate<'a>(&self, request: &'a mut http::Request<Body>) -> Option<(&'a str, &'a str)> {
+        bucket_and_key(&Address::attach(request, |host| self.bucket_of_host(host))?.path)
+    }
+
+    fn bucket_of_host(&self, host: &str) -> Option<String> {
+        let is_bucket = |name: &str| self.catalog().registry().bucket(name).is_some();
+        bucket_of_host(host, &self.shared.root_domains, is_bucket)
     }
 
     /// Serves a request from this cluster's data.
@@ -216,10 +222,7 @@ impl KvFrontend {
     ) -> Result<Admitted, KvError> {
         let (shared, caller) = (&self.shared, parts.extensions.get::<Caller>().copied());
         let registry = shared.catalog.registry();
-        let is_bucket = |name: &str| registry.bucket(name).is_some();
-        let request_parts = RequestParts::parse(parts, |host| {
-            bucket_of_host(host, &shared.root_domains, is_bucket)
-        })?;
+        let request_parts = RequestParts::resume(parts, |host| self.bucket_of_host(host))?;
         let route = route(&request_parts.method, &request_parts.path)?;
         audit::operation(Api::Kv, route.operation.name());
         audit::object(&route.bucket, &route.key);
@@ -283,7 +286,7 @@ impl KvFrontend {
             catalog: &self.shared.catalog,
             clock: &*self.shared.clock,
             limiter: &self.limiter,
-            hub: self.watch_hub.as_ref(),
+            hub: &self.watch_hub,
             principal: &request.credential,
             caller: request.caller,
             request: &request.request_parts,
@@ -381,8 +384,7 @@ impl KvFrontend {
             true => Subject::Range(Box::new(ScanQuery::parse(parts)?)),
             false => Subject::Key(request::key(&route.key)?, Accepted::of(parts)?),
         };
-        let unsupported = || KvError::new(Kind::NotImplemented, "this node does not support wait");
-        let source = (call.hub.ok_or_else(unsupported)?, call.principal.account());
+        let source = (call.hub, call.principal.account());
         let group = (bucket.id, call.level, subject);
         let reply = self.waiting.wait(source, group, (conditions.if_none_match, wait)).await;
         // The caller may have lost its permissions in the meantime.

@@ -145,16 +145,21 @@ pub(super) struct Route {
     pub(super) key: String,
 }
 
+/// Returns the bucket and the key of a percent-decoded path, if it has a bucket. The key may be empty.
+pub(super) fn bucket_and_key(path: &str) -> Option<(&str, &str)> {
+    let rest = path.strip_prefix(BASE).filter(|rest| !rest.is_empty())?;
+    Some(rest.split_once('/').unwrap_or((rest, "")))
+}
+
 /// Returns the route for a method and a percent-decoded `path`.
 ///
 /// # Errors
 /// Returns an error if the API does not support the path or the method.
 pub(super) fn route(method: &Method, path: &str) -> Result<Route, KvError> {
-    let rest = path.strip_prefix(BASE).filter(|rest| !rest.is_empty()).ok_or_else(|| {
+    let (bucket, key) = bucket_and_key(path).ok_or_else(|| {
         let message = format!("unknown path {path}: expected {BASE}BUCKET or {BASE}BUCKET/KEY");
         KvError::new(Kind::NoSuchPath, message)
     })?;
-    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
     let operation = match (method.as_str(), key.is_empty()) {
         ("GET", true) if path == DOCUMENT => Operation::Document,
         ("GET", true) => Operation::Scan,

@@ -14,18 +14,18 @@ use quorate_sync::sites::{
 use super::error::{Kind, KvError};
 use super::frontend::KvFrontend;
 use super::response;
-use super::route::{BASE, DOCUMENT};
+use super::route::{DOCUMENT, bucket_and_key};
 
 /// Returns the bucket that a request path names.
 fn bucket_of(path: &str) -> Option<String> {
     let path = percent::decode(path).ok().filter(|path| path != DOCUMENT)?;
-    path.strip_prefix(BASE)?.split('/').next().map(str::to_owned)
+    bucket_and_key(&path).map(|(bucket, _)| bucket.to_owned())
 }
 
 impl KvFrontend {
     /// Serves a request here, or forwards it to the home of its bucket.
     #[boxed]
-    pub async fn route_between_sites(
+    pub(super) async fn route_between_sites(
         &self,
         placements: &Placements,
         request: Request<Body>,

@@ -42,7 +42,7 @@ impl Call {
             matches!(&it.rules, SubscriptionRules::Notification(rules)
                 if rules.iter().any(|rule| rule.may_select_reads(key)))
         });
-        let Some(notifier) = self.shared.notifier.get().filter(|_| is_selected) else { return };
+        let Some(notifier) = self.shared.notifier.as_ref().filter(|_| is_selected) else { return };
         let headers: Vec<_> = record.headers.iter().filter(is_reported).cloned().collect();
         let event = EventRecord {
             name: &format!("s3:ObjectAccessed:{name}"),
@@ -102,7 +102,7 @@ impl Call {
     /// Returns the hub if any node listens to `feed` in the request's bucket.
     fn listening_hub(&self, feed: Feed) -> Option<&WatchHub> {
         let bucket = self.request.bucket.as_deref()?;
-        self.shared.watch_hub.get().filter(|hub| hub.is_watched(feed, bucket))
+        Some(&self.shared.watch_hub).filter(|hub| hub.is_watched(feed, bucket))
     }
 
     fn event_detail(&self, name: String) -> EventDetail {

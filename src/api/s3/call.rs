@@ -1,6 +1,6 @@
 //! The context that every operation handler receives.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use quorate_access::rate_limit::RateLimiter;
 use quorate_base::env::{Clock, Entropy};
@@ -8,8 +8,9 @@ use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
 use quorate_network::http::Caller as Peer;
 use quorate_network::signature::Authenticator;
+use quorate_registry::settings::CorsRule;
 use quorate_registry::{BucketRecord, Registry};
-use quorate_sync::events::WatchHub;
+use quorate_sync::events::{Notifier, WatchHub};
 use quorate_sync::sites::Placements;
 
 use super::access::authorize::Access;
@@ -54,15 +55,15 @@ pub(crate) struct FrontendState {
     /// The rate limits of accounts and buckets.
     pub(crate) limiter: RateLimiter,
     /// The headers that are removed from a request after its signature has been verified.
-    pub(crate) ignored_headers: OnceLock<Vec<IgnoredHeader>>,
+    pub(crate) ignored_headers: Vec<IgnoredHeader>,
     /// The CORS rule of the buckets that have no CORS configuration.
-    pub(crate) default_cors: OnceLock<quorate_registry::settings::CorsRule>,
-    /// The feed of changes, without which clients cannot listen.
-    pub(crate) watch_hub: OnceLock<WatchHub>,
+    pub(crate) default_cors: Option<CorsRule>,
+    /// The feed of changes.
+    pub(crate) watch_hub: WatchHub,
     /// The sender of `s3:ObjectAccessed` events.
-    pub(crate) notifier: OnceLock<quorate_sync::events::Notifier>,
-    /// The data plane of sites, without which every request is served locally.
-    pub(crate) placements: OnceLock<Arc<Placements>>,
+    pub(crate) notifier: Option<Notifier>,
+    /// The data plane of sites.
+    pub(crate) placements: Arc<Placements>,
 }
 
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.

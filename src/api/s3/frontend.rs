@@ -1,13 +1,12 @@
 //! The entry point of the S3 frontend, which turns one HTTP request into one HTTP response.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
-use http::{Method, Response, StatusCode};
+use http::{Method, Response, StatusCode, Uri};
 
 use quorate_access::audit;
 use quorate_access::rate_limit::{RateLimiter, is_throttled};
@@ -16,11 +15,13 @@ use quorate_base::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use quorate_catalog::{BucketTraffic, Catalog, CatalogError};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_network::http::Caller as Peer;
-use quorate_network::signature::{self, Authenticated, Authenticator, Payload};
+use quorate_network::signature::{
+    self, Address, Authenticated, Authenticator, Payload, RequestParts,
+};
 use quorate_registry::settings::Right;
 use quorate_sync::bucket_replication::exact::SUPPORT_HEADER;
-use quorate_sync::events::WatchHub;
-use quorate_sync::sites::Forwarded;
+use quorate_sync::events::{Notifier, WatchHub};
+use quorate_sync::sites::{Forwarded, Placements};
 
 use super::access::attributes::RequestAttributes;
 use super::access::authorize::authorize;
@@ -39,10 +40,10 @@ use super::metrics;
 use super::operation::Operation;
 use super::rate_limits::{self, DeferredCharge};
 use super::reply::{self, Reply, RequestIds};
-use super::request::Request;
 use super::request::addressing;
 use super::request::headers::{self, LEVEL_HEADER};
 use super::request::ignored_headers::IgnoredHeader;
+use super::request::{Request, bucket_and_key};
 use quorate_base::types::boxed_future;
 
 /// Timeout for receiving the fields of a browser form. It is short because the sender is
@@ -75,6 +76,18 @@ pub struct S3Config {
     pub requests_max: usize,
     /// Maximum number of request bodies that are received concurrently.
     pub bodies_max: usize,
+    /// The unknown headers that are ignored instead of rejected.
+    pub ignored_headers: Vec<IgnoredHeader>,
+    /// The origins whose web pages may use the buckets that have no CORS configuration.
+    pub cors_origins: Vec<String>,
+    /// Whether Signature Version 2 is accepted in the `Authorization` header.
+    pub signature_v2: bool,
+    /// The hub that announces operations and serves listeners.
+    pub watch_hub: WatchHub,
+    /// The sender of the events of reads, if the node sends events.
+    pub notifier: Option<Notifier>,
+    /// The data plane that routes requests between sites.
+    pub placements: Arc<Placements>,
 }
 
 /// The S3 request handler, backed by a [`Catalog`]. It is cheap to clone.
@@ -88,10 +101,15 @@ impl S3Frontend {
     #[must_use]
     pub fn new(catalog: Catalog, config: S3Config) -> Self {
         let (registry, clock) = (catalog.registry().clone(), Arc::clone(&config.clock));
+        let authenticator = Authenticator::new(config.region.as_deref());
+        if config.signature_v2 {
+            authenticator.accept_version_2_headers();
+        }
+        let origins = Some(&config.cors_origins).filter(|origins| !origins.is_empty());
         let shared = FrontendState {
             limiter: RateLimiter::new(registry, clock, config.requests_max, config.bodies_max),
             catalog,
-            authenticator: Authenticator::new(config.region.as_deref()),
+            authenticator,
             accepts_any_region: config.region.is_none(),
             region: config.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
             root_domains: config.root_domains,
@@ -101,48 +119,14 @@ impl S3Frontend {
             clock: config.clock,
             entropy: config.entropy,
             admission: Admission::new(config.requests_max, config.bodies_max),
-            ignored_headers: OnceLock::new(),
-            default_cors: OnceLock::new(),
-            watch_hub: OnceLock::new(),
+            ignored_headers: config.ignored_headers,
+            default_cors: origins.map(|origins| cors::default_rule(origins)),
+            watch_hub: config.watch_hub,
             deletion_slots: tokio::sync::Semaphore::new(super::call::DELETION_SLOTS),
-            notifier: OnceLock::new(),
-            placements: OnceLock::new(),
+            notifier: config.notifier,
+            placements: config.placements,
         };
         Self { shared: Arc::new(shared) }
-    }
-
-    /// Returns this frontend with the hub that announces its operations and serves its listeners.
-    /// Only the first call has an effect.
-    #[must_use]
-    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
-        self.shared.watch_hub.get_or_init(|| hub);
-        self
-    }
-
-    /// Returns this frontend with the notifier that sends the events of its reads.
-    pub fn with_notifier(self, notifier: Option<quorate_sync::events::Notifier>) -> Self {
-        drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
-        self
-    }
-
-    /// Returns this frontend with the unknown headers that it ignores instead of rejecting them.
-    /// Only the first call has an effect.
-    #[must_use]
-    pub fn with_ignored_headers(self, names: Vec<IgnoredHeader>) -> Self {
-        self.shared.ignored_headers.get_or_init(|| names);
-        self
-    }
-
-    /// Lets web pages from `origins` use the buckets that have no CORS configuration.
-    pub fn allow_origins(&self, origins: &[String]) {
-        if !origins.is_empty() {
-            self.shared.default_cors.get_or_init(|| cors::default_rule(origins));
-        }
-    }
-
-    /// Accepts Signature Version 2 in the `Authorization` header from now on.
-    pub fn accept_version_2_headers(&self) {
-        self.shared.authenticator.accept_version_2_headers();
     }
 
     /// Changes the limits that derive from the maximum number of in-flight requests.
@@ -158,17 +142,20 @@ impl S3Frontend {
 
     /// Handles one request. The body is polled only after the request has been authenticated and
     /// authorized. This method never fails, because errors are returned as S3 error responses.
-    pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
-    where
-        B: http_body::Body<Data = Bytes> + Send + 'static,
-        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-    {
-        let request = request.map(Body::new);
-        let response = match self.shared.placements.get().filter(|it| it.is_active()) {
-            Some(placements) => self.route_between_sites(placements, request),
-            None => self.serve_here(request),
+    pub async fn handle(&self, request: http::Request<Body>) -> Response<Body> {
+        let response = match self.shared.placements.is_active() {
+            true => self.route_between_sites(request),
+            false => self.serve_here(request),
         };
         response.await
+    }
+
+    /// Returns the bucket and the key that a request addresses, unless it is malformed. Either one may
+    /// be empty. The result stays with the request, and the frontend of any node reuses it.
+    pub fn locate<'a>(&self, request: &'a mut http::Request<Body>) -> Option<(&'a str, &'a str)> {
+        let host_parser = self.host_parser(request.method(), request.uri());
+        let address = Address::attach(request, host_parser)?;
+        Some(bucket_and_key(address.host_bucket.as_deref(), &address.path))
     }
 
     /// Serves a request from this cluster's data.
@@ -184,7 +171,7 @@ impl S3Frontend {
         let started = self.shared.clock.monotonic();
         let (parts, mut body) = request.into_parts();
         let method = parts.method.clone();
-        let resource = parts.uri.path().to_owned();
+        let uri = parts.uri.clone();
         let peer = parts.extensions.get::<Peer>().copied();
         let parsed = self.parse(parts).inspect(audit_notes::request);
         let bucket = parsed.as_ref().ok().and_then(|it| it.bucket.clone()).unwrap_or_default();
@@ -220,7 +207,7 @@ impl S3Frontend {
             Err(error) => ("Refused", Err(error)),
         };
         let mut reply = result.unwrap_or_else(|error| {
-            let mut reply = reply::error(&error, &method, &resource, &ids);
+            let mut reply = reply::error(&error, &method, uri.path(), &ids);
             // The sender of an exact replica must not mistake this error for a lack of support.
             if method == Method::POST {
                 reply::set(&mut reply, SUPPORT_HEADER, "1");
@@ -240,7 +227,7 @@ impl S3Frontend {
         reply::insert(&mut reply, reply::REQUEST_ID, &ids.request);
         reply::insert(&mut reply, reply::HOST_ID, &ids.host);
         let record = self.shared.catalog.registry().bucket(&bucket);
-        let rules = cors::rules_of(record.as_deref(), self.shared.default_cors.get());
+        let rules = cors::rules_of(record.as_deref(), self.shared.default_cors.as_ref());
         cors::add_headers(rules, cors_request.as_ref(), &mut reply);
         if let Some(record) = record {
             BucketTraffic::of(&record).count_request(status_class(&reply));
@@ -254,25 +241,35 @@ impl S3Frontend {
     pub(super) fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
         let may_name_version =
             parts.uri.query().is_some() || parts.headers.contains_key("x-amz-copy-source");
-        let mut request = self.parse_address(parts)?;
+        let mut request = Request::new(match parts.extensions.get::<Arc<Forwarded>>() {
+            Some(forwarded) => {
+                let bucket = forwarded.host_bucket.clone();
+                RequestParts::parse(parts, |_| bucket)?
+            }
+            None => {
+                let host_parser = self.host_parser(&parts.method, &parts.uri);
+                RequestParts::resume(parts, host_parser)?
+            }
+        });
         if may_name_version && self.shared.catalog.registry().has_migrated() {
             request.version_syntax = super::request::VersionSyntax::Any;
         }
         Ok(request)
     }
 
-    fn parse_address(&self, parts: Parts) -> Result<Request, S3Error> {
-        if let Some(forwarded) = parts.extensions.get::<Arc<Forwarded>>() {
-            let bucket = forwarded.host_bucket.clone();
-            return Request::from_parts(parts, |_| bucket);
-        }
+    /// Returns the function that finds the bucket in the host of a request.
+    fn host_parser<'a>(
+        &'a self,
+        method: &Method,
+        uri: &Uri,
+    ) -> impl FnOnce(&str) -> Option<String> + use<'a> {
         // PUT and HEAD on `/` have no meaning in path style. For these requests, the host must
         // therefore name a bucket, even if that bucket does not exist yet.
-        let may_name_missing_bucket =
-            parts.uri.path() == "/" && matches!(parts.method, Method::PUT | Method::HEAD);
-        let roots = &self.shared.root_domains;
-        let is_bucket = |name: &str| may_name_missing_bucket || self.is_bucket(name);
-        Request::from_parts(parts, |host| signature::bucket_of_host(host, roots, is_bucket))
+        let may_be_missing = uri.path() == "/" && matches!(*method, Method::PUT | Method::HEAD);
+        move |host: &str| {
+            let is_bucket = |name: &str| may_be_missing || self.is_bucket(name);
+            signature::bucket_of_host(host, &self.shared.root_domains, is_bucket)
+        }
     }
 
     fn is_bucket(&self, name: &str) -> bool {
@@ -347,7 +344,7 @@ impl S3Frontend {
         if cors::is_preflight(&request) {
             let reply = cors::preflight(
                 self.shared.catalog.registry(),
-                self.shared.default_cors.get(),
+                self.shared.default_cors.as_ref(),
                 &request,
             )?;
             return Ok(Dispatch::Responded("Preflight", reply));
@@ -454,7 +451,7 @@ impl S3Frontend {
     ) -> Result<Admitted, S3Error> {
         let shared = &self.shared;
         headers::remove_empty(&mut request.base.headers);
-        for name in shared.ignored_headers.get().into_iter().flatten() {
+        for name in &shared.ignored_headers {
             request.base.headers.remove(name.as_str());
         }
         addressing::check(&request, |name| self.is_candidate_bucket(&request, name, &caller))?;

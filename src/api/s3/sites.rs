@@ -12,9 +12,7 @@ use parking_lot::Mutex;
 
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
-use quorate_sync::sites::{
-    ClientApi, Forwarded, PlacementError, Placements, RequestClass, RoutedRequest,
-};
+use quorate_sync::sites::{ClientApi, Forwarded, PlacementError, RequestClass, RoutedRequest};
 
 use super::call::Call;
 use super::error::{Code, S3Error};
@@ -120,8 +118,8 @@ impl From<PlacementError> for S3Error {
 impl Call {
     /// Rejects a copy whose source this site cannot read.
     pub(super) fn check_source_site(&self, source: &BucketRecord) -> Result<(), S3Error> {
-        let placements = self.shared.placements.get().filter(|it| it.is_active());
-        if placements.is_none_or(|it| it.is_readable_here(source)) {
+        let placements = &self.shared.placements;
+        if !placements.is_active() || placements.is_readable_here(source) {
             return Ok(());
         }
         let home = source.settings.placement.as_ref().map_or("", |placement| &placement.home);
@@ -134,21 +132,10 @@ impl Call {
 }
 
 impl S3Frontend {
-    /// Returns this frontend with the data plane that routes its requests between sites. Only the
-    /// first call has an effect.
-    #[must_use]
-    pub fn with_placements(self, placements: Arc<Placements>) -> Self {
-        self.shared.placements.get_or_init(|| placements);
-        self
-    }
-
     /// Serves a request here, or forwards it to the site that must serve it.
     #[boxed]
-    pub(super) async fn route_between_sites(
-        &self,
-        placements: &Placements,
-        request: http::Request<Body>,
-    ) -> Reply {
+    pub(super) async fn route_between_sites(&self, request: http::Request<Body>) -> Reply {
+        let placements = &self.shared.placements;
         let (parts, body) = request.into_parts();
         let (method, resource) = (parts.method.clone(), parts.uri.path().to_owned());
         let routed = self.routed(&parts);

@@ -9,6 +9,7 @@
 //! 2. Signatures are compared in constant time. Secrets and derived keys are never printed.
 //! 3. The cache of derived keys is bounded, and only verified requests add entries to it.
 
+mod address;
 mod authenticated;
 mod canonical;
 mod credential_scope;
@@ -28,6 +29,7 @@ mod signing_key;
 mod unsigned;
 mod verify;
 
+pub use address::Address;
 pub use authenticated::{Authenticated, Payload, SigningCredential};
 pub use credential_scope::signed_region;
 pub use error::{AuthCode, AuthError};

@@ -4,7 +4,8 @@
 use http::{HeaderMap, Method, header, request::Parts};
 use rustls::ProtocolVersion as TlsVersion;
 
-use super::error::{AuthCode, AuthError};
+use super::address::Address;
+use super::error::AuthError;
 use super::percent;
 use crate::headers::HeaderLookup as _;
 
@@ -70,13 +71,26 @@ impl RequestParts {
         parts: Parts,
         bucket_of_host: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Self, AuthError> {
-        let host = match parts.headers.get(header::HOST) {
-            Some(host) => host.to_str().map_err(|_| AuthCode::InvalidUri)?.to_owned(),
-            None => parts.uri.authority().map(ToString::to_string).unwrap_or_default(),
-        };
-        let path = percent::decode(parts.uri.path())?;
+        Self::at(Address::parse(&parts.uri, &parts.headers, bucket_of_host)?, parts)
+    }
+
+    /// Works like [`Self::parse`], but takes the [`Address`] that is attached to `parts`, if any.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Self::parse`].
+    pub fn resume(
+        mut parts: Parts,
+        bucket_of_host: impl FnOnce(&str) -> Option<String>,
+    ) -> Result<Self, AuthError> {
+        match Address::detach(&mut parts) {
+            Some(address) => Self::at(address, parts),
+            None => Self::parse(parts, bucket_of_host),
+        }
+    }
+
+    fn at(address: Address, parts: Parts) -> Result<Self, AuthError> {
+        let Address { host, path, host_bucket, .. } = address;
         let query = Query::parse(parts.uri.query().unwrap_or_default())?;
-        let host_bucket = bucket_of_host(&host);
         let tls_version = parts.extensions.get::<TlsVersion>().copied();
         let authorization = parts.headers.get(header::AUTHORIZATION);
         let is_version_2 = authorization.is_some_and(|it| it.as_bytes().starts_with(b"AWS "));

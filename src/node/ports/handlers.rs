@@ -21,6 +21,7 @@ use crate::config::{Config, Secret};
 use crate::process::control::NodeProcess;
 use crate::process::drain::Drain;
 use crate::process::readiness::HealthProbes;
+use crate::sync::placements::SiteFrontends;
 
 /// The handler of each [`Service`].
 #[derive(Clone)]
@@ -30,6 +31,7 @@ pub(crate) struct Handlers {
     website: Api,
     admin: Api,
     console: Api,
+    frontends: Arc<SiteFrontends>,
 }
 
 impl Handlers {
@@ -48,13 +50,14 @@ impl Handlers {
         frontends.follow_limits(&process.reloader);
         // Websites share no port with the console or the APIs.
         let domains = &config.website.root_domains;
-        let website = WebsiteFrontend::new(port.s3.clone(), node.registry().clone(), domains);
+        let website = WebsiteFrontend::new(frontends.s3.clone(), node.registry().clone(), domains);
         let website = proxies.unveil(move |request| website.clone().handle(request));
         let port = Arc::new(port);
         let s3 = proxies.unveil(move |request| Arc::clone(&port).handle(request));
+        let for_kv = Arc::clone(&frontends);
         let kv = proxies.unveil(move |request| {
-            let frontends = Arc::clone(&frontends);
-            async move { frontends.handle_kv(request).await }
+            let frontends = Arc::clone(&for_kv);
+            async move { frontends.kv.handle(request).await }
         });
 
         let admin_token = config.admin.token.as_ref().context("admin.token is missing")?.reveal();
@@ -80,7 +83,21 @@ impl Handlers {
             console: recorded(recorder, audit::Api::Console, drain, move |it| {
                 console_only.call(it)
             }),
+            frontends,
         })
+    }
+
+    /// Returns the bucket and the key of a request to `service`, as its frontend parses them.
+    pub(crate) fn locate<'a>(
+        &self,
+        service: Service,
+        request: &'a mut Request<Body>,
+    ) -> Option<(&'a str, &'a str)> {
+        match service {
+            Service::S3 => self.frontends.s3.locate(request),
+            Service::Kv => self.frontends.kv.locate(request),
+            Service::Website | Service::Admin | Service::Console => None,
+        }
     }
 
     pub(crate) const fn of(&self, service: Service) -> &Api {

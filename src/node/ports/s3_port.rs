@@ -33,15 +33,13 @@ const READ_CACHE: ByteCount = ByteCount::mib(64);
 
 /// The frontends that share the S3 port.
 pub(crate) struct S3Port {
-    /// The S3 API.
-    pub(crate) s3: S3Frontend,
     /// The IAM and STS query APIs.
     pub(crate) iam: IamFrontend,
     /// The MinIO admin API.
     pub(crate) minio_admin: Arc<MinioAdminFrontend>,
     /// The calls of other sites.
     pub(crate) sites: Sites,
-    /// The requests that other sites forward or replicate.
+    /// The S3 and key-value APIs, which also serve the requests that other sites forward.
     pub(crate) frontends: Arc<SiteFrontends>,
     awaits_take_over: Arc<AtomicBool>,
 }
@@ -56,18 +54,10 @@ impl S3Port {
         federation: Arc<Federation>,
     ) -> Self {
         let supervision = node.supervision.get().cloned().unwrap_or_default();
-        let cache_size = config.limits.read_cache.unwrap_or(READ_CACHE);
-        match supervision.shared() {
-            Some(shared) => node.blobs.reader().share_cache(&shared.read_cache),
-            None => node.blobs.reader().set_cache_size(cache_size),
-        }
-        node.catalog.abort_uploads_after(config.s3.abort_uploads_after);
-        if config.s3.private_buckets {
-            node.registry().create_private_buckets();
-        }
+        apply_settings(node, config);
         let entropy = &node.environment().entropy;
         let clock: Arc<dyn Clock> = node.coordinator.context().time().for_clients();
-        let frontend = S3Frontend::new(
+        let s3 = S3Frontend::new(
             node.catalog.clone(),
             S3Config {
                 region: config.s3.region.clone(),
@@ -82,16 +72,14 @@ impl S3Port {
                 entropy: Arc::clone(entropy),
                 requests_max: limits.requests_max,
                 bodies_max: supervision.bodies_max(config),
+                ignored_headers: config.s3.ignored_headers.clone(),
+                cors_origins: config.s3.cors_origins.clone(),
+                signature_v2: config.s3.signature_v2,
+                watch_hub: node.watch_hub.clone(),
+                notifier: node.notifier.get().cloned(),
+                placements: Arc::clone(node.placements()),
             },
-        )
-        .with_ignored_headers(config.s3.ignored_headers.clone())
-        .with_notifier(node.notifier.get().cloned())
-        .with_watch_hub(node.watch_hub.clone());
-        frontend.allow_origins(&config.s3.cors_origins);
-        if config.s3.signature_v2 {
-            frontend.accept_version_2_headers();
-        }
-        let rate_limiter = frontend.rate_limiter();
+        );
         let iam = IamFrontend::new(
             node.registry().clone(),
             IamConfig {
@@ -109,15 +97,17 @@ impl S3Port {
                 root_domains: config.s3.root_domains.clone(),
                 clock: Arc::clone(&clock),
                 entropy: Arc::clone(entropy),
+                default_level: config.s3.default_level,
+                waiting_max: limits.waiting_max(),
+                limiter: s3.rate_limiter(),
+                watch_hub: node.watch_hub.clone(),
+                placements: Arc::clone(node.placements()),
             },
-        )
-        .with_rate_limiter(rate_limiter)
-        .with_settings(limits, config.s3.default_level)
-        .with_watch_hub(node.watch_hub.clone());
-        let frontends = SiteFrontends::new(node, frontend.clone(), kv);
+        );
+        let frontends =
+            Arc::new(SiteFrontends { placements: Arc::clone(node.placements()), s3, kv });
         let sites = node.sites().clone();
         Self {
-            s3: frontend,
             iam,
             minio_admin,
             sites,
@@ -158,6 +148,18 @@ impl S3Port {
         if self.minio_admin.recognizes(&request) {
             return self.minio_admin.handle(request).await;
         }
-        self.s3.handle(request).await
+        self.frontends.s3.handle(request).await
+    }
+}
+
+/// Gives the node's components the settings that concern client requests.
+fn apply_settings(node: &Node, config: &Config) {
+    match node.supervision.get().and_then(|supervision| supervision.shared()) {
+        Some(shared) => node.blobs.reader().share_cache(&shared.read_cache),
+        None => node.blobs.reader().set_cache_size(config.limits.read_cache.unwrap_or(READ_CACHE)),
+    }
+    node.catalog.abort_uploads_after(config.s3.abort_uploads_after);
+    if config.s3.private_buckets {
+        node.registry().create_private_buckets();
     }
 }

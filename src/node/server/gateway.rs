@@ -56,8 +56,8 @@ impl Gateway {
         Arc::clone(self.node().coordinator.context().activity())
     }
 
-    pub(super) fn root_domains(&self) -> &[String] {
-        &self.process.reloader.initial.s3.root_domains
+    pub(super) const fn handlers(&self) -> &Handlers {
+        &self.handlers
     }
 
     pub(super) fn end(&self) {

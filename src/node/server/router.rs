@@ -3,28 +3,26 @@
 //! A request for a key goes to the key's first replica among the server's fittest nodes. That node
 //! reads its own copy, can write with an offer, and sees all local writers of the key. The admin API
 //! and the console stay with one node, which holds the console's sessions.
+//!
+//! A frontend parses the bucket and the key for the router, and leaves them with the request.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use axum::body::Body;
 use futures_util::future::Either;
-use http::{Method, Request, Response, header};
+use http::{Method, Request, Response};
 
 use quorate_admin::console::Api;
 use quorate_base::env::{Activity, Clock, deadline_in, timeout_at};
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_network::http::HealthCheck;
-use quorate_network::signature::{bucket_of_host, percent};
 use quorate_registry::routing_of;
 
 use super::gateway::Gateway;
 use crate::ports::listeners::{STARTUP_WAIT_MAX, Service, starting_response};
 
-/// The start of every path of the key-value API.
-const KV_PREFIX: &str = "/kv/v1";
 /// The number of failed probes after which the whole server is taken to be slow.
 const PROBED_GATEWAYS_MAX: usize = 3;
 
@@ -90,25 +88,29 @@ impl Router {
     #[must_use]
     pub fn handler(self: &Arc<Self>, service: Service) -> Api {
         let router = Arc::clone(self);
-        Api::new(move |request| match router.choose(service, &request) {
-            Some(gateway) if !changes_bucket(service, &request, &gateway) => {
+        Api::new(move |mut request| match router.choose(service, &mut request) {
+            Some(Choice { gateway, needs_disk: false }) => {
                 Either::Left(gateway.call(service, request))
             }
-            _ => Either::Right(Box::pin(Arc::clone(&router).await_gateway(service, request))),
+            choice => {
+                Either::Right(Box::pin(Arc::clone(&router).await_gateway(service, request, choice)))
+            }
         })
     }
 
     async fn await_gateway(
         self: Arc<Self>,
         service: Service,
-        request: Request<Body>,
+        mut request: Request<Body>,
+        mut choice: Option<Choice>,
     ) -> Response<Body> {
         let check = HealthCheck::of(request.method(), request.uri().path());
         let deadline = deadline_in(&*self.clock, STARTUP_WAIT_MAX);
         loop {
             let seen = self.changes.count();
-            if let Some(mut gateway) = self.choose(service, &request) {
-                if changes_bucket(service, &request, &gateway) {
+            let chosen = choice.take().or_else(|| self.choose(service, &mut request));
+            if let Some(Choice { mut gateway, needs_disk }) = chosen {
+                if needs_disk {
                     gateway = self.with_working_disk(gateway).await;
                 }
                 return gateway.call(service, request).await;
@@ -134,68 +136,45 @@ impl Router {
         preferred
     }
 
-    fn choose(&self, service: Service, request: &Request<Body>) -> Option<Arc<Gateway>> {
-        let (gateways, path) = (self.prompt.load(), request.uri().path());
+    fn choose(&self, service: Service, request: &mut Request<Body>) -> Option<Choice> {
+        let gateways = self.prompt.load();
         let first = gateways.first()?;
-        let name = match service {
-            Service::Admin | Service::Console => {
-                self.admin_requests.note();
-                return self.gateways.load().first().cloned();
-            }
-            Service::S3 => KeyName::of_s3(request, first),
-            Service::Kv => path.strip_prefix(KV_PREFIX).and_then(KeyName::of_path),
-            Service::Website => None,
-        };
+        if matches!(service, Service::Admin | Service::Console) {
+            self.admin_requests.note();
+            let gateway = self.gateways.load().first().cloned()?;
+            return Some(Choice { gateway, needs_disk: false });
+        }
+        let is_change = matches!(*request.method(), Method::PUT | Method::DELETE);
+        let (bucket, key) = first.handlers().locate(service, request).unwrap_or_default();
+        let needs_disk = matches!(service, Service::S3) && is_change && key.is_empty();
+        let replica = first_replica(&gateways, bucket, key);
         // The pages of a listing have one path, so they find the scans that their node has cached.
         let by_path = || {
-            let hash = twox_hash::XxHash3_64::oneshot(path.as_bytes());
+            let hash = twox_hash::XxHash3_64::oneshot(request.uri().path().as_bytes());
             gateways.get((hash % gateways.len() as u64) as usize)
         };
-        name.and_then(|name| name.first_replica(&gateways)).or_else(by_path).cloned()
+        Some(Choice { gateway: Arc::clone(replica.or_else(by_path)?), needs_disk })
     }
 }
 
-/// Returns whether a request creates, configures or deletes a bucket. Unlike a request for a key, it
-/// cannot finish without the disk of its gateway.
-fn changes_bucket(service: Service, request: &Request<Body>, gateway: &Gateway) -> bool {
-    matches!(service, Service::S3)
-        && matches!(*request.method(), Method::PUT | Method::DELETE)
-        && KeyName::of_s3(request, gateway).is_none_or(|name| name.key.is_empty())
+/// The gateway for one request.
+struct Choice {
+    gateway: Arc<Gateway>,
+    /// Whether the request creates, configures or deletes a bucket. Unlike a request for a key, it
+    /// cannot finish without the disk of its gateway.
+    needs_disk: bool,
 }
 
-/// The bucket and the percent-encoded key that a request appears to address.
-#[derive(Debug, PartialEq, Eq)]
-struct KeyName<'a> {
-    bucket: Cow<'a, str>,
-    key: &'a str,
-}
-
-impl<'a> KeyName<'a> {
-    fn of_path(path: &'a str) -> Option<Self> {
-        let (bucket, key) = path.strip_prefix('/')?.split_once('/')?;
-        Some(Self { bucket: bucket.into(), key })
-    }
-
-    fn of_s3(request: &'a Request<Body>, gateway: &Gateway) -> Option<Self> {
-        let (uri, domains) = (request.uri(), gateway.root_domains());
-        let host = || uri.host().or_else(|| request.headers().get(header::HOST)?.to_str().ok());
-        let hosted = || bucket_of_host(host()?, domains, |_| false);
-        match (!domains.is_empty()).then(hosted).flatten() {
-            Some(bucket) => {
-                Some(Self { bucket: bucket.into(), key: uri.path().strip_prefix('/')? })
-            }
-            None => Self::of_path(uri.path()),
-        }
-    }
-
-    fn first_replica<'g>(&self, gateways: &'g [Arc<Gateway>]) -> Option<&'g Arc<Gateway>> {
-        let node = gateways.first()?.node();
-        let (bucket, layout) =
-            (node.registry().bucket(&self.bucket)?, node.membership.holder().current()?);
-        let key = Key::new(percent::decode(self.key).ok()?).ok()?;
-        let partition = layout.partition_of_key(&routing_of(&bucket, &key), key.as_bytes());
-        let replicas = ReplicaSet::of(&layout, partition);
-        let local = |id| gateways.iter().find(|it| it.node().coordinator.context().node == id);
-        replicas.owners(usize::from(bucket.n)).iter().copied().find_map(local)
-    }
+/// Returns the first replica of a key among `gateways`.
+fn first_replica<'a>(
+    gateways: &'a [Arc<Gateway>],
+    bucket: &str,
+    key: &str,
+) -> Option<&'a Arc<Gateway>> {
+    let (node, key) = (gateways.first()?.node(), Key::new(key.to_owned()).ok()?);
+    let (bucket, layout) = (node.registry().bucket(bucket)?, node.membership.holder().current()?);
+    let partition = layout.partition_of_key(&routing_of(&bucket, &key), key.as_bytes());
+    let replicas = ReplicaSet::of(&layout, partition);
+    let local = |id| gateways.iter().find(|it| it.node().coordinator.context().node == id);
+    replicas.owners(usize::from(bucket.n)).iter().copied().find_map(local)
 }

@@ -40,17 +40,11 @@ impl Node {
 /// The frontends that serve the requests that other sites forward.
 pub(crate) struct SiteFrontends {
     pub(crate) placements: Arc<Placements>,
-    s3: S3Frontend,
-    kv: KvFrontend,
+    pub(crate) s3: S3Frontend,
+    pub(crate) kv: KvFrontend,
 }
 
 impl SiteFrontends {
-    /// Connects the frontends, and all their clones, to the data plane of `node`.
-    pub(crate) fn new(node: &Arc<Node>, s3: S3Frontend, kv: KvFrontend) -> Arc<Self> {
-        let placements = Arc::clone(node.placements());
-        Arc::new(Self { s3: s3.with_placements(Arc::clone(&placements)), placements, kv })
-    }
-
     /// Adapts the frontends to the request limit after each reload.
     pub(crate) fn follow_limits(self: &Arc<Self>, reloader: &Reloader) {
         // A strong reference would be a cycle, because the health checks refer to the reloader.
@@ -68,15 +62,7 @@ impl SiteFrontends {
         match self.placements.accept(request).await {
             SiteRequest::Answered(response) => response,
             SiteRequest::Client(ClientApi::S3, request) => self.s3.handle(request).await,
-            SiteRequest::Client(ClientApi::Kv, request) => self.handle_kv(request).await,
-        }
-    }
-
-    /// Handles a key-value request.
-    pub(crate) async fn handle_kv(&self, request: Request<Body>) -> Response<Body> {
-        match self.placements.is_active() {
-            true => self.kv.route_between_sites(&self.placements, request).await,
-            false => self.kv.handle(request).await,
+            SiteRequest::Client(ClientApi::Kv, request) => self.kv.handle(request).await,
         }
     }
 }

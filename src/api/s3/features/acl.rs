@@ -241,7 +241,7 @@ pub(crate) fn document(owner: &OwnerId, acl: Option<&Acl>, registry: &Registry) 
     for (grantee, permission) in &acl.unwrap_or(&private).0 {
         xml.open("Grant");
         match grantee {
-            Grantee::User(id) => write_owner(open_grantee(xml, "CanonicalUser"), id, registry),
+            Grantee::User(id) => write_owner(open_grantee(&mut xml, "CanonicalUser"), id, registry),
             Grantee::Everybody => write_group(&mut xml, ALL_USERS_URI),
             Grantee::AnybodySigned => write_group(&mut xml, AUTHENTICATED_USERS_URI),
         }

@@ -106,7 +106,7 @@ impl CreateBucket {
         let local_region = &call.shared.region;
         let signed =
             signature::signed_region(&call.request).filter(|_| call.shared.accepts_any_region);
-        let placements = call.shared.placements.get().filter(|it| it.is_active());
+        let placements = Some(&call.shared.placements).filter(|it| it.is_active());
         let site =
             placements.and_then(|it| named_location(&document).filter(|name| it.is_site(name)));
         let Configuration { tags, location } =

@@ -145,7 +145,7 @@ impl ListenBucketNotification {
         if call.caller.principal().is_none() {
             return Err(Code::AccessDenied.into());
         }
-        let hub = call.shared.watch_hub.get().ok_or(Code::NotImplemented)?;
+        let hub = &call.shared.watch_hub;
         let permit = call.shared.admission.admit_listener(&call.caller)?;
         let topic = |feed: &Feed| Topic { feed: *feed, bucket: call.request.bucket.clone() };
         let start = self.prefix.split('*').next().unwrap_or_default().to_owned();

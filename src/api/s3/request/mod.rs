@@ -10,7 +10,7 @@ pub(super) mod router;
 
 use std::ops::Deref;
 
-use http::{HeaderName, HeaderValue, request::Parts};
+use http::{HeaderName, HeaderValue};
 
 use quorate_base::types::{InvalidKey, Key};
 use quorate_network::signature::RequestParts;
@@ -66,38 +66,22 @@ pub(crate) enum VersionSyntax {
 }
 
 impl Request {
-    /// Calls [`Request::from_parts`], treating only subdomains of `root_domains` as buckets.
+    /// Parses `parts`, treating only subdomains of `root_domains` as buckets.
     #[cfg(test)]
-    pub(crate) fn parse(parts: Parts, root_domains: &[String]) -> Result<Self, S3Error> {
-        Self::from_parts(parts, |host| bucket_of_host(host, root_domains, |_| false))
+    pub(crate) fn parse(
+        parts: http::request::Parts,
+        root_domains: &[String],
+    ) -> Result<Self, S3Error> {
+        let host_bucket = |host: &str| bucket_of_host(host, root_domains, |_| false);
+        Ok(Self::new(RequestParts::parse(parts, host_bucket)?))
     }
 
-    /// Parses `parts`. `bucket_of_host` extracts the bucket from a host name.
-    ///
-    /// # Errors
-    /// Returns `InvalidURI` if the path or query cannot be decoded.
-    pub(crate) fn from_parts(
-        parts: Parts,
-        bucket_of_host: impl FnOnce(&str) -> Option<String>,
-    ) -> Result<Self, S3Error> {
-        let base = RequestParts::parse(parts, bucket_of_host)?;
-        let rest = base.path.strip_prefix('/').unwrap_or(&base.path);
-        let (bucket, key) = match &base.host_bucket {
-            Some(bucket) => (bucket.clone(), rest),
-            None => match rest.split_once('/') {
-                Some((bucket, key)) => (bucket.to_owned(), key),
-                None => (rest.to_owned(), ""),
-            },
-        };
-        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-        let key = non_empty(key.to_owned());
-        Ok(Self {
-            bucket: non_empty(bucket),
-            key,
-            base,
-            form: None,
-            version_syntax: VersionSyntax::Shown,
-        })
+    /// Takes the bucket and the key from the host and the path of `base`.
+    pub(crate) fn new(base: RequestParts) -> Self {
+        let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let (bucket, key) = bucket_and_key(base.host_bucket.as_deref(), &base.path);
+        let (bucket, key) = (non_empty(bucket), non_empty(key));
+        Self { base, bucket, key, form: None, version_syntax: VersionSyntax::Shown }
     }
 
     /// Copies the `x-amz-*` query parameters of a presigned URL into the headers. SDKs move headers
@@ -161,6 +145,18 @@ impl Deref for Request {
 
     fn deref(&self) -> &RequestParts {
         &self.base
+    }
+}
+
+/// Returns the bucket and the key of a decoded path. Either one is empty if the request names none.
+pub(super) fn bucket_and_key<'a>(
+    host_bucket: Option<&'a str>,
+    path: &'a str,
+) -> (&'a str, &'a str) {
+    let rest = path.strip_prefix('/').unwrap_or(path);
+    match host_bucket {
+        Some(bucket) => (bucket, rest),
+        None => rest.split_once('/').unwrap_or((rest, "")),
     }
 }
 
