@@ -53,11 +53,13 @@ const LAYERS: &[(&str, u32)] = &[
     ("admin/admin_api", 10),
     ("admin/console", 10),
     ("admin/backend", 11),
-    ("node", 12),
-    ("salvage", 13),
-    ("supervisor", 13),
-    ("cli", 14),
-    ("main.rs", 15),
+    ("migration", 12),
+    ("setup", 12),
+    ("node", 13),
+    ("salvage", 14),
+    ("supervisor", 14),
+    ("cli", 15),
+    ("main.rs", 16),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -135,6 +137,8 @@ const IO_MODULES: &[&str] = &[
     "network/http/",
     "network/client/",
     "minio/",
+    "migration/",
+    "setup/source.rs",
     "node/",
     "salvage/",
     "supervisor/",

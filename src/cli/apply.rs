@@ -10,7 +10,7 @@ use quorate_admin::admin_api::{
     SetupAction, SetupChange, SetupQuery, SetupReport, SetupRequest, endpoints,
 };
 use quorate_macros::boxed;
-use quorate_node::setup::SetupFile;
+use quorate_setup::SetupFile;
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -8,7 +8,7 @@ use anyhow::bail;
 use clap::Args;
 
 use quorate_base::env::log;
-use quorate_node::config::MIGRATION_GUIDE;
+use quorate_migration::MIGRATION_GUIDE;
 use quorate_supervisor::ConfigSource;
 
 /// MinIO's flags that may precede `server`.

@@ -21,9 +21,8 @@ use quorate_base::types::with_causes;
 use quorate_node::config::{
     Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
 };
-use quorate_node::setup::InitialSetup;
 use quorate_node::supervision::Supervision;
-use quorate_node::{Reloader, ServeOptions};
+use quorate_node::{InitialSetup, Reloader, ServeOptions};
 use quorate_store::raise_descriptor_limit;
 use quorate_supervisor::{
     Deployment, Ending, ExistingNode, NodeOptions, Outcome, ResolvedConfig, Role, ServerProcess,
@@ -96,7 +95,8 @@ impl ServerArgs {
         let ResolvedConfig { config, generated, initial_resources, fileless, .. } = resolved;
         if let Some(take_over) = &options.take_over {
             let now = OsClock::new().wall();
-            take_over.check(initial_resources.root.as_ref(), generated.as_ref(), now)?;
+            let stores_secret = generated.as_ref().is_some_and(GeneratedSettings::has_secret);
+            take_over.check(initial_resources.minio_root(), stores_secret, now)?;
         }
         for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(

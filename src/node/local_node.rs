@@ -15,6 +15,7 @@ use quorate_cluster::membership::PeerState;
 use quorate_cluster::tables::{Level, ReplicationError};
 use quorate_macros::boxed;
 use quorate_network::http::Tls;
+use quorate_setup::Setup;
 use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::Notifier;
@@ -32,6 +33,11 @@ impl Node {
     /// Returns a shared handle on the reports and the health checks, for a worker or a backend.
     pub(crate) fn shared_admin(self: &Arc<Self>) -> Arc<dyn LocalNode> {
         Arc::clone(self) as Arc<dyn LocalNode>
+    }
+
+    /// Returns the components with which setup files are applied.
+    pub(crate) fn setup(&self) -> Setup<'_> {
+        Setup { catalog: &self.catalog, placements: self.placements.get().map(|it| &**it) }
     }
 
     /// Returns all nodes that gossip lists. Nodes that are still starting are marked as down.
@@ -144,7 +150,7 @@ impl LocalNode for Node {
         &self,
         request: StartMigrationRequest,
     ) -> Result<MigrationPlan, ImportError> {
-        self.migrate(request).await
+        self.migrator()?.migrate(request).await
     }
 
     async fn apply_setup(
@@ -152,11 +158,11 @@ impl LocalNode for Node {
         request: SetupRequest,
         default_level: Level,
     ) -> ApiResult<SetupReport> {
-        Ok(self.apply_requested_setup(request, default_level).await?)
+        Ok(self.setup().apply_request(request, default_level).await?)
     }
 
     fn export_setup(&self, account: Option<&str>) -> ApiResult<String> {
-        Ok(self.exported_setup(account)?)
+        Ok(self.setup().export(account)?)
     }
 
     async fn poll_trace(&self, query: &TraceQuery) -> ApiResult<TraceReport> {

@@ -112,7 +112,7 @@ impl RunningNode {
         let provisioning = Some(ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
-            take_over: take_over.map(|it| it.with_root(initial_resources.root.as_ref())),
+            take_over: take_over.map(|it| it.with_root(initial_resources.minio_root())),
             resources: initial_resources,
             webhooks,
             setup,

@@ -50,9 +50,9 @@ pub struct ServeOptions {
     /// The server, if the node is one of its disks.
     pub supervision: Supervision,
     /// The request to migrate from the drives on which the node runs.
-    pub take_over: Option<super::migration::TakeOver>,
+    pub take_over: Option<quorate_migration::TakeOver>,
     /// The declarations to apply before the node reports ready.
-    pub setup: super::setup::InitialSetup,
+    pub setup: super::InitialSetup,
 }
 
 impl ServeOptions {

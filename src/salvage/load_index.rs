@@ -6,7 +6,7 @@ use anyhow::Context as _;
 
 use quorate_base::codec::encode_message;
 use quorate_catalog::VersionName;
-use quorate_node::migration::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
+use quorate_migration::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
 
 use super::ledger::Item;
 use super::salvager::Salvager;

@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use rustix::fs::{major, minor};
+use rustix::fs::{major, minor, statvfs};
 
 use crate::disk::DiskSpace;
 use quorate_base::codec::Crc32c;
@@ -67,6 +67,17 @@ impl Pool {
         let own = table.lines().filter_map(Mount::parse).find(|mount| mount.id == mount_id)?;
         Some(Self { name: own.pool_name()?.to_owned(), is_zfs: own.kind == "zfs" })
     }
+}
+
+/// Returns the space of the file system at `path`, without the blocks that are reserved for root.
+///
+/// # Errors
+/// Returns an error if the path cannot be reached.
+pub fn space_of(path: &Path) -> std::io::Result<DiskSpace> {
+    let stats = statvfs(path)?;
+    let blocks = stats.f_blocks.saturating_sub(stats.f_bfree).saturating_add(stats.f_bavail);
+    let [free, total] = [stats.f_bavail, blocks].map(|it| it.saturating_mul(stats.f_frsize));
+    Ok(DiskSpace { free, total })
 }
 
 impl FileSystem {

@@ -61,7 +61,7 @@ pub use descriptors::{
 };
 pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
-pub use file_system::{FileSystem, SpaceSum};
+pub use file_system::{FileSystem, SpaceSum, space_of};
 pub use meta::{
     Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
     Visit, decode_sum, encode_sum, next_prefix,

@@ -11,11 +11,12 @@ use rustix::system::uname;
 
 use quorate_base::env::OsEntropy;
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_migration::OWN_DIRECTORY;
 use quorate_node::config::{
     CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
     Log, MinioVariables, StartingUser, with_minio_env_file,
 };
-use quorate_node::{OWN_DIRECTORY, drive_of};
+use quorate_node::drive_of;
 
 use super::assignment::DiskAssignment;
 use super::directory::reject_server_disk;

@@ -15,8 +15,9 @@ use quorate_base::codec::TextIntegrity;
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_migration::OWN_DIRECTORY;
 use quorate_node::config::GeneratedSettings;
-use quorate_node::{OWN_DIRECTORY, drive_of, minio_drive_fault};
+use quorate_node::{drive_of, minio_drive_fault};
 
 use super::label::{Label, ServerRecord, Stage};
 use super::mounts::reject_unmounted;

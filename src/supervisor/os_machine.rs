@@ -36,9 +36,9 @@ pub struct NodeOptions {
     /// Whether the node keeps the formats of the previous release.
     pub upgrade_hold: bool,
     /// The request to migrate from the drives on which the nodes run.
-    pub take_over: Option<quorate_node::migration::TakeOver>,
+    pub take_over: Option<quorate_migration::TakeOver>,
     /// The declarations that the nodes apply before they report ready.
-    pub setup: quorate_node::setup::InitialSetup,
+    pub setup: quorate_node::InitialSetup,
 }
 
 impl NodeOptions {

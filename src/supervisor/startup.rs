@@ -10,9 +10,10 @@ use anyhow::{Context, bail, ensure};
 
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::MEMBERS_MAX;
+use quorate_migration::OWN_DIRECTORY;
 use quorate_network::http::Tls;
 use quorate_node::config::{Config, GeneratedSettings};
-use quorate_node::{OWN_DIRECTORY, drive_of};
+use quorate_node::drive_of;
 use quorate_store::OfflineMeta;
 
 use super::config_source::{ConfigSource, ResolvedConfig};

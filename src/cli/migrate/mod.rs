@@ -18,7 +18,7 @@ use quorate_admin::admin_api::{
 use quorate_base::env::{Clock as _, OsClock, TokioTasks};
 use quorate_base::types::{ByteCount, counted};
 use quorate_macros::boxed;
-use quorate_node::migration::{check, source_of};
+use quorate_migration::{check, source_of};
 use quorate_sync::bucket_import::migration::{
     BucketSurvey, MigrationState, MigrationStatus, SurveyDepth,
 };

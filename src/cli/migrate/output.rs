@@ -2,7 +2,7 @@
 
 use quorate_admin::admin_api::MigrationPlan;
 use quorate_base::types::{ByteCount, counted, format_seconds};
-use quorate_node::migration::{CheckReport, SpaceEstimate};
+use quorate_migration::{CheckReport, SpaceEstimate};
 use quorate_sync::bucket_import::migration::{
     DirectoryKind, MigratedBucket, MigrationState, MigrationStatus,
 };

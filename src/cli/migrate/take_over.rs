@@ -3,8 +3,8 @@
 use anyhow::ensure;
 use clap::Args;
 
+use quorate_migration::TakeOver;
 use quorate_node::config::MinioVariables;
-use quorate_node::migration::TakeOver;
 use quorate_supervisor::{ConfigSource, relevant_variables};
 use quorate_sync::bucket_import::migration::DirectoryKind;
 
@@ -43,7 +43,7 @@ impl TakeOverArgs {
         let kind =
             if self.free_old_files { DirectoryKind::Freed } else { DirectoryKind::TakenOver };
         let variables = MinioVariables::new(relevant_variables(std::env::vars_os())?);
-        let mut take_over = TakeOver::new(source.drives()?, kind, &variables)?;
+        let mut take_over = TakeOver::new(source.drives()?, kind, variables.for_take_over()?);
         take_over.limit(self.take_over_bandwidth);
         if self.skip_unsupported {
             take_over.skip_unsupported();

@@ -16,14 +16,12 @@ use std::path::{Path, PathBuf};
 
 use quorate_base::types::{decode_text, trim_value};
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_migration::MIGRATION_GUIDE;
 
 use super::minio_audit;
 use super::minio_notify;
 use super::minio_settings;
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
-
-/// The path of the migration guide, which error messages refer MinIO users to.
-pub const MIGRATION_GUIDE: &str = "docs/guides/migrating-from-minio.md";
 
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
 const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";

@@ -50,8 +50,7 @@ pub use index::Index;
 pub use ldap::Ldap;
 pub use load::ConfigError;
 pub use minio::{
-    DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, ignored_minio_variables,
-    with_minio_env_file,
+    DirectoryChoice, MinioError, MinioVariables, ignored_minio_variables, with_minio_env_file,
 };
 pub use oidc::{Oidc, OidcIssuer};
 pub use packing::Packing;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use quorate_base::types::decode_text;
 use quorate_network::net::ClusterSecret;
 use quorate_registry::{BucketName, check_credential};
+use quorate_setup::PublicAccess;
 
 use super::values::Secret;
-use crate::setup::PublicAccess;
 
 const ID: VariableNames = VariableNames {
     quorate: "QUORATE_ROOT_ACCESS_KEY_ID",

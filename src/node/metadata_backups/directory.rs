@@ -14,9 +14,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use quorate_base::types::ByteCount;
-use quorate_store::{DiskSpace, StoreError};
-
-use crate::storage::disk_size::space_of;
+use quorate_store::{DiskSpace, StoreError, space_of};
 
 const DIRECTORY: &str = "metadata-backups";
 /// The name of a backup while it is written or deleted.

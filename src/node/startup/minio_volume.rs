@@ -4,13 +4,11 @@
 use std::path::{Path, PathBuf};
 
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_migration::{MIGRATION_GUIDE, OWN_DIRECTORY};
 use quorate_minio::METADATA_DIRECTORY as MINIO_METADATA;
 
-use crate::config::{Fault, MIGRATION_GUIDE, Node};
+use crate::config::{Fault, Node};
 
-/// The directory in which a node runs on a drive that it has taken over. MinIO ignores it, because no
-/// bucket can have this name.
-pub const OWN_DIRECTORY: &str = ".quorate";
 /// The file that marks a directory in `node.disks` as already in use by a node.
 const DISK_LABEL: &str = "disk.json";
 

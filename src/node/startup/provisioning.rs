@@ -25,12 +25,13 @@ use tokio::sync::oneshot;
 use quorate_base::env::log;
 use quorate_base::ring::LayoutVersion;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_migration::TakeOver;
 use quorate_registry::settings::{Ownership, Policy, PublicAccessBlock};
-use quorate_registry::{CreateBucket, OwnerId, RegistryError, RootChange};
+use quorate_registry::{BucketName, CreateBucket, OwnerId, RegistryError, RootChange};
+use quorate_setup::{PublicAccess, SetupFile};
 
 use crate::config::{HostPort, InitialResources, RootCredential};
 use crate::process::control::NodeProcess;
-use crate::setup::{InitialSetup, PublicAccess};
 use quorate_admin::backend::any_peer_has_layout;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -46,13 +47,36 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPTS_BEFORE_READY: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// The declarations that a node applies before it reports ready.
+#[derive(Clone, Default)]
+pub struct InitialSetup {
+    /// The file of `--setup`.
+    pub(crate) file: Option<Arc<SetupFile>>,
+    /// The initial buckets that are created with access for anonymous clients.
+    public_buckets: Vec<(BucketName, PublicAccess)>,
+}
+
+impl InitialSetup {
+    /// Combines a file with the access that `environment` gives to initial buckets.
+    #[must_use]
+    pub fn new(
+        file: Option<SetupFile>,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Self {
+        Self {
+            file: file.map(Arc::new),
+            public_buckets: crate::config::public_buckets(environment),
+        }
+    }
+}
+
 /// The resources to provision, and the channel that is notified when they exist.
 pub(crate) struct ProvisioningTask {
     pub(crate) expect: u32,
     pub(crate) peers: Vec<HostPort>,
     pub(crate) resources: InitialResources,
     pub(crate) webhooks: Vec<quorate_registry::Target>,
-    pub(crate) take_over: Option<crate::migration::TakeOver>,
+    pub(crate) take_over: Option<TakeOver>,
     pub(crate) setup: InitialSetup,
     pub(crate) ready: oneshot::Sender<()>,
 }
@@ -96,7 +120,10 @@ impl NodeProcess {
         }
         self.wait_to_serve().await;
         // A restarted node serves even if the next steps must wait for other nodes.
-        self.node.open_after_take_over();
+        let migrator = self.node.migrator().ok();
+        if let Some(migrator) = &migrator {
+            migrator.open_after_take_over(&self.node.awaits_take_over);
+        }
         if resources.encrypts_all {
             self.turn_on_encryption().await;
         }
@@ -113,15 +140,17 @@ impl NodeProcess {
             }
             clock.sleep(RETRY_DELAY).await;
         }
-        self.node.take_over(take_over.as_ref()).await;
+        if let Some(migrator) = &migrator {
+            migrator.take_over(take_over.as_ref(), &self.node.awaits_take_over).await;
+        }
         if let Some(file) = &setup.file {
-            self.node.apply_initial_setup(file, self.default_level).await;
+            self.node.setup().apply_at_startup(file, self.default_level).await;
             self.awaits_setup.store(false, Ordering::Relaxed);
         }
         self.is_provisioned.store(true, Ordering::Relaxed);
         let _receiver_may_be_gone = ready.send(());
-        if let Some(request) = &take_over {
-            self.node.update_take_over(request).await;
+        if let Some((migrator, request)) = migrator.zip(take_over.as_ref()) {
+            migrator.update_take_over(request).await;
         }
     }
 

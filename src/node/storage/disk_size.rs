@@ -2,23 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use rustix::fs::statvfs;
-
 use quorate_base::env::blocking;
 use quorate_base::types::ByteCount;
 use quorate_cluster::membership::{DiskSize, Gossip};
-use quorate_store::{DiskSpace, FileSystem, SpaceSum};
+use quorate_store::{DiskSpace, FileSystem, SpaceSum, space_of};
 
 use crate::config::Config;
 use crate::start::StoredState;
-
-/// Returns the space of the file system at `path`, without the blocks that are reserved for root.
-pub(crate) fn space_of(path: &Path) -> std::io::Result<DiskSpace> {
-    let stats = statvfs(path)?;
-    let blocks = stats.f_blocks.saturating_sub(stats.f_bfree).saturating_add(stats.f_bavail);
-    let [free, total] = [stats.f_bavail, blocks].map(|it| it.saturating_mul(stats.f_frsize));
-    Ok(DiskSpace { free, total })
-}
 
 /// Returns a name that all partitions of the drive at `path` share.
 pub(crate) fn drive_of(path: &Path) -> Option<String> {

@@ -1,7 +1,10 @@
-//! The startup of the importer.
+//! The startup of the importer, and the inputs that a migration takes from a node and its configuration.
 
-use quorate_sync::bucket_import::Importer;
+use quorate_migration::{Migrator, MinioSettings, OPENER};
+use quorate_registry::identities::Secret;
+use quorate_sync::bucket_import::{ImportError, Importer};
 
+use crate::config::{InitialResources, MinioVariables};
 use crate::start::Node;
 
 impl Node {
@@ -9,7 +12,42 @@ impl Node {
     pub(crate) fn start_importer(&self) {
         let importer =
             self.importer.get_or_init(|| Importer::new(self.catalog.clone(), self.connector()));
-        importer.open_directories_with(crate::migration::OPENER);
+        importer.open_directories_with(OPENER);
         self.workers.start([importer.worker()]);
+    }
+
+    /// Returns the components with which migrations start, once the importer exists.
+    pub(crate) fn migrator(&self) -> Result<Migrator<'_>, ImportError> {
+        let starting = || ImportError::Unavailable("this node is starting".to_owned());
+        Ok(Migrator {
+            catalog: &self.catalog,
+            importer: self.importer.get().ok_or_else(starting)?,
+            sites: self.placements.get().map(|placements| (self.sites(), &**placements)),
+            connector: self.connector(),
+            tasks: &self.environment().tasks,
+        })
+    }
+}
+
+impl MinioVariables {
+    /// Returns the settings that a takeover needs.
+    ///
+    /// # Errors
+    /// Returns an error if a variable is invalid.
+    pub fn for_take_over(&self) -> anyhow::Result<MinioSettings> {
+        Ok(MinioSettings {
+            kms_key: self.kms_key()?.map(Secret),
+            compresses: self.compresses(),
+            targets: self.webhooks()?.into_iter().map(|target| target.name).collect(),
+        })
+    }
+}
+
+impl InitialResources {
+    /// Returns the configured root credential in the form that a takeover needs.
+    #[must_use]
+    pub fn minio_root(&self) -> Option<Secret> {
+        let root = self.root.as_ref().filter(|root| root.is_given)?;
+        Some(Secret(format!("{}:{}", root.access_key_id, root.secret_access_key.reveal())))
     }
 }

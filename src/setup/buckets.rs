@@ -109,7 +109,7 @@ impl Scope<'_> {
                 return Err(entity.problem(field, "object lock requires 'versioning = true'"));
             }
             if field == "class" {
-                let offered = self.node.catalog.check_class(new.settings.class);
+                let offered = self.catalog.check_class(new.settings.class);
                 offered.map_err(|error| entity.problem(field, error))?;
             }
             if field == "policy" {
@@ -178,7 +178,7 @@ impl Scope<'_> {
                 Err(RegistryError::BucketTaken)
             };
         }
-        let placement = self.node.placements.get().and_then(|it| it.initial_placement(None));
+        let placement = self.placements.and_then(|it| it.initial_placement(None));
         let settings = BucketSettings { kv: new.settings.kv, placement, ..<_>::default() };
         let creation = CreateBucket {
             n: Some(new.replicas),

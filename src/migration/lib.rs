@@ -16,8 +16,7 @@ mod start;
 mod take_over;
 
 pub use check::{CheckReport, SpaceEstimate, check};
-pub use inventory::source_of;
+pub use inventory::{OPENER, source_of};
 pub use salvaged::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
-pub use take_over::TakeOver;
-
-pub(crate) use inventory::OPENER;
+pub use start::Migrator;
+pub use take_over::{MIGRATION_GUIDE, MinioSettings, OWN_DIRECTORY, TakeOver};

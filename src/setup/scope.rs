@@ -3,22 +3,24 @@
 use std::sync::Arc;
 
 use quorate_admin::admin_api::{AdminError, ErrorKind, find_account};
+use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::identities::{Account, IamError};
 use quorate_registry::settings::policy::AccountNumber;
 use quorate_registry::{OwnerId, Registry, RegistryError};
+use quorate_sync::sites::Placements;
 
 use super::bucket_state::BucketState;
 use super::error::SetupError;
 use super::history::{Digest, History};
 use super::input::or_null;
 use super::schema::{Entity, Fields, Kind, State};
-use super::{buckets, identities, targets};
-use crate::start::Node;
+use super::{Setup, buckets, identities, targets};
 
 pub(super) struct Scope<'a> {
-    pub(super) node: &'a Node,
+    pub(super) catalog: &'a Catalog,
+    pub(super) placements: Option<&'a Placements>,
     pub(super) owner: OwnerId,
     /// The consistency level of a new bucket that declares none.
     pub(super) default_level: Level,
@@ -36,11 +38,11 @@ impl From<IamError> for SetupError {
 impl<'a> Scope<'a> {
     /// Selects `account`, or else the root account, or else the only account.
     pub(super) fn new(
-        node: &'a Node,
+        Setup { catalog, placements }: Setup<'a>,
         account: Option<&str>,
         default_level: Level,
     ) -> Result<Self, SetupError> {
-        let registry = node.registry();
+        let registry = catalog.registry();
         if let Some(reason) = registry.unready() {
             return Err(SetupError::Unavailable(reason));
         }
@@ -59,11 +61,11 @@ impl<'a> Scope<'a> {
                 credential.ok_or_else(|| SetupError::without_line(missing))?.owner.clone()
             }
         };
-        Ok(Self { node, owner, default_level })
+        Ok(Self { catalog, placements, owner, default_level })
     }
 
     pub(super) fn registry(&self) -> &'a Registry {
-        self.node.registry()
+        self.catalog.registry()
     }
 
     pub(super) fn account(&self) -> Result<Arc<Account>, SetupError> {
@@ -76,7 +78,7 @@ impl<'a> Scope<'a> {
     }
 
     fn document_name(&self) -> Result<String, SetupError> {
-        let layout = self.node.coordinator.layout().map_err(RegistryError::from)?;
+        let layout = self.catalog.coordinator().layout().map_err(RegistryError::from)?;
         Ok(format!("{}{}", self.document_prefix(), layout.cluster()))
     }
 

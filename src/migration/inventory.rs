@@ -24,10 +24,10 @@ use quorate_sync::bucket_import::migration::{
 use super::bucket_plan::{BucketPlan, Dialect};
 use super::drives::{DriveDirectory, import_error};
 use super::salvaged::{SUMMARY_FILE, SalvagedDirectory, read_file};
-use crate::startup::minio_volume::OWN_DIRECTORY;
+use super::take_over::OWN_DIRECTORY;
 
 /// The functions through which the importer reaches directories.
-pub(crate) const OPENER: DirectoryOpener = DirectoryOpener {
+pub const OPENER: DirectoryOpener = DirectoryOpener {
     open: |spec| {
         let opened = OpenDirectory::of(spec)?;
         match opened.id()? == spec.id {

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use quorate_admin::admin_api::{IamPlan, MigrationPlan, StartMigrationRequest};
 use quorate_admin::backend::import_identities;
-use quorate_base::env::log;
+use quorate_base::env::{Tasks, log};
 use quorate_base::types::SortedMap;
-use quorate_catalog::{ListVersions, import_of, is_migrating, key_name_of_id};
+use quorate_catalog::{Catalog, ListVersions, import_of, is_migrating, key_name_of_id};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
+use quorate_network::client::outbound::Connector;
 use quorate_registry::settings::{
     BucketSettings, DefaultEncryption, DefaultKey, NotificationRule, Purpose, SettingsChange,
     SubscriptionRules,
@@ -19,10 +20,10 @@ use quorate_registry::{
 };
 use quorate_sync::bucket_import::migration::{Migration, SourceSpec, Stage};
 use quorate_sync::bucket_import::{ImportError, Importer};
+use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
 use super::inventory::{Inventory, Readers, source_of};
-use crate::start::Node;
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
@@ -89,21 +90,36 @@ pub(super) fn continued(
     Ok(Some(current.clone()))
 }
 
-impl Node {
-    pub(super) fn migrator(&self) -> Result<&Arc<Importer>, ImportError> {
-        self.importer
-            .get()
-            .ok_or_else(|| ImportError::Unavailable("this node is starting".to_owned()))
+/// The cluster that a migration fills, and the means by which it reads the source.
+pub struct Migrator<'a> {
+    /// The catalog, with its registry and its coordinator.
+    pub catalog: &'a Catalog,
+    /// The importer, which stores the migration and copies its objects.
+    pub importer: &'a Arc<Importer>,
+    /// The list of sites and their data plane, which make this site the home of the new buckets.
+    pub sites: Option<(&'a Sites, &'a Placements)>,
+    /// The connections to a source server.
+    pub connector: Arc<dyn Connector>,
+    /// The executor for reads of directories.
+    pub tasks: &'a Arc<dyn Tasks>,
+}
+
+impl Migrator<'_> {
+    fn registry(&self) -> &Registry {
+        self.catalog.registry()
     }
 
     /// Serves `POST /v1/migration`.
+    ///
+    /// # Errors
+    /// Returns an error if the source cannot be read, or if it conflicts with the cluster.
     #[boxed]
-    pub(crate) async fn migrate(
+    pub async fn migrate(
         &self,
         request: StartMigrationRequest,
     ) -> Result<MigrationPlan, ImportError> {
         let stored = self
-            .migrator()?
+            .importer
             .migration()?
             .filter(|it| it.stage < Stage::Removing)
             .map(|it| it.source.clone());
@@ -131,13 +147,12 @@ impl Node {
         mut source: SourceSpec,
         options: &StartOptions,
     ) -> Result<MigrationPlan, ImportError> {
-        let (importer, registry) = (self.migrator()?, self.registry());
+        let (importer, registry) = (self.importer, self.registry());
         let owner = owner_of(registry, options.owner.as_deref())?;
-        let environment = self.environment();
         let readers = Readers {
-            connector: self.connector(),
-            clock: Arc::clone(&self.coordinator.context().clock),
-            tasks: Arc::clone(&environment.tasks),
+            connector: Arc::clone(&self.connector),
+            clock: Arc::clone(&self.catalog.coordinator().context().clock),
+            tasks: Arc::clone(self.tasks),
         };
         let (mut inventory, _) =
             Inventory::read(&mut source, &owner.access_key_id, &readers).await?;
@@ -179,11 +194,12 @@ impl Node {
         earlier: Option<Migration>,
         plan: &MigrationPlan,
     ) -> Migration {
-        let context = self.coordinator.context();
+        let context = self.catalog.coordinator().context();
         let mut record =
             earlier.unwrap_or_else(|| Migration::new(source.clone(), context.clock.wall()));
         let members = self
-            .coordinator
+            .catalog
+            .coordinator()
             .layout()
             .ok()
             .filter(|_| source.kind().is_some_and(|it| it.is_taken_over()));
@@ -206,7 +222,7 @@ impl Node {
     ) -> Result<(), ImportError> {
         for bucket in migration.buckets.iter().filter_map(|name| self.registry().bucket(name)) {
             if is_migrating(&bucket) {
-                self.migrator()?.migrate_bucket(&bucket, bucket.versioning, bandwidth).await?;
+                self.importer.migrate_bucket(&bucket, bucket.versioning, bandwidth).await?;
             }
         }
         Ok(())
@@ -269,7 +285,7 @@ impl Node {
         owner: &OwnerId,
         options: &StartOptions,
     ) -> Result<(), ImportError> {
-        let (importer, registry) = (self.migrator()?, self.registry());
+        let (importer, registry) = (self.importer, self.registry());
         for plan in &inventory.buckets {
             let bucket = self.create_migrated(plan, owner).await?;
             if inventory.compresses || options.compresses {
@@ -312,10 +328,9 @@ impl Node {
             Some(bucket) if is_migrating(&bucket) => return Ok(bucket),
             Some(bucket) => bucket,
             None => {
-                let placement = self
-                    .placements
-                    .get()
-                    .and_then(|it| it.initial_placement(self.sites().local().as_deref()));
+                let placement = self.sites.and_then(|(sites, placements)| {
+                    placements.initial_placement(sites.local().as_deref())
+                });
                 let settings =
                     Arc::new(BucketSettings { kv: plan.kv, placement, ..<_>::default() });
                 let creation = CreateBucket::new(plan.name.clone(), owner.clone(), Level::Strong);

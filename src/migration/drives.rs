@@ -9,12 +9,11 @@ use quorate_catalog::{ObjectLock, OriginObject};
 use quorate_minio::{DriveError, Drives, Encryption, Secrets, Version};
 use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_registry::settings::Tags;
+use quorate_store::space_of;
 use quorate_sync::bucket_import::migration::{
     Directory, DirectoryKind, DirectorySpec, Listed, Pieces, StoredObject, StoredVersion, Visit,
 };
 use quorate_sync::bucket_import::{ImportError, stored_headers};
-
-use crate::storage::disk_size::space_of;
 
 pub(super) fn import_error(error: DriveError) -> ImportError {
     ImportError::Invalid(error.to_string())

@@ -34,14 +34,14 @@ fn lost() -> SetupError {
 impl<'a> Lease<'a> {
     /// Returns a token, which has the form `node/boot/random`.
     fn new_token(scope: &Scope<'_>) -> String {
-        let context = scope.node.coordinator.context();
+        let context = scope.catalog.coordinator().context();
         format!("{}/{}/{}", context.node, context.boot, hex::encode(context.entropy.next_id()))
     }
 
     /// Waits until the lease is free or has lapsed, and returns the token that may be replaced.
     #[boxed]
     pub(super) async fn await_turn(scope: &Scope<'_>) -> Result<Option<String>, SetupError> {
-        let context = scope.node.coordinator.context();
+        let context = scope.catalog.coordinator().context();
         let (node, boot) =
             (format!("{}/", context.node), format!("{}/{}/", context.node, context.boot));
         let (mut seen, mut since) = (None, context.clock.monotonic());
@@ -70,7 +70,7 @@ impl<'a> Lease<'a> {
         lapsed: Option<String>,
     ) -> Result<Option<(Self, History)>, SetupError> {
         let (token, renewed) =
-            (Self::new_token(scope), scope.node.coordinator.context().clock.monotonic());
+            (Self::new_token(scope), scope.catalog.coordinator().context().clock.monotonic());
         let mut is_held = false;
         let mut take = |history: &mut History| {
             is_held = history.lease.is_some()
@@ -92,7 +92,7 @@ impl<'a> Lease<'a> {
     /// Fails unless the lease will last for another write.
     #[boxed]
     pub(super) async fn renew(&mut self) -> Result<(), SetupError> {
-        let now = self.scope.node.coordinator.context().clock.monotonic();
+        let now = self.scope.catalog.coordinator().context().clock.monotonic();
         if now.since(self.renewed) >= RENEWAL_INTERVAL {
             let token = Self::new_token(self.scope);
             self.replace(&|history| history.lease = Some(token.clone())).await?;

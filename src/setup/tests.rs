@@ -11,7 +11,7 @@ use super::plan::{self, Action, EntityPlan, Mode, Planner, REVOKED};
 use super::render::is_secret;
 use super::schema::{Kind, State};
 
-pub(super) const EXAMPLE: &str = include_str!("../../../tests/fixtures/setup.toml");
+pub(super) const EXAMPLE: &str = include_str!("../../tests/fixtures/setup.toml");
 
 const COMMAND: Mode = Mode::Command { prune: false, force: false };
 

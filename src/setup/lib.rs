@@ -33,58 +33,46 @@ mod targets;
 mod tests;
 
 #[cfg(test)]
-#[path = "../../../tests/fuzz/setup.rs"]
+#[path = "../../tests/fuzz/setup.rs"]
 mod fuzz;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_admin::admin_api::{SetupAction, SetupChange, SetupReport, SetupRequest};
 use quorate_base::env::log;
+use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
-use quorate_registry::BucketName;
+use quorate_sync::sites::Placements;
 
-use crate::start::Node;
 use apply::Run;
 use plan::Mode;
 use scope::Scope;
 
 pub use error::SetupError;
-pub(crate) use policies::PublicAccess;
+pub use policies::PublicAccess;
 pub use source::SetupFile;
 
 /// The pause before a starting node tries again to reach a quorum, or to apply a rejected file.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const REJECTION_DELAY: Duration = Duration::from_secs(10);
 
-/// The declarations that a node applies before it reports ready.
-#[derive(Clone, Default)]
-pub struct InitialSetup {
-    /// The file of `--setup`.
-    pub(crate) file: Option<Arc<SetupFile>>,
-    /// The initial buckets that are created with access for anonymous clients.
-    pub(crate) public_buckets: Vec<(BucketName, PublicAccess)>,
+/// The cluster to which setup files are applied.
+#[derive(Clone, Copy)]
+pub struct Setup<'a> {
+    /// The catalog, with its registry and its coordinator.
+    pub catalog: &'a Catalog,
+    /// The data plane of sites, which gives a new bucket its home.
+    pub placements: Option<&'a Placements>,
 }
 
-impl InitialSetup {
-    /// Combines a file with the access that `environment` gives to initial buckets.
-    #[must_use]
-    pub fn new(
-        file: Option<SetupFile>,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Self {
-        Self {
-            file: file.map(Arc::new),
-            public_buckets: crate::config::public_buckets(environment),
-        }
-    }
-}
-
-impl Node {
+impl Setup<'_> {
     /// Serves `POST /v1/setup`.
+    ///
+    /// # Errors
+    /// Returns an error if the file is invalid, or if the cluster rejects or cannot store a change.
     #[boxed]
-    pub(crate) async fn apply_requested_setup(
+    pub async fn apply_request(
         &self,
         request: SetupRequest,
         default_level: Level,
@@ -100,14 +88,17 @@ impl Node {
             scope: self.scope_of(&file, default_level)?,
             file: &file,
             mode: Mode::Command { prune: request.prune, force: request.force },
-            modified: self.coordinator.context().clock.wall().0,
+            modified: self.catalog.coordinator().context().clock.wall().0,
         };
         if request.dry_run { run.preview().await } else { run.apply().await }
     }
 
     /// Serves `GET /v1/setup`.
-    pub(crate) fn exported_setup(&self, account: Option<&str>) -> Result<String, SetupError> {
-        Scope::new(self, account, Level::Strong)?.export(account)
+    ///
+    /// # Errors
+    /// Returns an error if the account is unknown, or if the registry is not loaded.
+    pub fn export(&self, account: Option<&str>) -> Result<String, SetupError> {
+        Scope::new(*self, account, Level::Strong)?.export(account)
     }
 
     fn scope_of(
@@ -115,7 +106,7 @@ impl Node {
         file: &file::Declaration,
         default_level: Level,
     ) -> Result<Scope<'_>, SetupError> {
-        Scope::new(self, file.account.as_deref(), default_level).map_err(|error| match error {
+        Scope::new(*self, file.account.as_deref(), default_level).map_err(|error| match error {
             SetupError::Invalid { message, .. } => {
                 SetupError::Invalid { line: file.lines.of("account"), message }
             }
@@ -125,8 +116,8 @@ impl Node {
 
     /// Applies the file of a starting node, and retries until that succeeds.
     #[boxed]
-    pub(crate) async fn apply_initial_setup(&self, file: &SetupFile, default_level: Level) {
-        let (clock, mut reported) = (&self.coordinator.context().clock, None);
+    pub async fn apply_at_startup(&self, file: &SetupFile, default_level: Level) {
+        let (clock, mut reported) = (&self.catalog.coordinator().context().clock, None);
         loop {
             // A time in the future would make all later files look older.
             let (modified, file) = (file.modified.min(clock.wall().0), &file.declaration);

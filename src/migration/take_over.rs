@@ -1,7 +1,7 @@
 //! The migration that a server starts by itself, from the drives of MinIO on which it runs.
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -16,10 +16,13 @@ use quorate_sync::bucket_import::migration::{
 };
 
 use super::inventory::{Inventory, OpenDirectory};
-use super::start::{StartOptions, continued};
-use crate::config::{MIGRATION_GUIDE, MinioVariables, RootCredential};
-use crate::start::Node;
-use crate::startup::minio_volume::OWN_DIRECTORY;
+use super::start::{Migrator, StartOptions, continued};
+
+/// The directory in which a node runs on a drive that it has taken over. MinIO ignores it, because no
+/// bucket can have this name.
+pub const OWN_DIRECTORY: &str = ".quorate";
+/// The path of the migration guide, which error messages refer MinIO users to.
+pub const MIGRATION_GUIDE: &str = "docs/guides/migrating-from-minio.md";
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 const INTERRUPTED: &str = "the takeover of MinIO's drives was interrupted before it created all \
@@ -34,6 +37,16 @@ pub struct TakeOver {
     targets: Vec<String>,
 }
 
+/// The settings with which MinIO ran.
+pub struct MinioSettings {
+    /// The key of its built-in KMS.
+    pub kms_key: Option<Secret>,
+    /// Whether it compressed new objects.
+    pub compresses: bool,
+    /// The names of its event targets.
+    pub targets: Vec<String>,
+}
+
 fn refusal(not_kept: &[String]) -> String {
     format!(
         "cannot take over MinIO's drives without losing:\n- {}\nNothing of MinIO was changed. Correct \
@@ -43,21 +56,15 @@ fn refusal(not_kept: &[String]) -> String {
 }
 
 impl TakeOver {
-    /// Describes the takeover of `drives`, on which MinIO ran with `variables`.
-    ///
-    /// # Errors
-    /// Returns an error if a variable is invalid.
-    pub fn new(
-        drives: Vec<PathBuf>,
-        kind: DirectoryKind,
-        variables: &MinioVariables,
-    ) -> anyhow::Result<Self> {
-        let kms_key = variables.kms_key()?.map(Secret);
-        Ok(Self {
+    /// Describes the takeover of `drives`.
+    #[must_use]
+    pub fn new(drives: Vec<PathBuf>, kind: DirectoryKind, settings: MinioSettings) -> Self {
+        let MinioSettings { kms_key, compresses, targets } = settings;
+        Self {
             spec: DirectorySpec { kind, paths: drives, kms_key, ..DirectorySpec::default() },
-            options: StartOptions { compresses: variables.compresses(), ..StartOptions::default() },
-            targets: variables.webhooks()?.into_iter().map(|target| target.name).collect(),
-        })
+            options: StartOptions { compresses, ..StartOptions::default() },
+            targets,
+        }
     }
 
     /// Limits each bucket's background copy to this many bytes per second.
@@ -70,23 +77,24 @@ impl TakeOver {
         self.options.skips_unsupported = true;
     }
 
-    /// Adds the root credential, with which old releases of MinIO encrypted their identities.
-    pub(crate) fn with_root(mut self, root: Option<&RootCredential>) -> Self {
-        let given = root.filter(|root| root.is_given);
-        self.spec.root = given
-            .map(|it| Secret(format!("{}:{}", it.access_key_id, it.secret_access_key.reveal())));
+    /// Adds the root credential as `USER:PASSWORD`. Old releases of MinIO encrypted their identities
+    /// with it.
+    #[must_use]
+    pub fn with_root(mut self, root: Option<Secret>) -> Self {
+        self.spec.root = root;
         self
     }
 
     /// Checks, before the first start writes anything, that the takeover can keep everything.
-    /// `generated` has the settings that the server would store on the drives. It blocks.
+    /// `stores_secret` is whether the server would store a generated cluster secret on the drives.
+    /// It blocks.
     ///
     /// # Errors
     /// Returns an error that lists what would be lost.
     pub fn check(
         &self,
-        root: Option<&RootCredential>,
-        generated: Option<&crate::config::GeneratedSettings>,
+        root: Option<Secret>,
+        stores_secret: bool,
         now: UnixMillis,
     ) -> anyhow::Result<()> {
         let has_node = |directory: PathBuf| directory.join(IDENTITY_FILE).exists();
@@ -105,9 +113,7 @@ impl TakeOver {
             .map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?
             .0
             .plan(&self.targets);
-        if spec.kms_key.is_some()
-            && generated.is_some_and(crate::config::GeneratedSettings::has_secret)
-        {
+        if spec.kms_key.is_some() && stores_secret {
             let reason = "the protection of encrypted objects: set QUORATE_CLUSTER__SECRET to a long \
                           random text, or a generated secret on the drives will open their keys";
             plan.not_kept.push(reason.to_owned());
@@ -122,20 +128,21 @@ impl TakeOver {
     }
 }
 
-impl Node {
-    /// Opens the S3 port if every bucket of the takeover exists, and returns whether it is open.
-    pub(crate) fn open_after_take_over(&self) -> bool {
-        let migration = self.migrator().and_then(|it| it.migration()).ok().flatten();
+impl Migrator<'_> {
+    /// Clears `is_closed`, which keeps the S3 port closed, if every bucket of the takeover exists.
+    /// Returns whether the port is open.
+    pub fn open_after_take_over(&self, is_closed: &AtomicBool) -> bool {
+        let migration = self.importer.migration().ok().flatten();
         let is_started = migration.is_some_and(|it| it.stage != Stage::Preparing);
-        !self.awaits_take_over.fetch_and(!is_started, Ordering::Relaxed) || is_started
+        !is_closed.fetch_and(!is_started, Ordering::Relaxed) || is_started
     }
 
     /// Starts the migration of a takeover, or waits until another node of the server has done so.
     #[boxed]
-    pub(crate) async fn take_over(&self, request: Option<&TakeOver>) {
+    pub async fn take_over(&self, request: Option<&TakeOver>, is_closed: &AtomicBool) {
         let mut reported = None;
-        while !self.open_after_take_over() {
-            let is_leader = self.migrator().is_ok_and(|it| it.leads_migration());
+        while !self.open_after_take_over(is_closed) {
+            let is_leader = self.importer.leads_migration();
             let source = |request: &TakeOver| SourceSpec::Directory(request.spec.clone());
             let problem = match request.filter(|_| is_leader) {
                 None if is_leader => Some(INTERRUPTED.to_owned()),
@@ -151,24 +158,24 @@ impl Node {
             }
             let delay = if problem.is_some() { RETRY_DELAY * 10 } else { RETRY_DELAY };
             reported = problem;
-            self.environment().clock.sleep(delay).await;
+            self.catalog.coordinator().context().clock.sleep(delay).await;
         }
     }
 
     /// Gives a running takeover the drives, the key and the mode of this start.
     #[boxed]
-    pub(crate) async fn update_take_over(&self, request: &TakeOver) {
+    pub async fn update_take_over(&self, request: &TakeOver) {
         let mut is_reported = false;
         while let Err(error) = self.try_to_update(request).await {
             if !std::mem::replace(&mut is_reported, true) {
                 log::warn!(%error, "failed to apply the options of the takeover; retrying");
             }
-            self.environment().clock.sleep(RETRY_DELAY * 25).await;
+            self.catalog.coordinator().context().clock.sleep(RETRY_DELAY * 25).await;
         }
     }
 
     async fn try_to_update(&self, request: &TakeOver) -> Result<(), ImportError> {
-        let importer = self.migrator()?;
+        let importer = self.importer;
         let Some(current) = importer.migration()?.filter(|it| it.stage == Stage::Running) else {
             return Ok(());
         };
@@ -179,8 +186,7 @@ impl Node {
                 SourceSpec::Directory(spec)
             })
         };
-        let Some(mut source) = blocking(&self.environment().tasks, identify).await.transpose()?
-        else {
+        let Some(mut source) = blocking(self.tasks, identify).await.transpose()? else {
             return Ok(());
         };
         continued(Some(&current), &mut source)?;

@@ -12,10 +12,12 @@ use super::input::{Input, Parsed};
 
 /// The access that a bucket gives to anonymous clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PublicAccess {
+pub enum PublicAccess {
+    /// Downloads.
     Download,
     /// Downloads and listings.
     List,
+    /// Uploads.
     Upload,
     /// Downloads, listings, uploads and deletions.
     All,
@@ -24,7 +26,9 @@ pub(crate) enum PublicAccess {
 impl PublicAccess {
     pub(super) const ALL: [Self; 4] = [Self::Download, Self::List, Self::Upload, Self::All];
 
-    pub(crate) const fn name(self) -> &'static str {
+    /// Returns the name in a setup file.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Download => "download",
             Self::List => "list",
@@ -35,7 +39,8 @@ impl PublicAccess {
 
     /// Returns whether anonymous clients may write. The bucket must then own their objects, because
     /// no account could otherwise read them.
-    pub(crate) const fn writes(self) -> bool {
+    #[must_use]
+    pub const fn writes(self) -> bool {
         matches!(self, Self::Upload | Self::All)
     }
 
@@ -51,7 +56,8 @@ impl PublicAccess {
     }
 
     /// Returns the bucket policy that grants this access.
-    pub(crate) fn policy(self, bucket: &str) -> String {
+    #[must_use]
+    pub fn policy(self, bucket: &str) -> String {
         let (get, put, abort) = ("s3:GetObject", "s3:PutObject", "s3:AbortMultipartUpload");
         let on_objects = match self {
             Self::Download | Self::List => vec![get],

@@ -315,7 +315,7 @@ impl Run<'_> {
                 .map_err(|it| self.target_failure(entity, it));
         }
         let Some(bucket) = registry.bucket(&entity.name) else { return Ok(()) };
-        let deleted = self.scope.node.catalog.kv().delete_bucket(&bucket).await;
+        let deleted = self.scope.catalog.kv().delete_bucket(&bucket).await;
         deleted.map_err(|(error, reason)| match reason {
             Some(reason) => self.file.lines.error(entity.problem("", reason)),
             None => self.failure(entity, "", &error),

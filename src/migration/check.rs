@@ -10,7 +10,7 @@ use quorate_base::env::{Clock, Tasks};
 use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_network::client::outbound::HyperConnector;
-use quorate_store::FileSystem;
+use quorate_store::{FileSystem, space_of};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
     BucketSurvey, DirectoryKind, SourceSpec, SurveyDepth,
@@ -18,7 +18,6 @@ use quorate_sync::bucket_import::migration::{
 
 use super::drives::reserve;
 use super::inventory::{Inventory, Readers};
-use crate::storage::disk_size::space_of;
 
 /// The raw bytes for each 60 bytes of an object on a server with 1, 2, 3, 4, 5, and more disks.
 const RAW_SIXTIETHS: [u64; 6] = [60, 120, 180, 120, 100, 90];
