@@ -13,6 +13,7 @@ use quorate_admin::admin_api::{
 use quorate_macros::boxed;
 use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{S3Client, S3Request};
+use quorate_network::xml::Xml;
 use quorate_registry::settings::KvMode;
 
 use crate::Environment;
@@ -183,12 +184,17 @@ pub(super) async fn create_bucket(client: &S3Client, shape: BucketShape) -> anyh
 
 /// Returns a replication rule that selects all objects, versions and entries.
 pub(super) fn replication_rule(id: &str, arn: &str) -> String {
-    format!(
-        "<Rule><ID>{id}</ID><Priority>1</Priority><Filter></Filter><Status>Enabled</Status>\
-         <Destination><Bucket>{arn}</Bucket></Destination>\
-         <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
-         <ExistingObjectReplication><Status>Enabled</Status></ExistingObjectReplication></Rule>"
-    )
+    let mut xml = Xml::default();
+    xml.open("Rule")
+        .text("ID", id)
+        .value("Priority", 1)
+        .text("Filter", "")
+        .text("Status", "Enabled");
+    xml.open("Destination").text("Bucket", arn).close();
+    for option in ["DeleteMarkerReplication", "ExistingObjectReplication"] {
+        xml.open(option).text("Status", "Enabled").close();
+    }
+    xml.finish()
 }
 
 /// Returns `document` without its rule `id`, and with `rule`. The result is `None` without any rule.

@@ -4,6 +4,7 @@ use anyhow::ensure;
 
 use quorate_macros::boxed;
 use quorate_network::client::s3::S3Client;
+use quorate_network::xml::Xml;
 use quorate_registry::backup::{COPY_PREFIX, HISTORY_BUCKET};
 
 use crate::kv::history::history_bucket;
@@ -15,26 +16,25 @@ use super::inventory::{Coverage, Source};
 /// The age at which an upload that the source has abandoned is aborted, in days.
 const UPLOAD_DAYS: u32 = 7;
 
-async fn set_rule(client: &S3Client, actions: &str) -> anyhow::Result<()> {
-    let document = format!(
-        "<LifecycleConfiguration><Rule><ID>quorate-backup</ID><Filter></Filter><Status>Enabled</Status>\
-         {actions}</Rule></LifecycleConfiguration>"
-    );
-    configure(client, "lifecycle", document).await
+/// Starts a configuration with one rule for all objects, to which the caller adds the actions.
+fn rule() -> Xml {
+    let mut xml = Xml::document("LifecycleConfiguration");
+    xml.open("Rule").text("ID", "quorate-backup").text("Filter", "").text("Status", "Enabled");
+    xml
 }
 
 async fn expire_versions(client: &S3Client, days: u32) -> anyhow::Result<()> {
-    let actions = format!(
-        "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>\
-         <NoncurrentVersionExpiration><NoncurrentDays>{days}</NoncurrentDays></NoncurrentVersionExpiration>\
-         <AbortIncompleteMultipartUpload><DaysAfterInitiation>{UPLOAD_DAYS}</DaysAfterInitiation>\
-         </AbortIncompleteMultipartUpload>"
-    );
-    set_rule(client, &actions).await
+    let mut xml = rule();
+    xml.open("Expiration").value("ExpiredObjectDeleteMarker", true).close();
+    xml.open("NoncurrentVersionExpiration").value("NoncurrentDays", days).close();
+    xml.open("AbortIncompleteMultipartUpload").value("DaysAfterInitiation", UPLOAD_DAYS);
+    configure(client, "lifecycle", xml.finish()).await
 }
 
 async fn expire_history(client: &S3Client, days: u32) -> anyhow::Result<()> {
-    set_rule(client, &format!("<Expiration><Days>{days}</Days></Expiration>")).await
+    let mut xml = rule();
+    xml.open("Expiration").value("Days", days);
+    configure(client, "lifecycle", xml.finish()).await
 }
 
 impl Pair {

@@ -10,6 +10,7 @@ use serde::Serialize;
 use quorate_admin::admin_api::{BucketInfo, ErrorKind, ExportRequest, endpoints};
 use quorate_base::codec::Md5;
 use quorate_macros::boxed;
+use quorate_network::xml::Xml;
 use quorate_registry::backup::{COPY_PREFIX, HISTORY_BUCKET, INVENTORY_BUCKET, backup_label};
 use quorate_registry::settings::KvMode;
 use quorate_sync::backup::{BackupState, BackupStatus, ExistingCopy, SetBackupRequest};
@@ -224,8 +225,13 @@ impl Setup<'_> {
     #[boxed]
     async fn prepare(&self, source: &Source, named: &[&ExistingCopy]) -> anyhow::Result<()> {
         let Pair { backup, inventory, .. } = self.pair;
-        let tag = format!("<Key>{ENTRY_HISTORY_TAG}</Key><Value>{HISTORY_BUCKET}</Value>");
-        let tagging = format!("<Tagging><TagSet><Tag>{tag}</Tag></TagSet></Tagging>");
+        let mut tagging = Xml::document("Tagging");
+        tagging
+            .open("TagSet")
+            .open("Tag")
+            .text("Key", ENTRY_HISTORY_TAG)
+            .text("Value", HISTORY_BUCKET);
+        let tagging = tagging.finish();
         if inventory.source().await?.is_none() && backup.cluster.is_some() {
             let is_taken = backup.s3(HISTORY_BUCKET)?.head_bucket().await.is_ok();
             ensure!(

@@ -16,6 +16,7 @@ use quorate_base::types::{ExponentialBackoff, SortedMap};
 use quorate_network::client::{
     Client, ClientRequest, Condition, HttpResponse, TransportError, target,
 };
+use quorate_network::xml::Xml;
 
 /// Upper bounds of the random retry delays, in milliseconds.
 const BACKOFF_MS: ExponentialBackoff<u32> = ExponentialBackoff::new(200, 2_000);
@@ -115,10 +116,11 @@ impl CheckClient {
     pub(super) async fn create_bucket(&self, region: &str) -> anyhow::Result<()> {
         let body = match region {
             "us-east-1" => String::new(),
-            _ => format!(
-                "<CreateBucketConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
-                 <LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
-            ),
+            _ => {
+                let mut xml = Xml::document("CreateBucketConfiguration");
+                xml.text("LocationConstraint", region);
+                xml.finish()
+            }
         };
         let target = target(&format!("/{}", self.bucket), &[]);
         let request = ClientRequest {
