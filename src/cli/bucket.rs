@@ -3,9 +3,8 @@
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{
-    BucketCreation, BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary,
-    CompressionReport, OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest,
-    endpoints,
+    BucketInfo, BucketOverview, BucketSummary, CompressionReport, CreateBucketRequest,
+    OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest, endpoints,
 };
 use quorate_base::types::{ByteCount, counted};
 use quorate_cluster::tables::Level;
@@ -175,7 +174,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     match command {
         BucketCommand::Create { name, level, n, owner, kv } => {
-            let request = BucketCreation { name, level, n, owner, kv: kv.map(KvMode::from) };
+            let request = CreateBucketRequest { name, level, n, owner, kv: kv.map(KvMode::from) };
             let bucket = admin.call(endpoints::CREATE_BUCKET, [], &request).await?;
             Report::formatted(output, &bucket, |it| render_bucket(it, &RateLimits::default(), None))
         }
@@ -223,9 +222,8 @@ async fn info(admin: &AdminClient, name: &str, output: OutputFormat) -> anyhow::
     let overview = admin.call(endpoints::GET_BUCKET, [name], &()).await?;
     let servers = admin.call(endpoints::BUCKET_SURVIVAL, [name], &()).await?;
     let compressed = Some(admin.call(endpoints::GET_COMPRESSION, [name], &()).await?);
-    let report = Report::formatted(output, &overview, |BucketOverview { report, values }| {
-        let BucketReport { details, rate_limits, logging, website } = report;
-        let BucketDetails { bucket, redundancy } = details;
+    let report = Report::formatted(output, &overview, |overview| {
+        let BucketOverview { bucket, redundancy, rate_limits, logging, website, values } = overview;
         let survival = redundancy.as_ref().map(|it| super::redundancy::render(it, &servers));
         let logging = logging.as_ref().map(render_logging).unwrap_or_default();
         let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));

@@ -8,7 +8,7 @@ use quorate_base::types::{Medium, parse_duration};
 use quorate_macros::boxed;
 
 use quorate_admin::admin_api::{
-    DiskChange, DiskInfo, DiskOverview, DisksOverview, MediumUsage, UsageReport, endpoints,
+    DiskChange, DiskInfo, DisksReport, MediumUsage, UsageReport, endpoints,
 };
 use quorate_base::env::{Clock, OsClock};
 use quorate_store::DiskCondition;
@@ -122,7 +122,7 @@ pub(super) async fn run(
     let mut report = admin.call(endpoints::CHANGE_DISK, [], &change).await?;
     let clock = OsClock::new();
     let deadline = timeout.map(|timeout| clock.monotonic() + timeout);
-    while wait && report.disks.iter().any(|disk| disk.info.state == DiskCondition::Retiring) {
+    while wait && report.disks.iter().any(|disk| disk.state == DiskCondition::Retiring) {
         if deadline.is_some_and(|deadline| clock.monotonic() >= deadline) {
             return Ok(Report::formatted(output, &report, render)?.exit(Exit::Warn));
         }
@@ -132,7 +132,7 @@ pub(super) async fn run(
     Report::formatted(output, &report, render)
 }
 
-fn render(report: &DisksOverview) -> String {
+fn render(report: &DisksReport) -> String {
     let mut table = Table::new(&[
         "Directory",
         "State",
@@ -144,9 +144,10 @@ fn render(report: &DisksOverview) -> String {
         "Medium",
         ">Read time",
     ]);
-    for DiskOverview { info: disk, medium, slow, read_millis } in &report.disks {
+    for disk in &report.disks {
+        let DiskInfo { medium, slow, read_millis, .. } = disk;
         let is_former = disk.state == DiskCondition::Retiring
-            && report.disks.iter().any(|it| it.info.folder == disk.folder && it.info.id != disk.id);
+            && report.disks.iter().any(|it| it.folder == disk.folder && it.id != disk.id);
         table.row([
             format!("{}{}", disk.folder, if is_former { " (former disk)" } else { "" }),
             format!("{}{}", disk.state.name(), if *slow { " (slow)" } else { "" }),
@@ -159,14 +160,14 @@ fn render(report: &DisksOverview) -> String {
             or_dash(read_millis.map(|millis| format!("{millis} ms"))),
         ]);
     }
-    let DisksOverview { node, capacity, total, .. } = report;
+    let DisksReport { node, capacity, total, .. } = report;
     let kind =
         if report.capacity_is_limit { "enforced as a limit" } else { "not enforced as a limit" };
     let excess_note = match capacity > total {
         true => format!(", and it exceeds the total disk size of {total}"),
         false => String::new(),
     };
-    let notes: String = report.disks.iter().map(|disk| describe_problem(&disk.info)).collect();
+    let notes: String = report.disks.iter().map(describe_problem).collect();
     let media = match report.disks.iter().any(|disk| disk.medium == Medium::Fast) {
         true => format!("\n{}", render_media(&report.media)),
         false => String::new(),

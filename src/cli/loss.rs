@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{LossReport, Losses, endpoints};
+use quorate_admin::admin_api::{LossReport, endpoints};
 use quorate_base::types::counted;
 use quorate_macros::boxed;
 
@@ -26,20 +26,20 @@ pub(super) async fn run(
     command: LossCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let report: Losses = match command {
+    let report: LossReport = match command {
         LossCommand::List => admin.get(endpoints::LOSSES).await?,
         LossCommand::Acknowledge => admin.call(endpoints::ACKNOWLEDGE_LOSSES, [], &()).await?,
     };
     Report::formatted(output, &report, render)
 }
 
-fn render(Losses { confirmed: report, possible }: &Losses) -> String {
+fn render(report: &LossReport) -> String {
     let mut text = match report.buckets.is_empty() {
-        true if !possible.is_empty() => String::new(),
+        true if !report.possible.is_empty() => String::new(),
         true => "There is no known unacknowledged data loss.\n".to_owned(),
         false => table(report),
     };
-    for loss in possible {
+    for loss in &report.possible {
         let (bucket, time) = (&loss.bucket, format_time(loss.detected_unix_ms));
         text.push_str(&format!("Bucket {bucket} may have lost writes from before {time}.\n"));
     }

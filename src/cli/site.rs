@@ -195,8 +195,8 @@ async fn notify_targets(admin: &AdminClient, site: &str) -> anyhow::Result<()> {
     let replications = admin.get(endpoints::REPLICATION).await?.replications;
     let targets = admin.get(endpoints::LIST_TARGETS).await?;
     // The removed site may have rules for a target that no bucket uses here.
-    for report in targets.iter().filter(|it| it.target.bucket.is_some() && !it.read_only) {
-        let name = &report.target.name;
+    for report in targets.iter().filter(|it| it.bucket.is_some() && !it.read_only) {
+        let name = &report.name;
         if replications.iter().any(|it| it.target == *name && it.stops_removed_sites) {
             super::terminal::print_notice(&format!(
                 "Target {name} now tells site {site} to stop writing. If that site is \

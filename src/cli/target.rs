@@ -6,9 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 
-use quorate_admin::admin_api::{
-    DeleteQuery, TargetChange, TargetInfo, TargetReport, TargetRequest, TargetTest, endpoints,
-};
+use quorate_admin::admin_api::{DeleteQuery, TargetInfo, TargetRequest, TargetTest, endpoints};
 use quorate_base::types::{decode_text, format_seconds};
 use quorate_macros::boxed;
 use quorate_registry::{OverflowPolicy, PayloadFormat, TargetKind};
@@ -179,8 +177,8 @@ fn resolve(value: String) -> anyhow::Result<String> {
 }
 
 impl TargetArgs {
-    fn into_request(self, url: Option<String>) -> anyhow::Result<TargetChange> {
-        let target = TargetRequest {
+    fn into_request(self, url: Option<String>) -> anyhow::Result<TargetRequest> {
+        Ok(TargetRequest {
             name: None,
             url: url.map(resolve).transpose()?,
             bucket: self.bucket,
@@ -199,11 +197,8 @@ impl TargetArgs {
                 OverflowArg::Block => OverflowPolicy::Block,
                 OverflowArg::Drop => OverflowPolicy::Drop,
             }),
-        };
-        Ok(TargetChange {
             restores: None,
             archived_at: None,
-            target,
             proxy: self.proxy.map(resolve).transpose()?,
             session_token: self.session_token.map(resolve).transpose()?,
             credentials_file: self.credentials_file,
@@ -226,10 +221,10 @@ pub(super) async fn run(
     match command {
         TargetCommand::Add { name, url, settings } => {
             let mut request = settings.into_request(Some(url))?;
-            request.target.name = Some(name);
+            request.name = Some(name);
             let target = admin.call(endpoints::ADD_TARGET, [], &request).await?;
             Report::formatted(output, &target, |report| {
-                let TargetInfo { name, arn, kind, .. } = &report.target;
+                let TargetInfo { name, arn, kind, .. } = report;
                 let kind = kind.name();
                 format!(
                     "Added {kind} target {name}.\nARN: {arn}\nNext: quorate target test {name}\n"
@@ -255,13 +250,12 @@ pub(super) async fn run(
             no_read_only,
         } => {
             let mut request = settings.into_request(url)?;
-            request.target.auth_token =
-                no_auth_token.then(String::new).or(request.target.auth_token);
-            request.target.ca_pem = no_ca_file.then(String::new).or(request.target.ca_pem);
+            request.auth_token = no_auth_token.then(String::new).or(request.auth_token);
+            request.ca_pem = no_ca_file.then(String::new).or(request.ca_pem);
             request.proxy = no_proxy.then(String::new).or(request.proxy);
             request.read_only = no_read_only.then_some(false).or(request.read_only);
             ensure!(
-                request != TargetChange::default(),
+                request != TargetRequest::default(),
                 "no change was specified; see 'quorate target set --help'"
             );
             let target = admin.call(endpoints::SET_TARGET, [&name], &request).await?;
@@ -303,13 +297,13 @@ fn incomplete_note(target: &TargetInfo) -> String {
     }
 }
 
-fn render_list(targets: &[TargetReport]) -> String {
+fn render_list(targets: &[TargetInfo]) -> String {
     let Some(first) = targets.first() else {
         return "There are no targets.\nNext: quorate target add NAME URL\n".to_owned();
     };
     let header = ["Name", "Kind", "ARN", "URL", ">Buckets", ">Pending", ">Lag", "Last error"];
     let mut table = Table::new(&header);
-    for TargetReport { target, .. } in targets {
+    for target in targets {
         let bucket = target.bucket.as_ref().map(|bucket| format!(" ({bucket})"));
         table.row([
             target.name.clone(),
@@ -322,11 +316,10 @@ fn render_list(targets: &[TargetReport]) -> String {
             or_dash(target.last_error.as_ref()),
         ]);
     }
-    table.render() + &incomplete_note(&first.target)
+    table.render() + &incomplete_note(first)
 }
 
-fn render_info(report: &TargetReport) -> String {
-    let target = &report.target;
+fn render_info(target: &TargetInfo) -> String {
     let is_for_events = target.kind != TargetKind::S3;
     let allow =
         if target.allow.is_empty() { "every bucket".into() } else { target.allow.join(", ") };
@@ -340,14 +333,14 @@ fn render_info(report: &TargetReport) -> String {
         ("Bucket", target.bucket.clone()),
         ("Region", target.region.clone()),
         ("Access key ID", target.access_key_id.clone()),
-        ("Session token", report.has_session_token.then(|| "set".to_owned())),
-        ("Credentials", report.credentials_file.clone()),
-        ("Profile", report.profile.clone()),
-        ("Web identity", report.web_identity_token_file.clone()),
-        ("Role", report.role_arn.clone()),
-        ("STS URL", report.sts_url.clone()),
-        ("Access", report.read_only.then(|| "read-only".to_owned())),
-        ("Proxy", report.proxy.clone()),
+        ("Session token", target.has_session_token.then(|| "set".to_owned())),
+        ("Credentials", target.credentials_file.clone()),
+        ("Profile", target.profile.clone()),
+        ("Web identity", target.web_identity_token_file.clone()),
+        ("Role", target.role_arn.clone()),
+        ("STS URL", target.sts_url.clone()),
+        ("Access", target.read_only.then(|| "read-only".to_owned())),
+        ("Proxy", target.proxy.clone()),
         ("Token", target.has_auth_token.then(|| "set".to_owned())),
         ("CA", target.has_ca.then(|| "custom".to_owned())),
         ("Allowed", Some(allow)),

@@ -39,8 +39,7 @@ impl Registry {
     /// Sets the compression mode of a bucket at all sites.
     ///
     /// # Errors
-    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum, if an upgrade is
-    /// held.
+    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn set_compression(
         &self,

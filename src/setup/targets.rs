@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use quorate_admin::admin_api::{TargetChange, apply_target_change};
+use quorate_admin::admin_api::TargetRequest;
 use quorate_registry::backup::backup_label;
 use quorate_registry::{
     DEFAULT_BACKLOG_LIMIT, OverflowPolicy, PayloadFormat, Registry, Target, TargetError, TargetUrl,
@@ -92,8 +92,8 @@ pub(super) fn edit(plan: &EntityPlan, target: &mut Target) -> Result<(), TargetE
             request.insert(field.to_owned(), value);
         }
     }
-    let change = serde_json::from_value::<TargetChange>(request.into());
-    apply_target_change(&change.map_err(|error| TargetError::Invalid(error.to_string()))?, target)
+    let change = serde_json::from_value::<TargetRequest>(request.into());
+    change.map_err(|error| TargetError::Invalid(error.to_string()))?.apply(target)
 }
 
 /// Returns the target as it is after `plan`, or the reason why the registry would reject it.

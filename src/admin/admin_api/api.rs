@@ -58,8 +58,7 @@ pub const OPERATOR_OWNER_ID: &str = "operator";
 /// The body of `POST /v1/buckets`, which creates a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[serde(rename = "CreateBucketRequest")]
-pub struct BucketCreation {
+pub struct CreateBucketRequest {
     /// The bucket name.
     pub name: String,
     /// The consistency level. The default is the node's `s3.default_level`.
@@ -76,28 +75,6 @@ pub struct BucketCreation {
     /// omitted, the mode is `siblings`, but the first entry may need a majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kv: Option<KvMode>,
-}
-
-/// The parameters of a new bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct CreateBucketRequest {
-    /// The bucket name.
-    pub name: String,
-    /// The consistency level. The default is the node's `s3.default_level`.
-    #[serde(default)]
-    pub level: Option<Level>,
-    /// The replication factor, which cannot be changed later. The default is 3.
-    #[serde(default)]
-    pub n: Option<u8>,
-    /// The access key ID of the credential that will own the bucket. If it is omitted, no
-    /// credential owns the bucket and only the operator can delete it.
-    #[serde(default)]
-    pub owner: Option<String>,
-    /// The mode of the key-value API in this bucket, which cannot be changed later. The default is
-    /// `siblings`.
-    #[serde(default)]
-    pub kv: KvMode,
 }
 
 /// The body of `PATCH /v1/buckets/{name}`. Omitted fields keep their current values.

@@ -2,19 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::types::NodeId;
-
-/// The placement of the ring partitions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionsReport {
-    /// The version of the layout that this report describes.
-    pub layout_version: u64,
-    /// The node IDs. Each partition refers to nodes by their index in this list.
-    pub nodes: Vec<NodeId>,
-    /// All ring partitions. After a doubling, the upper halves follow the lower halves.
-    pub partitions: Vec<PartitionInfo>,
-}
-
 /// The placement of one range, or of one ring partition at replication factor 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionInfo {

@@ -8,17 +8,15 @@ use quorate_base::env::UnixMillis;
 use quorate_registry::Registry;
 use quorate_registry::settings::{AccessLogging, Website};
 use quorate_sync::bucket_replication::Replicator;
-use quorate_topology::{
-    HealingReport, LayoutInfo, PlanPreview, PlanReport, StageRequest, Transfers,
-};
+use quorate_topology::{HealingReport, LayoutInfo, PlanPreview, StageRequest, Transfers};
 
 use super::api::{
     BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, GrantRequest, HistoryQuery,
     HistoryReport, InitReport, InitRequest, KeyCreated, KeyInfo, LocateQuery, SetBucketRequest,
     SetKeyRequest,
 };
-use super::charts::{PartitionsReport, TrafficReport};
-use super::disks::{DiskChange, DisksOverview, DisksReport};
+use super::charts::TrafficReport;
+use super::disks::{DiskChange, DisksReport};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
     RewrapReport, RewrapRequest,
@@ -28,7 +26,7 @@ use super::iam_import::{IamImportReport, IamImportRequest};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::MaintenanceRequest;
-use super::object_health::{LossAction, LossReport, Losses, ObjectList, ObjectListQuery};
+use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use super::ranges::{BucketRedundancy, PartitionMap};
 use super::rate_limits::RateLimitControl;
 use super::rebuild::RebuildApproval;
@@ -59,15 +57,8 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Returns each node's share of the ring.
     async fn ring(&self) -> Result<RingReport, AdminError>;
 
-    /// Returns each partition's replicas and the time since they were last verified in sync.
-    async fn partitions(&self) -> Result<PartitionsReport, AdminError>;
-
-    /// Returns the ring partitions with their numbers, and the ranges.
-    async fn partition_map(&self) -> Result<PartitionMap, AdminError> {
-        let ring = self.partitions().await?;
-        let numbers = (0..).take(ring.partitions.len()).collect();
-        Ok(PartitionMap { ring, numbers, ranges: Vec::new() })
-    }
+    /// Returns the replicas of each partition and range, and the time since they were verified in sync.
+    async fn partitions(&self) -> Result<PartitionMap, AdminError>;
 
     /// Stages a doubling of the ring partitions.
     async fn stage_doubling(&self) -> Result<LayoutInfo, AdminError> {
@@ -126,23 +117,8 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Stages, clears, commits or cancels membership changes.
     async fn change_layout(&self, change: LayoutChange) -> Result<LayoutInfo, AdminError>;
 
-    /// Previews a commit of the staged changes together with the changes in `more`.
-    async fn plan(&self, more: StageRequest) -> Result<PlanReport, AdminError>;
-
-    /// Previews the cancellation of the running plan.
-    async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
-        Err(AdminError::new(ErrorKind::NotFound, "this node cannot preview a cancellation"))
-    }
-
-    /// Previews a commit with `more` changes, or without them a cancellation, including the effect
-    /// on space and redundancy.
-    async fn preview_plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
-        let report = match more {
-            Some(more) => self.plan(more).await?,
-            None => self.cancel_plan().await?,
-        };
-        Ok(PlanPreview { report, outlook: None })
-    }
+    /// Previews a commit of the staged changes and of `more`, or without `more` a cancellation.
+    async fn plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError>;
 
     /// Changes the maintenance period of the named member, if one is given, and returns the members
     /// with their self-healing state.
@@ -161,11 +137,6 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Applies `change`, if given, and returns this node's disks.
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError>;
-
-    /// Adds the media and the read times to `report`.
-    fn describe_disks(&self, report: DisksReport) -> DisksOverview {
-        report.into()
-    }
 
     /// Returns the state of this node's background workers.
     fn workers(&self) -> WorkersReport;
@@ -210,11 +181,6 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Reports or acknowledges lost data.
     async fn losses(&self, _action: LossAction) -> Result<LossReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this server does not record lost data"))
-    }
-
-    /// Works like [`Self::losses`], and includes the writes that may be lost.
-    async fn all_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
-        Ok(Losses { confirmed: self.losses(action).await?, possible: Vec::new() })
     }
 
     /// Returns the current write of a key and the writes that lost a conflict.

@@ -19,7 +19,7 @@ pub enum DiskChange {
     Replace(String),
 }
 
-/// The disks of one node.
+/// The disks of one node, with their media and read times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisksReport {
     /// The node name.
@@ -32,9 +32,12 @@ pub struct DisksReport {
     pub total: ByteCount,
     /// The node's disks and any configured directories that contain no disk, sorted by directory.
     pub disks: Vec<DiskInfo>,
+    /// The usage of each medium on this node.
+    #[serde(default)]
+    pub media: Vec<MediumUsage>,
 }
 
-/// One disk of a node.
+/// One disk of a node, with its medium and read time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskInfo {
     /// The disk's current or last known directory.
@@ -56,34 +59,6 @@ pub struct DiskInfo {
     /// The number of extents that must still be moved to other disks; `null` until they have been
     /// counted.
     pub extents_left: Option<u64>,
-}
-
-/// The disks of one node, with their media and read times.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "DisksReport")]
-pub struct DisksOverview {
-    /// The node name.
-    pub node: String,
-    /// The node's capacity.
-    pub capacity: ByteCount,
-    /// Whether the node rejects new data once it reaches its capacity.
-    pub capacity_is_limit: bool,
-    /// The total size of the disks that accept new data.
-    pub total: ByteCount,
-    /// The node's disks and any configured directories that contain no disk, sorted by directory.
-    pub disks: Vec<DiskOverview>,
-    /// The usage of each medium on this node.
-    #[serde(default)]
-    pub media: Vec<MediumUsage>,
-}
-
-/// One disk of a node, with its medium and read time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "DiskInfo")]
-pub struct DiskOverview {
-    /// The disk's state and usage.
-    #[serde(flatten)]
-    pub info: DiskInfo,
     /// The configured kind of the disk.
     #[serde(default)]
     pub medium: Medium,
@@ -93,15 +68,6 @@ pub struct DiskOverview {
     /// The mean duration of recent reads in milliseconds; `null` if there were none.
     #[serde(default)]
     pub read_millis: Option<u64>,
-}
-
-impl From<DisksReport> for DisksOverview {
-    fn from(DisksReport { node, capacity, capacity_is_limit, total, disks }: DisksReport) -> Self {
-        let plain =
-            |info| DiskOverview { info, medium: Medium::Regular, slow: false, read_millis: None };
-        let disks = disks.into_iter().map(plain).collect();
-        Self { node, capacity, capacity_is_limit, total, disks, media: Vec::new() }
-    }
 }
 
 /// The usage of all disks of one medium, on one node or in the cluster.

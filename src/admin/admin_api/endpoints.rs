@@ -24,14 +24,14 @@ use quorate_sync::sites::{
 use quorate_topology::{HealingReport, LayoutInfo, PlanPreview, StageRequest, Transfers};
 
 use super::api::{
-    BucketCreation, BucketInfo, BytesReport, CreateKeyRequest, GrantRequest, HistoryQuery,
+    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, GrantRequest, HistoryQuery,
     HistoryReport, InitReport, InitRequest, KeyCreated, LocateQuery, SetBucketRequest,
     SetKeyRequest,
 };
 use super::bucket_owner::{OwnerReport, SetOwnerRequest};
 use super::charts::TrafficReport;
 use super::compression::{CompressionReport, SetCompressionRequest};
-use super::disks::{DiskChange, DisksOverview, UsageReport};
+use super::disks::{DiskChange, DisksReport, UsageReport};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
     RewrapReport, RewrapRequest,
@@ -57,7 +57,7 @@ use super::migration::{
 };
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::{MaintenanceRequest, StopReport, StopRequest};
-use super::object_health::{Losses, ObjectList, ObjectListQuery};
+use super::object_health::{LossReport, ObjectList, ObjectListQuery};
 use super::ranges::{BucketOverview, PartitionMap};
 use super::rate_limits::{BucketSummary, KeyReport};
 use super::rebuild::{RebuildApproval, RebuildState};
@@ -68,7 +68,7 @@ use super::settings::{NodeDiagnostics, ReloadReport, SettingsReport};
 use super::setup::{SetupExport, SetupQuery, SetupReport, SetupRequest};
 use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 use super::storage::{BucketSurvival, StorageReport};
-use super::targets::{TargetChange, TargetReport, TargetTest};
+use super::targets::{TargetInfo, TargetRequest, TargetTest};
 use super::time::{ConfirmTimeRequest, TimeReport};
 use super::upgrade::{FinalizeRequest, UpgradeReport};
 use super::workers::{BacklogsReport, WorkersReport};
@@ -137,9 +137,9 @@ endpoints! {
         /// Start or stop using a disk of this server. The members of the cluster do not change.
         CHANGE_SERVER_DISK: POST "/v1/server/disks", Body<ServerDiskChange> => OK ServerReport;
         /// List the disks of this node.
-        DISKS: GET "/v1/disks", () => OK DisksOverview;
+        DISKS: GET "/v1/disks", () => OK DisksReport;
         /// Retire or replace a disk of this node, or cancel a retirement.
-        CHANGE_DISK: POST "/v1/disks", Body<DiskChange> => OK DisksOverview;
+        CHANGE_DISK: POST "/v1/disks", Body<DiskChange> => OK DisksReport;
         /// Get the logical and raw bytes of the cluster, by medium and storage class.
         USAGE: GET "/v1/usage", () => OK UsageReport;
         /// Get the effective settings of all nodes, without secrets.
@@ -257,17 +257,17 @@ endpoints! {
         /// Start, pause or resume repair.
         REPAIR: POST "/v1/repair", Body<RepairRequest> => OK RepairReport;
         /// List the buckets that have lost data.
-        LOSSES: GET "/v1/losses", () => OK Losses;
+        LOSSES: GET "/v1/losses", () => OK LossReport;
         /// Acknowledge all known losses. The request clears the health finding `DATA_LOST`, returns
         /// the losses, and changes no data.
-        ACKNOWLEDGE_LOSSES: POST "/v1/losses/acknowledge", () => OK Losses;
+        ACKNOWLEDGE_LOSSES: POST "/v1/losses/acknowledge", () => OK LossReport;
     }
 
     "buckets" {
         /// List all buckets.
         LIST_BUCKETS: GET "/v1/buckets", () => OK Vec<BucketSummary>;
         /// Create a bucket.
-        CREATE_BUCKET: POST "/v1/buckets", Body<BucketCreation> => CREATED BucketInfo;
+        CREATE_BUCKET: POST "/v1/buckets", Body<CreateBucketRequest> => CREATED BucketInfo;
         /// Get a bucket's settings and usage.
         GET_BUCKET: GET "/v1/buckets/{name}", () => OK BucketOverview;
         /// Change a bucket's consistency level, storage class or quota.
@@ -354,13 +354,13 @@ endpoints! {
 
     "targets" {
         /// List the targets with their backlogs.
-        LIST_TARGETS: GET "/v1/targets", () => OK Vec<TargetReport>;
+        LIST_TARGETS: GET "/v1/targets", () => OK Vec<TargetInfo>;
         /// Add a target. Repeating the request has no effect.
-        ADD_TARGET: POST "/v1/targets", Body<TargetChange> => CREATED TargetReport;
+        ADD_TARGET: POST "/v1/targets", Body<TargetRequest> => CREATED TargetInfo;
         /// Get a target.
-        GET_TARGET: GET "/v1/targets/{name}", () => OK TargetReport;
+        GET_TARGET: GET "/v1/targets/{name}", () => OK TargetInfo;
         /// Change a target. Its backlog is kept.
-        SET_TARGET: PATCH "/v1/targets/{name}", Body<TargetChange> => OK TargetReport;
+        SET_TARGET: PATCH "/v1/targets/{name}", Body<TargetRequest> => OK TargetInfo;
         /// Remove a target. Without `force`, the request fails with `DANGEROUS` if a bucket uses
         /// the target.
         REMOVE_TARGET: DELETE "/v1/targets/{name}", Query<DeleteQuery> => NO_CONTENT ();

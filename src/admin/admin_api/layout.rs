@@ -24,7 +24,5 @@ pub enum LayoutChange {
     /// Commits the staged changes: `POST /v1/layout/commit`.
     Commit(CommitRequest),
     /// Cancels the running plan and restores the previous membership: `POST /v1/layout/cancel`.
-    Cancel,
-    /// Cancels the plan even if that is dangerous: `POST /v1/layout/cancel` with `force`.
-    ForceCancel,
+    Cancel(CommitRequest),
 }

@@ -56,19 +56,15 @@ mod workers;
 mod tests;
 
 pub use api::{
-    BucketCreation, BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo,
-    ExtentReplica, GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest,
-    KeyCreated, KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest,
-    WriteInfo,
+    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo, ExtentReplica,
+    GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
+    KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest, WriteInfo,
 };
 pub use bucket_owner::{OwnerReport, SetOwnerRequest};
-pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
+pub use charts::{PartitionInfo, TrafficReport, TrafficSample};
 pub use compression::{CompressionReport, SetCompressionRequest};
 pub use control::ClusterControl;
-pub use disks::{
-    ClassUsage, DiskChange, DiskInfo, DiskOverview, DisksOverview, DisksReport, MediumUsage,
-    UsageReport,
-};
+pub use disks::{ClassUsage, DiskChange, DiskInfo, DisksReport, MediumUsage, UsageReport};
 pub use dispatch::{Call, Decode, Routes};
 pub use encryption::{
     EncryptionChange, EncryptionKeyInfo, EncryptionReport, KeyUsage, KeyUsageQuery, KeyUsageReport,
@@ -77,7 +73,7 @@ pub use encryption::{
 pub use endpoint::{Body, Endpoint, Input, InputKind, Operation, OptionalBody, Query};
 pub use error::{AdminError, ApiResult, ErrorKind};
 pub use export::{ExportRequest, RestoreReport, RestoreRequest};
-pub use handlers::{apply_target_change, find_account};
+pub use handlers::find_account;
 pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
     ImportedUser, RejectedEntity,
@@ -105,13 +101,12 @@ pub use model::{
 };
 pub use nodes::{MaintenanceRequest, StopObstacle, StopReport, StopRequest};
 pub use object_health::{
-    BucketLoss, ListedObject, LossAction, LossReport, Losses, ObjectCounts, ObjectList,
-    ObjectListQuery, ObjectPart, PossibleLoss, SkippedShard,
+    BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
+    ObjectPart, PossibleLoss, SkippedShard,
 };
 pub use quorate_access::audit::trace;
 pub use ranges::{
-    BucketDetails, BucketOverview, BucketPart, BucketRedundancy, BucketReport, PartitionMap,
-    RangeInfo, Survival, Tolerance,
+    BucketOverview, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival, Tolerance,
 };
 pub use rate_limits::{BucketSummary, KeyReport, RateLimitControl};
 pub use rebuild::{RebuildApproval, RebuildState};
@@ -133,9 +128,7 @@ pub use storage::{
     BucketSurvival, PartSurvival, ServerProtection, StorageDisk, StorageReport, StorageServer,
     StorageSummary, ToleratedFailures,
 };
-pub use targets::{
-    TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,
-};
+pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};
 pub use time::{ConfirmTimeRequest, TimeReport};
 pub use upgrade::{FinalizeRequest, MemberRelease, UpgradeReport, UpgradeStage};
 pub use workers::{

@@ -127,23 +127,14 @@ pub struct PossibleLoss {
 
 /// The response to `GET /v1/losses` and `POST /v1/losses/acknowledge`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "LossReport")]
-pub struct Losses {
-    /// The confirmed losses.
-    #[serde(flatten)]
-    pub confirmed: LossReport,
-    /// The buckets that lost a majority of some replicas, or in which a corrupt write was discarded.
-    #[serde(default)]
-    pub possible: Vec<PossibleLoss>,
-}
-
-/// The confirmed losses of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
     /// The buckets that have lost data, sorted by name.
     pub buckets: Vec<BucketLoss>,
     /// Whether every object was examined. If not, more objects may be lost.
     pub complete: bool,
+    /// The buckets that lost a majority of some replicas, or in which a corrupt write was discarded.
+    #[serde(default)]
+    pub possible: Vec<PossibleLoss>,
 }
 
 /// An operation on the recorded losses.

@@ -2,17 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::types::NodeId;
 use quorate_registry::settings::{AccessLogging, RateLimits, StorageAmount, Website};
 
 use super::api::BucketInfo;
-use super::charts::{PartitionInfo, PartitionsReport};
+use super::charts::PartitionInfo;
 
 /// The response to `GET /v1/ring/partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionMap {
-    /// The ring partitions.
-    #[serde(flatten)]
-    pub ring: PartitionsReport,
+    /// The version of the layout that this report describes.
+    pub layout_version: u64,
+    /// The node IDs. Each partition refers to nodes by their index in this list.
+    pub nodes: Vec<NodeId>,
+    /// All ring partitions. After a doubling, the upper halves follow the lower halves.
+    pub partitions: Vec<PartitionInfo>,
     /// The partition number of each entry of `partitions`. It equals the entry's index until the
     /// ring doubles.
     #[serde(default)]
@@ -32,17 +36,6 @@ pub struct RangeInfo {
     /// The range's replicas, whose number does not depend on the replication factor.
     #[serde(flatten)]
     pub placement: PartitionInfo,
-}
-
-/// A bucket with its settings, usage and redundancy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketDetails {
-    /// The bucket and its settings.
-    #[serde(flatten)]
-    pub bucket: BucketInfo,
-    /// The bucket's current redundancy; `null` if the responding node has no layout.
-    #[serde(default)]
-    pub redundancy: Option<BucketRedundancy>,
 }
 
 /// The redundancy of a bucket, computed from the current placement and the nodes that are down.
@@ -102,20 +95,12 @@ pub struct Tolerance {
 /// A bucket with its settings, usage, redundancy, rate limits and key-value entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketOverview {
-    /// The bucket with its settings, usage, redundancy and rate limits.
+    /// The bucket and its settings.
     #[serde(flatten)]
-    pub report: BucketReport,
-    /// The part of `holds` that belongs to the key-value API. Each key counts as one object.
+    pub bucket: BucketInfo,
+    /// The bucket's current redundancy; `null` if the responding node has no layout.
     #[serde(default)]
-    pub values: Option<StorageAmount>,
-}
-
-/// A bucket with its settings, usage, redundancy and rate limits.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketReport {
-    /// The bucket with its settings, usage and redundancy.
-    #[serde(flatten)]
-    pub details: BucketDetails,
+    pub redundancy: Option<BucketRedundancy>,
     /// The bucket's rate limits.
     #[serde(default)]
     pub rate_limits: RateLimits,
@@ -125,4 +110,7 @@ pub struct BucketReport {
     /// The bucket's static website configuration; `null` if the bucket is not a website.
     #[serde(default)]
     pub website: Option<Website>,
+    /// The part of `holds` that belongs to the key-value API. Each key counts as one object.
+    #[serde(default)]
+    pub values: Option<StorageAmount>,
 }

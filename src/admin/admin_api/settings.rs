@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::disks::DisksOverview;
+use super::disks::DisksReport;
 use super::workers::WorkersReport;
 
 /// The response to `GET /v1/config`: the settings with which the nodes run.
@@ -90,5 +90,5 @@ pub struct NodeDiagnostics {
     /// The node's background workers.
     pub workers: WorkersReport,
     /// The node's disks; `null` if they could not be examined in time.
-    pub disks: Option<DisksOverview>,
+    pub disks: Option<DisksReport>,
 }

@@ -14,7 +14,8 @@ use super::error::AdminError;
 use super::identity::DeleteQuery;
 
 /// The settings of a new target, or the changes to an existing one. An omitted field keeps its
-/// default or current value.
+/// default or current value, and an empty string removes an optional setting. A new secret access key,
+/// credentials file or token file replaces the previous source of credentials.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TargetRequest {
@@ -43,18 +44,6 @@ pub struct TargetRequest {
     pub backlog_limit: Option<u64>,
     /// The treatment of writes at the backlog limit; the default is `block`.
     pub overflow: Option<OverflowPolicy>,
-}
-
-/// The settings of a new target, or the changes to an existing one. An omitted field keeps its
-/// default or current value, and an empty string removes an optional setting. A new secret access key,
-/// credentials file or token file replaces the previous source of credentials.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[serde(rename = "TargetRequest")]
-pub struct TargetChange {
-    /// The address, the access key and the limits.
-    #[serde(flatten)]
-    pub target: TargetRequest,
     /// The HTTP proxy of a webhook or an S3 target, as `http://[USER:PASSWORD@]HOST:PORT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
@@ -89,76 +78,6 @@ pub struct TargetChange {
 }
 
 /// A target with its backlog and its connection settings, and without its secrets.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "TargetInfo")]
-pub struct TargetReport {
-    /// The target and its backlog.
-    #[serde(flatten)]
-    pub target: TargetInfo,
-    /// The HTTP proxy, with `***` in place of a password.
-    pub proxy: Option<String>,
-    /// Whether the stored access key has a session token.
-    #[serde(default)]
-    pub has_session_token: bool,
-    /// The absolute path, on every node, of a file with credentials for an S3 endpoint.
-    pub credentials_file: Option<String>,
-    /// The profile in the credentials file; the default is `default`.
-    pub profile: Option<String>,
-    /// The absolute path, on every node, of a token for AssumeRoleWithWebIdentity.
-    pub web_identity_token_file: Option<String>,
-    /// The role that the web identity assumes.
-    pub role_arn: Option<String>,
-    /// The STS endpoint that receives the web identity token.
-    pub sts_url: Option<String>,
-    /// Whether nodes never write to the S3 target.
-    #[serde(default)]
-    pub read_only: bool,
-    /// The buckets of which the target has rejected changes that are not retried.
-    #[serde(default)]
-    pub incomplete_buckets: Vec<String>,
-}
-
-impl TargetReport {
-    pub(super) fn new(info: TargetInfo, target: &Target, registry: &Registry) -> Self {
-        let mut buckets = registry.buckets_using_target(&target.name);
-        buckets.retain(|bucket| {
-            let subscription =
-                bucket.settings.subscriptions.find(Purpose::Replication, &target.name);
-            subscription.is_some_and(|it| describe_rejections(registry, bucket, it).is_some())
-        });
-        let settings = target.connection.clone();
-        Self {
-            target: info,
-            proxy: settings.proxy.map(|url| url.to_string()),
-            has_session_token: settings.session_token.is_some(),
-            credentials_file: settings.credentials_file,
-            profile: settings.profile,
-            web_identity_token_file: settings.web_identity_token_file,
-            role_arn: settings.role_arn,
-            sts_url: settings.sts_url.map(|url| url.to_string()),
-            read_only: settings.read_only,
-            incomplete_buckets: buckets.iter().map(|it| it.name.to_string()).collect(),
-        }
-    }
-}
-
-/// One bucket's use of a target.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetUse {
-    /// The name of the bucket.
-    pub bucket: String,
-    /// The reason for which the bucket uses the target.
-    pub purpose: Purpose,
-    /// The number of changes that the target has not acknowledged.
-    pub pending: u64,
-    /// The age of the oldest pending change, in seconds.
-    pub lag_seconds: u64,
-    /// The error of the latest delivery, or the reason that changes were left out; `null` if there
-    /// is neither.
-    pub last_error: Option<String>,
-}
-
-/// A target with its backlog, and without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetInfo {
     /// The name.
@@ -199,6 +118,43 @@ pub struct TargetInfo {
     pub last_error: Option<String>,
     /// The members whose share of the backlog is missing, because they did not respond.
     pub unresponsive_nodes: Vec<String>,
+    /// The HTTP proxy, with `***` in place of a password.
+    pub proxy: Option<String>,
+    /// Whether the stored access key has a session token.
+    #[serde(default)]
+    pub has_session_token: bool,
+    /// The absolute path, on every node, of a file with credentials for an S3 endpoint.
+    pub credentials_file: Option<String>,
+    /// The profile in the credentials file; the default is `default`.
+    pub profile: Option<String>,
+    /// The absolute path, on every node, of a token for AssumeRoleWithWebIdentity.
+    pub web_identity_token_file: Option<String>,
+    /// The role that the web identity assumes.
+    pub role_arn: Option<String>,
+    /// The STS endpoint that receives the web identity token.
+    pub sts_url: Option<String>,
+    /// Whether nodes never write to the S3 target.
+    #[serde(default)]
+    pub read_only: bool,
+    /// The buckets of which the target has rejected changes that are not retried.
+    #[serde(default)]
+    pub incomplete_buckets: Vec<String>,
+}
+
+/// One bucket's use of a target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetUse {
+    /// The name of the bucket.
+    pub bucket: String,
+    /// The reason for which the bucket uses the target.
+    pub purpose: Purpose,
+    /// The number of changes that the target has not acknowledged.
+    pub pending: u64,
+    /// The age of the oldest pending change, in seconds.
+    pub lag_seconds: u64,
+    /// The error of the latest delivery, or the reason that changes were left out; `null` if there
+    /// is neither.
+    pub last_error: Option<String>,
 }
 
 /// The result of testing a target.
@@ -238,8 +194,19 @@ pub trait TargetControl: Send + Sync {
 impl TargetInfo {
     /// Creates the report on a target.
     #[must_use]
-    pub fn new(target: &Target, used_by: Vec<TargetUse>, unresponsive_nodes: Vec<String>) -> Self {
-        let remote = target.s3.as_ref();
+    pub fn new(
+        target: &Target,
+        registry: &Registry,
+        used_by: Vec<TargetUse>,
+        unresponsive_nodes: Vec<String>,
+    ) -> Self {
+        let mut buckets = registry.buckets_using_target(&target.name);
+        buckets.retain(|bucket| {
+            let subscription =
+                bucket.settings.subscriptions.find(Purpose::Replication, &target.name);
+            subscription.is_some_and(|it| describe_rejections(registry, bucket, it).is_some())
+        });
+        let (remote, settings) = (target.s3.as_ref(), target.connection.clone());
         Self {
             name: target.name.clone(),
             arn: target.arn(),
@@ -262,6 +229,15 @@ impl TargetInfo {
             last_error: used_by.iter().find_map(|it| it.last_error.clone()),
             used_by,
             unresponsive_nodes,
+            proxy: settings.proxy.map(|url| url.to_string()),
+            has_session_token: settings.session_token.is_some(),
+            credentials_file: settings.credentials_file,
+            profile: settings.profile,
+            web_identity_token_file: settings.web_identity_token_file,
+            role_arn: settings.role_arn,
+            sts_url: settings.sts_url.map(|url| url.to_string()),
+            read_only: settings.read_only,
+            incomplete_buckets: buckets.iter().map(|it| it.name.to_string()).collect(),
         }
     }
 }

@@ -21,8 +21,8 @@ use super::{
 };
 use quorate_base::types::{BucketId, ClusterId, NodeId};
 use quorate_cluster::tables::Level;
-use quorate_registry::settings::{KvMode, Quota, StorageClass};
-use quorate_topology::{LayoutInfo, PlanReport, StageRequest, StagedInfo, Transfers};
+use quorate_registry::settings::{Quota, StorageClass};
+use quorate_topology::{LayoutInfo, PlanPreview, StageRequest, StagedInfo, Transfers};
 
 /// A fake cluster that reports the given health level.
 struct FakeCluster(HealthLevel);
@@ -68,7 +68,7 @@ impl ClusterControl for FakeCluster {
         not_found("ring")
     }
 
-    async fn partitions(&self) -> Result<super::PartitionsReport, AdminError> {
+    async fn partitions(&self) -> Result<super::PartitionMap, AdminError> {
         not_found("ring")
     }
 
@@ -97,7 +97,7 @@ impl ClusterControl for FakeCluster {
         Ok(LayoutInfo { staged, ..self.layout().await? })
     }
 
-    async fn plan(&self, _more: StageRequest) -> Result<PlanReport, AdminError> {
+    async fn plan(&self, _more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
         not_found("plan")
     }
 
@@ -139,7 +139,7 @@ impl ClusterControl for FakeCluster {
             owner_id: request.owner.unwrap_or_default(),
             created_unix_ms: 0,
             level: request.level.unwrap_or(Level::Quorum),
-            kv: request.kv,
+            kv: request.kv.unwrap_or_default(),
             epoch: 1,
             n: request.n.unwrap_or(3),
             r: 2,
@@ -174,8 +174,7 @@ impl ClusterControl for FakeCluster {
         request: SetBucketRequest,
     ) -> Result<BucketInfo, AdminError> {
         let (name, level, owner, n) = (name.to_owned(), request.level, None, None);
-        self.create_bucket(CreateBucketRequest { name, level, n, owner, kv: KvMode::default() })
-            .await
+        self.create_bucket(CreateBucketRequest { name, level, n, owner, kv: None }).await
     }
 
     async fn change_grant(
@@ -191,7 +190,7 @@ impl ClusterControl for FakeCluster {
             owner_id: "o".to_owned(),
             rights: request.grant,
         };
-        let bucket = CreateBucketRequest { name, level, n, owner: None, kv: KvMode::default() };
+        let bucket = CreateBucketRequest { name, level, n, owner: None, kv: None };
         Ok(BucketInfo { grants: vec![grant], ..self.create_bucket(bucket).await? })
     }
 
@@ -378,9 +377,9 @@ async fn layout_routes_apply_the_matching_change() {
         ("/v1/layout/commit", "{}", "force: false"),
         ("/v1/layout/commit", r#"{"force":true}"#, "force: true"),
         ("/v1/layout/clear", "", "Clear"),
-        ("/v1/layout/cancel", "", "\"Cancel"),
-        ("/v1/layout/cancel", "{}", "\"Cancel"),
-        ("/v1/layout/cancel", r#"{"force":true}"#, "ForceCancel"),
+        ("/v1/layout/cancel", "", "Cancel(CommitRequest { force: false"),
+        ("/v1/layout/cancel", "{}", "Cancel(CommitRequest { force: false"),
+        ("/v1/layout/cancel", r#"{"force":true}"#, "Cancel(CommitRequest { force: true"),
     ] {
         let (status, response) = send(Method::POST, path, Some("right"), body).await;
 

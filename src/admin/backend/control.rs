@@ -11,15 +11,15 @@ use quorate_sync::sites::{Placements, Sites};
 use super::local_node::{LocalNode, ProcessControl};
 use crate::admin_api::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
-    CreateKeyRequest, DiskChange, DisksOverview, DisksReport, EncryptionChange, EncryptionReport,
-    ErrorKind, GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
+    CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
+    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
     IamImportRequest, InitReport, InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport,
-    LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, PartitionsReport, RepairReport,
-    RepairRequest, Replica, ReplicaContent, RetireReport, RetireRequest, RewrapReport,
-    RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, RepairReport, RepairRequest, Replica,
+    ReplicaContent, RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, Role,
+    SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::admin_api::{BucketRedundancy, PartitionMap, RateLimitControl};
-use crate::admin_api::{LossAction, Losses, ObjectList, ObjectListQuery};
+use crate::admin_api::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin_api::{MaintenanceRequest, SecretChange, SecretReport};
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::PartitionCount;
@@ -33,9 +33,7 @@ use quorate_registry::{
     BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError,
 };
 use quorate_sync::bucket_replication::Replicator;
-use quorate_topology::{
-    HealingReport, LayoutInfo, PlanPreview, PlanReport, StageRequest, Transfers,
-};
+use quorate_topology::{HealingReport, LayoutInfo, PlanPreview, StageRequest, Transfers};
 
 use super::history::format_timestamp;
 use super::owners::with_secret;
@@ -186,11 +184,7 @@ impl ClusterControl for AdminBackend {
         self.node.current_layout().map(|layout| self.node.ring_report(&layout))
     }
 
-    async fn partitions(&self) -> Result<PartitionsReport, AdminError> {
-        Ok(self.partition_map().await?.ring)
-    }
-
-    async fn partition_map(&self) -> Result<PartitionMap, AdminError> {
+    async fn partitions(&self) -> Result<PartitionMap, AdminError> {
         Ok(self.node.partition_map(&*self.node.current_layout()?).await)
     }
 
@@ -239,11 +233,7 @@ impl ClusterControl for AdminBackend {
         self.change_members(change).await
     }
 
-    async fn plan(&self, extra_changes: StageRequest) -> Result<PlanReport, AdminError> {
-        Ok(self.preview_members(Some(extra_changes)).await?.report)
-    }
-
-    async fn preview_plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
+    async fn plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
         self.preview_members(more).await
     }
 
@@ -259,10 +249,6 @@ impl ClusterControl for AdminBackend {
 
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError> {
         self.node.change_disks(change).await
-    }
-
-    fn describe_disks(&self, report: DisksReport) -> DisksOverview {
-        self.node.describe_disks(report)
     }
 
     async fn nodes(
@@ -322,7 +308,11 @@ impl ClusterControl for AdminBackend {
         };
         let level = request.level.unwrap_or(self.default_level);
         let placement = self.placements.initial_placement(None);
-        let settings = BucketSettings { kv: request.kv, placement, ..BucketSettings::default() };
+        let settings = BucketSettings {
+            kv: request.kv.unwrap_or_default(),
+            placement,
+            ..BucketSettings::default()
+        };
         let creation = CreateBucket {
             n: request.n,
             settings: Arc::new(settings),
@@ -421,7 +411,7 @@ impl ClusterControl for AdminBackend {
         self.list_objects_at_risk(query).await
     }
 
-    async fn all_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
+    async fn losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
         self.handle_losses(action).await
     }
 

@@ -30,7 +30,7 @@ impl AdminBackend {
         NodeDiagnostics {
             metrics: metrics::exposition(),
             workers: self.workers(),
-            disks: disks.and_then(Result::ok).map(|report| self.describe_disks(report)),
+            disks: disks.and_then(Result::ok),
         }
     }
 }

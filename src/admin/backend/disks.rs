@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::admin_api::{
-    AdminError, ClassUsage, DiskChange, DiskInfo, DisksOverview, DisksReport, ErrorKind,
-    MediumUsage, UsageReport,
+    AdminError, ClassUsage, DiskChange, DiskInfo, DisksReport, ErrorKind, MediumUsage, UsageReport,
 };
 use crate::backend::LocalNode;
 use crate::backend::published::PublishedMedia;
@@ -49,32 +48,23 @@ fn disk_error(error: &DiskChangeError) -> AdminError {
     AdminError::new(kind, error.to_string()).next(next)
 }
 
-fn disk_info(disk: DiskDetails) -> DiskInfo {
-    DiskInfo {
-        next: disk_problem(disk.condition, &disk.folder).map(|problem| problem.next),
-        folder: disk.folder,
-        id: disk.id,
-        state: disk.condition,
-        reason: disk.reason,
-        total: disk.space.map(|space| ByteCount(space.total)),
-        free: disk.space.map(|space| ByteCount(space.free)),
-        held: disk.figures.map(|stats| ByteCount(stats.live_bytes)),
-        extents_left: disk.extents_left,
-    }
-}
-
 impl dyn LocalNode {
-    /// Adds the media and the read times to a report of this node's disks.
-    pub(super) fn describe_disks(&self, report: DisksReport) -> DisksOverview {
-        let mut overview = DisksOverview { media: self.media_usage().into(), ..report.into() };
-        let latencies = self.blobs.reader().disk_latencies();
-        for disk in &mut overview.disks {
-            let latency = disk.info.id.and_then(|id| latencies.get(&id));
-            disk.medium = self.blobs.segments().medium_in(&disk.info.folder);
-            disk.slow = latency.is_some_and(|latency| latency.is_slow);
-            disk.read_millis = latency.and_then(|it| u64::try_from(it.mean.as_millis()).ok());
-        }
-        overview
+    fn disk_info(&self, disk: DiskDetails) -> DiskInfo {
+        let latency = disk.id.and_then(|id| self.blobs.reader().disk_latencies().remove(&id));
+        self.describe_slow_disk(DiskInfo {
+            next: disk_problem(disk.condition, &disk.folder).map(|problem| problem.next),
+            medium: self.blobs.segments().medium_in(&disk.folder),
+            folder: disk.folder,
+            id: disk.id,
+            state: disk.condition,
+            reason: disk.reason,
+            total: disk.space.map(|space| ByteCount(space.total)),
+            free: disk.space.map(|space| ByteCount(space.free)),
+            held: disk.figures.map(|stats| ByteCount(stats.live_bytes)),
+            extents_left: disk.extents_left,
+            slow: latency.as_ref().is_some_and(|it| it.is_slow),
+            read_millis: latency.and_then(|it| u64::try_from(it.mean.as_millis()).ok()),
+        })
     }
 
     /// Returns the logical and raw bytes of the cluster.
@@ -151,11 +141,8 @@ impl dyn LocalNode {
             capacity: self.capacity(),
             capacity_is_limit: self.capacity_is_limit,
             total: ByteCount(disks.space().map_or(0, |space| space.total)),
-            disks: disks
-                .facts()
-                .into_iter()
-                .map(|disk| self.describe_slow_disk(disk_info(disk)))
-                .collect(),
+            disks: disks.facts().into_iter().map(|disk| self.disk_info(disk)).collect(),
+            media: self.media_usage().into(),
         })
     }
 }

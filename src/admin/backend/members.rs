@@ -80,16 +80,15 @@ impl AdminBackend {
     ) -> Result<LayoutInfo, AdminError> {
         self.node.current_layout()?;
         let topology = &self.node.topology;
-        let is_cancellation = change == LayoutChange::Cancel;
+        let is_cancellation = matches!(change, LayoutChange::Cancel(_));
+        let policy = |CommitRequest { force }| {
+            if force { DangerPolicy::Accepted } else { DangerPolicy::Refused }
+        };
         let changed = match change {
             LayoutChange::Stage(request) => topology.stage(&request).await,
             LayoutChange::Clear => topology.clear_staged().await,
-            LayoutChange::Commit(CommitRequest { force: true }) => {
-                topology.commit(DangerPolicy::Accepted).await
-            }
-            LayoutChange::Commit(_) => topology.commit(DangerPolicy::Refused).await,
-            LayoutChange::Cancel => topology.cancel(DangerPolicy::Refused).await,
-            LayoutChange::ForceCancel => topology.cancel(DangerPolicy::Accepted).await,
+            LayoutChange::Commit(request) => topology.commit(policy(request)).await,
+            LayoutChange::Cancel(request) => topology.cancel(policy(request)).await,
         };
         changed.map_err(|error| match error {
             TopologyError::Dangerous(_) if is_cancellation => self.topology_error(error).next(

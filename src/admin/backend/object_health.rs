@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::admin_api::{
-    AdminError, ErrorKind, ListedObject, LossAction, Losses, ObjectList, ObjectListQuery,
+    AdminError, ErrorKind, ListedObject, LossAction, LossReport, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,
 };
 use crate::object_health::{Evidence, ListQuery};
@@ -73,7 +73,7 @@ impl AdminBackend {
         })
     }
 
-    pub(super) async fn handle_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
+    pub(super) async fn handle_losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
         self.node.current_layout()?;
         let monitor = &self.node.object_monitor;
         let failed = |error| self.admin_error(ErrorKind::Unavailable, &error);
@@ -83,7 +83,7 @@ impl AdminBackend {
             monitor.acknowledge(&objects).await.map_err(failed)?;
             report.buckets.iter_mut().for_each(|loss| loss.acknowledged = true);
         }
-        Ok(Losses { confirmed: report, possible: self.node.possible_losses(&objects) })
+        Ok(report)
     }
 
     /// Clears the "safe to power off" status of removed nodes while data is at risk, because their

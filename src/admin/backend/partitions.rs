@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin_api::{PartitionInfo, PartitionMap, PartitionsReport, RangeInfo};
+use crate::admin_api::{PartitionInfo, PartitionMap, RangeInfo};
 use crate::backend::{DEFAULT_REPLICATION_FACTOR, LocalNode};
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{NodeId, SortedMap};
@@ -48,8 +48,7 @@ impl dyn LocalNode {
                 placement: placement(range.partition),
             }));
         }
-        let ring = PartitionsReport { layout_version: layout.version().0, nodes, partitions };
         let numbers = layout.ring_partitions().map(Partition::as_u32).collect();
-        PartitionMap { ring, numbers, ranges }
+        PartitionMap { layout_version: layout.version().0, nodes, partitions, numbers, ranges }
     }
 }

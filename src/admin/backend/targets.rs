@@ -105,7 +105,12 @@ impl TargetControl for AdminBackend {
         let peers = self.node.coordinator.peers();
         let silent: Vec<String> = report.unresponsive.iter().map(|it| peers.name_of(*it)).collect();
         let describe = |target: &Arc<Target>| {
-            TargetInfo::new(target, self.uses_of(&target.name, &buckets, &report), silent.clone())
+            TargetInfo::new(
+                target,
+                &self.node.registry,
+                self.uses_of(&target.name, &buckets, &report),
+                silent.clone(),
+            )
         };
         Ok(targets.iter().map(describe).collect())
     }

@@ -14,7 +14,7 @@ use super::sessions::SessionKey;
 impl ConsoleState {
     fn accepts_administrators(&self) -> bool {
         let default = || self.config.catalog.registry().trusts_administrators();
-        self.administrators.unwrap_or_else(default)
+        self.config.administrators.unwrap_or_else(default)
     }
 
     pub(super) fn is_administrator(&self, key: &KeyPrincipal) -> bool {
@@ -24,7 +24,7 @@ impl ConsoleState {
     /// Returns whether `key` would be an administrator if `console.administrators` were set. An
     /// operator who has set it to false needs no advice.
     pub(super) fn lacks_only_setting(&self, key: &SessionKey) -> bool {
-        self.administrators.is_none()
+        self.config.administrators.is_none()
             && self.resolve(key).is_ok_and(|it| it.is_cluster_administrator())
             && !self.accepts_administrators()
     }

@@ -7,7 +7,7 @@ use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any, get, post};
-use axum::{Extension, Json, Router};
+use axum::{Json, Router};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ use quorate_registry::identities::{Principal as KeyPrincipal, PrincipalError};
 
 use super::archives::{self, Archives};
 use super::error::ConsoleError;
-use super::proxy::{Api, KvApi};
+use super::proxy::Api;
 use super::sessions::{Principal, SecretHash, SessionKey, Sessions};
 use super::{assets, buckets, links, outage, proxy, sign_on};
 
@@ -53,6 +53,8 @@ pub struct ConsoleConfig {
     pub admin_token: String,
     /// Handler of the S3 API.
     pub s3: Api,
+    /// Handler of the key-value API.
+    pub kv: Api,
     /// S3 ports, used in share links and client configuration examples.
     pub s3_ports: S3Ports,
     /// Region used in request signatures.
@@ -61,13 +63,17 @@ pub struct ConsoleConfig {
     pub clock: Arc<dyn Clock>,
     /// Source of randomness for session tokens.
     pub entropy: Arc<dyn Entropy>,
+    /// The value of `console.administrators`.
+    pub administrators: Option<bool>,
+    /// The audit log, which has a separate event for each S3 request of an archive.
+    pub recorder: Recorder,
+    /// The identity providers, which may include a client for single sign-on.
+    pub federation: Arc<Federation>,
 }
 
 /// State shared by all request handlers.
 pub(super) struct ConsoleState {
     pub(super) config: ConsoleConfig,
-    /// The value of `console.administrators`.
-    pub(super) administrators: Option<bool>,
     pub(super) sessions: Sessions,
     pub(super) archives: Archives,
 }
@@ -77,15 +83,9 @@ pub(super) struct ConsoleState {
 pub struct Console(Router);
 
 impl Console {
-    /// Creates a console with no sessions, in which no access key is an operator.
+    /// Creates a console with no sessions.
     #[must_use]
     pub fn new(config: ConsoleConfig) -> Self {
-        Self::with_administrators(config, Some(false))
-    }
-
-    /// Creates a console with this value of `console.administrators`.
-    #[must_use]
-    pub fn with_administrators(config: ConsoleConfig, administrators: Option<bool>) -> Self {
         let selection_limit = DefaultBodyLimit::max(archives::SELECTION_BYTES_MAX);
         let routes = Router::new()
             .route("/", get(|| async { Redirect::temporary(BASE_PATH) }))
@@ -110,27 +110,7 @@ impl Console {
             .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
             .layer(map_response(add_security_headers));
         let (sessions, archives) = (Sessions::default(), Archives::default());
-        Self(routes.with_state(Arc::new(ConsoleState {
-            config,
-            administrators,
-            sessions,
-            archives,
-        })))
-    }
-
-    /// Enables the pages for key-value entries, which call `kv`.
-    pub fn with_kv(self, kv: Api) -> Self {
-        Self(self.0.layer(Extension(KvApi(kv))))
-    }
-
-    /// Records each S3 request for an archive as a separate audit event.
-    pub fn with_recorder(self, recorder: Recorder) -> Self {
-        Self(self.0.layer(Extension(recorder)))
-    }
-
-    /// Enables single sign-on, if `federation` has a client for the console.
-    pub fn with_federation(self, federation: Arc<Federation>) -> Self {
-        Self(self.0.layer(Extension(federation)))
+        Self(routes.with_state(Arc::new(ConsoleState { config, sessions, archives })))
     }
 
     /// Returns whether a request on the admin port belongs to the console: it has a console path,

@@ -72,10 +72,6 @@ impl Api {
     }
 }
 
-/// Handle to the key-value API, as a request extension.
-#[derive(Clone)]
-pub(super) struct KvApi(pub(super) Api);
-
 impl ConsoleState {
     pub(super) fn signer(&self, credential: &SessionKey) -> Signer {
         Signer::new(Credentials {
@@ -167,9 +163,8 @@ pub(super) async fn to_kv(
     principal: Principal,
     request: Request,
 ) -> Result<Response, ConsoleError> {
-    let kv = request.extensions().get::<KvApi>().cloned();
-    let KvApi(kv) = kv.ok_or_else(|| ConsoleError::PathNotFound(request.uri().path().into()))?;
-    send_signed(&state, &principal, (&kv, 3), forwarded_request(request, "/console")?).await
+    send_signed(&state, &principal, (&state.config.kv, 3), forwarded_request(request, "/console")?)
+        .await
 }
 
 /// Signs `request` for the session and sends it to `api`, whose paths name the bucket after

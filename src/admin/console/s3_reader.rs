@@ -9,7 +9,7 @@ use axum::response::Response;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
-use quorate_access::audit::{self, Api, Recorder};
+use quorate_access::audit::{self, Api};
 use quorate_base::types::ExponentialBackoff;
 use quorate_network::http::{Caller, TlsVersion};
 use quorate_network::signature::dates;
@@ -37,7 +37,6 @@ pub(super) struct S3Reader {
     caller: Option<Caller>,
     tls_version: Option<TlsVersion>,
     headers: HeaderMap,
-    recorder: Option<Recorder>,
 }
 
 impl S3Reader {
@@ -60,7 +59,6 @@ impl S3Reader {
             caller: request.extensions.get::<Caller>().copied(),
             tls_version: request.extensions.get::<TlsVersion>().copied(),
             headers,
-            recorder: request.extensions.get::<Recorder>().cloned(),
         })
     }
 
@@ -125,9 +123,6 @@ impl S3Reader {
             }
             state.config.s3.call(request)
         };
-        Ok(match &self.recorder {
-            Some(recorder) => recorder.serve(Api::S3, request, call).await,
-            None => call(request).await,
-        })
+        Ok(state.config.recorder.serve(Api::S3, request, call).await)
     }
 }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use quorate_access::audit::{self, Api};
 use quorate_access::identity_providers::oidc::{Authorization, Callback};
 use quorate_access::identity_providers::{
-    ConsoleAccess, ConsoleSignOn, Federation, FederationError, Lifetime, SignIn,
+    ConsoleAccess, ConsoleSignOn, FederationError, Lifetime, SignIn,
 };
 use quorate_network::http::Caller as Peer;
 use quorate_registry::identities::{CallContext, IamError};
@@ -33,7 +33,7 @@ struct StartRequest {
     redirect_uri: String,
 }
 
-/// Returns the routes. They find the node's [`Federation`] in the extensions of a request.
+/// Returns the routes.
 pub(super) fn routes() -> Router<Arc<ConsoleState>> {
     Router::new()
         .route("/console/api/sso", get(describe))
@@ -42,8 +42,8 @@ pub(super) fn routes() -> Router<Arc<ConsoleState>> {
         .route("/console/api/sso/credentials", get(credentials))
 }
 
-fn sign_on(extensions: &Extensions) -> Result<&ConsoleSignOn, ConsoleError> {
-    let sign_on = extensions.get::<Arc<Federation>>().and_then(|it| it.console.as_ref());
+fn sign_on(state: &ConsoleState) -> Result<&ConsoleSignOn, ConsoleError> {
+    let sign_on = state.config.federation.console.as_ref();
     sign_on.ok_or_else(|| {
         let reason = "single sign-on is not configured on this node; set oidc.console_issuer";
         ConsoleError::Invalid(reason.to_owned())
@@ -71,18 +71,17 @@ impl From<FederationError> for ConsoleError {
     }
 }
 
-async fn describe(extensions: Extensions) -> Json<Value> {
+async fn describe(State(state): State<Arc<ConsoleState>>) -> Json<Value> {
     audit::operation(Api::Console, "GetSignOn");
-    Json(json!({ "is_enabled": sign_on(&extensions).is_ok() }))
+    Json(json!({ "is_enabled": sign_on(&state).is_ok() }))
 }
 
 async fn start(
     State(state): State<Arc<ConsoleState>>,
-    extensions: Extensions,
     body: Result<Json<StartRequest>, JsonRejection>,
 ) -> Result<Json<Authorization>, ConsoleError> {
     audit::operation(Api::Console, "StartSignOn");
-    let (flow, request) = (&sign_on(&extensions)?.flow, parse(body, "redirect_uri")?);
+    let (flow, request) = (&sign_on(&state)?.flow, parse(body, "redirect_uri")?);
     Ok(Json(flow.begin(&request.redirect_uri, &*state.config.entropy).await?))
 }
 
@@ -107,7 +106,7 @@ async fn finish(
         policy: None,
         on_verified: audit::federated,
     };
-    let principal = match sign_on(&extensions)?.finish(&sign_in, &callback).await? {
+    let principal = match sign_on(&state)?.finish(&sign_in, &callback).await? {
         ConsoleAccess::Operator => Principal::Operator,
         ConsoleAccess::Session(name, session) => Principal::Key(Arc::new(SessionKey {
             access_key_id: session.credentials.access_key_id.clone(),

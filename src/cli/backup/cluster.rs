@@ -8,7 +8,7 @@ use http::Method;
 
 use quorate_admin::admin_api::{
     AdminError, BucketInfo, CreateAccessKeyRequest, DeleteQuery, ErrorKind, SetAccessKeyRequest,
-    TargetChange, TargetRequest, endpoints,
+    TargetRequest, endpoints,
 };
 use quorate_macros::boxed;
 use quorate_network::client::outbound::read_body;
@@ -78,8 +78,8 @@ impl Addresses {
         key: &AccessKey,
         bucket: &str,
         user: &str,
-    ) -> anyhow::Result<TargetChange> {
-        let target = TargetRequest {
+    ) -> anyhow::Result<TargetRequest> {
+        Ok(TargetRequest {
             url: Some(self.s3_url.clone()),
             bucket: Some(bucket.to_owned()),
             region: Some(self.region.clone()),
@@ -88,8 +88,7 @@ impl Addresses {
             ca_pem: Some(self.ca_pem()?.unwrap_or_default()),
             allow: Some(vec![user.to_owned()]),
             ..TargetRequest::default()
-        };
-        Ok(TargetChange { target, ..TargetChange::default() })
+        })
     }
 }
 
@@ -284,14 +283,14 @@ impl Cluster {
     pub(super) async fn put_target(
         &self,
         name: &str,
-        mut change: TargetChange,
+        mut change: TargetRequest,
     ) -> anyhow::Result<String> {
         let changed = self.admin.call(endpoints::SET_TARGET, [name], &change).await;
         if let Some(report) = unless(ErrorKind::NotFound, changed)? {
-            return Ok(report.target.arn);
+            return Ok(report.arn);
         }
-        change.target.name = Some(name.to_owned());
-        Ok(self.admin.call(endpoints::ADD_TARGET, [], &change).await?.target.arn)
+        change.name = Some(name.to_owned());
+        Ok(self.admin.call(endpoints::ADD_TARGET, [], &change).await?.arn)
     }
 
     #[boxed]

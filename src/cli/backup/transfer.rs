@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 
 use quorate_admin::admin_api::{
-    CancelImportRequest, ErrorKind, StartImportRequest, TargetChange, endpoints,
+    CancelImportRequest, ErrorKind, StartImportRequest, TargetRequest, endpoints,
 };
 use quorate_base::types::{ByteCount, counted};
 use quorate_macros::boxed;
@@ -59,7 +59,7 @@ impl Transfer<'_> {
         let (name, copy) = (self.name(), self.contents.bucket.copy.as_str());
         let target = self.pair.local.addresses.target(self.key, self.into, copy)?;
         let arn = backup
-            .put_target(&name, TargetChange { restores: Some(self.contents.cut), ..target })
+            .put_target(&name, TargetRequest { restores: Some(self.contents.cut), ..target })
             .await?;
         let report = backup.admin.call(endpoints::BUCKET_REPLICATION, [copy], &()).await?;
         if report.replications.iter().any(|it| it.target == name) {
@@ -78,7 +78,7 @@ impl Transfer<'_> {
         let key = backup.put_user(&name, reader_statements(copy)).await?;
         let (archived_at, read_only) = (Some(self.contents.cut.time), Some(true));
         let target =
-            TargetChange { archived_at, read_only, ..backup.addresses.target(&key, copy, into)? };
+            TargetRequest { archived_at, read_only, ..backup.addresses.target(&key, copy, into)? };
         local.put_target(&name, target).await?;
         let request = StartImportRequest {
             from: name,

@@ -41,7 +41,7 @@ pub(crate) fn handlers(
     backends: ConsoleBackends<'_>,
 ) -> ConsoleHandlers {
     let ConsoleBackends { admin, admin_token, s3, kv, recorder, federation } = backends;
-    let settings = ConsoleConfig {
+    let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),
         admin_token: admin_token.to_owned(),
@@ -53,11 +53,11 @@ pub(crate) fn handlers(
         region: config.s3.region.clone().unwrap_or_else(|| DEFAULT_REGION.to_owned()),
         clock: node.coordinator.context().time().for_clients(),
         entropy: Arc::clone(&node.environment().entropy),
-    };
-    let console = Console::with_administrators(settings, config.console.administrators)
-        .with_kv(kv)
-        .with_recorder(recorder)
-        .with_federation(federation);
+        administrators: config.console.administrators,
+        kv,
+        recorder,
+        federation,
+    });
     let shared = console.clone();
     ConsoleHandlers {
         with_admin: Api::new(move |request: Request| match Console::is_meant(&request) {

@@ -4,14 +4,12 @@ use quorate_access::audit;
 use quorate_blob::Availability;
 use quorate_registry::settings::KvMode;
 
-use crate::admin_api::api::{
-    BucketCreation, BucketInfo, CreateBucketRequest, GrantRequest, SetBucketRequest,
-};
+use crate::admin_api::api::{BucketInfo, CreateBucketRequest, GrantRequest, SetBucketRequest};
 use crate::admin_api::dispatch::{Call, Routes};
 use crate::admin_api::endpoints;
 use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
 use crate::admin_api::object_health::{ObjectList, ObjectListQuery};
-use crate::admin_api::ranges::{BucketDetails, BucketOverview, BucketReport};
+use crate::admin_api::ranges::BucketOverview;
 use crate::admin_api::rate_limits::BucketSummary;
 
 pub(super) fn routes() -> Routes {
@@ -34,12 +32,11 @@ async fn buckets(Call { control, .. }: Call) -> ApiResult<Vec<BucketSummary>> {
 }
 
 async fn create_bucket(
-    Call { control, input, .. }: Call<0, BucketCreation>,
+    Call { control, input, .. }: Call<0, CreateBucketRequest>,
 ) -> ApiResult<BucketInfo> {
-    let BucketCreation { name, level, n, owner, kv } = input?;
+    let request = input?;
+    let (name, kv) = (request.name.clone(), request.kv);
     audit::object(&name, "");
-    let request =
-        CreateBucketRequest { name: name.clone(), level, n, owner, kv: kv.unwrap_or_default() };
     let created = control.create_bucket(request).await?;
     if kv == Some(KvMode::Siblings)
         && let Ok((registry, _)) = control.identity_registry()
@@ -52,9 +49,15 @@ async fn create_bucket(
 
 async fn bucket(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketOverview> {
     let bucket = control.bucket(&name).await?;
-    let details = BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) };
-    let values = control.bucket_values(&name).await;
-    Ok(BucketOverview { report: BucketReport::new(&*control, details), values })
+    let BucketSummary { bucket, rate_limits } = BucketSummary::new(&*control, bucket);
+    Ok(BucketOverview {
+        bucket,
+        redundancy: control.bucket_redundancy(&name),
+        rate_limits,
+        logging: control.bucket_logging(&name),
+        website: control.bucket_website(&name),
+        values: control.bucket_values(&name).await,
+    })
 }
 
 async fn set_bucket(

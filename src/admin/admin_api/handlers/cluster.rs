@@ -9,7 +9,7 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::INIT, async |call| call.control.init(call.input?).await)
         .serve(endpoints::STATUS, async |call| call.control.status().await)
         .serve(endpoints::RING, async |call| call.control.ring().await)
-        .serve(endpoints::PARTITIONS, async |call| call.control.partition_map().await)
+        .serve(endpoints::PARTITIONS, async |call| call.control.partitions().await)
         .serve(endpoints::TRAFFIC, async |call| Ok(call.control.traffic()))
         .serve(endpoints::HINTS, async |call| call.control.hints().await)
         .serve(endpoints::WORKERS, async |call| Ok(call.control.workers()))
@@ -22,18 +22,12 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::REWRAP, async |call| call.control.rewrap(call.input?).await)
         .serve(endpoints::RETIRE, async |call| call.control.retire(call.input?).await)
         .serve(endpoints::KEY_USAGE, async |call| call.control.key_usage(call.input?).await)
-        .serve(endpoints::DISKS, async |call| {
-            let report = call.control.disks(None).await?;
-            Ok(call.control.describe_disks(report))
-        })
-        .serve(endpoints::CHANGE_DISK, async |call| {
-            let report = call.control.disks(Some(call.input?)).await?;
-            Ok(call.control.describe_disks(report))
-        })
+        .serve(endpoints::DISKS, async |call| call.control.disks(None).await)
+        .serve(endpoints::CHANGE_DISK, async |call| call.control.disks(Some(call.input?)).await)
         .serve(endpoints::SECRET, async |call| call.control.secret(None).await)
         .serve(endpoints::CHANGE_SECRET, async |call| call.control.secret(Some(call.input?)).await)
-        .serve(endpoints::LOSSES, async |call| call.control.all_losses(LossAction::Report).await)
+        .serve(endpoints::LOSSES, async |call| call.control.losses(LossAction::Report).await)
         .serve(endpoints::ACKNOWLEDGE_LOSSES, async |call| {
-            call.control.all_losses(LossAction::Acknowledge).await
+            call.control.losses(LossAction::Acknowledge).await
         })
 }

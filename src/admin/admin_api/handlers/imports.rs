@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use quorate_access::audit;
 use quorate_cluster::tables::Level;
-use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, Registry};
 use quorate_sync::bucket_import::{
     CancelReport, ImportError, ImportOptions, ImportStatus, Importer,
@@ -106,7 +105,7 @@ async fn start(
     let created = registry.bucket(&name).is_none();
     if created {
         let owner = owner.clone().or_else(|| default_owner(&registry, &from));
-        let (name, level, kv) = (name.clone(), Some(Level::Strong), KvMode::default());
+        let (name, level, kv) = (name.clone(), Some(Level::Strong), None);
         control.create_bucket(CreateBucketRequest { name, level, n: None, owner, kv }).await?;
     }
     let bucket = bucket(&*control, &name)?;

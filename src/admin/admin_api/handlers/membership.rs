@@ -16,16 +16,14 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::STAGE_DOUBLING, async |call| call.control.stage_doubling().await)
         .serve(endpoints::CLEAR, async |call| call.control.change_layout(LayoutChange::Clear).await)
         .serve(endpoints::PLAN, async |call| {
-            call.control.preview_plan(Some(StageRequest { wishes: Vec::new() })).await
+            call.control.plan(Some(StageRequest { wishes: Vec::new() })).await
         })
-        .serve(endpoints::PLAN_WITH, async |call| {
-            call.control.preview_plan(Some(call.input?)).await
-        })
+        .serve(endpoints::PLAN_WITH, async |call| call.control.plan(Some(call.input?)).await)
         .serve(endpoints::COMMIT, async |call| {
             call.control.change_layout(LayoutChange::Commit(call.input?)).await
         })
         .serve(endpoints::CANCEL, cancel)
-        .serve(endpoints::CANCEL_PLAN, async |call| call.control.preview_plan(None).await)
+        .serve(endpoints::CANCEL_PLAN, async |call| call.control.plan(None).await)
         .serve(endpoints::TRANSFERS, async |call| call.control.transfers().await)
         .serve(endpoints::LIST_NODES, async |call| call.control.nodes(None).await)
         .serve(endpoints::SET_MAINTENANCE, set_maintenance)
@@ -42,8 +40,7 @@ async fn stage(Call { control, input, .. }: Call<0, StageRequest>) -> ApiResult<
 
 /// Cancels the running plan. The body is optional.
 async fn cancel(Call { control, input, .. }: Call<0, CommitRequest>) -> ApiResult<LayoutInfo> {
-    let change = if input?.force { LayoutChange::ForceCancel } else { LayoutChange::Cancel };
-    control.change_layout(change).await
+    control.change_layout(LayoutChange::Cancel(input?)).await
 }
 
 async fn set_maintenance(

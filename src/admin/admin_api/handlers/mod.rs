@@ -19,7 +19,6 @@ mod targets;
 use super::dispatch::Routes;
 
 pub use identity::find_account;
-pub use targets::apply_target_change;
 
 pub(super) fn routes() -> Routes {
     Routes::new()

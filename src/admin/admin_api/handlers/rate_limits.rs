@@ -1,14 +1,13 @@
 //! The handlers for the rate limits of buckets and credentials.
 
+use quorate_registry::settings::RateLimitsChange;
 use quorate_registry::settings::policy::AccountNumber;
-use quorate_registry::settings::{RateLimits, RateLimitsChange};
 
 use crate::admin_api::api::{BucketInfo, KeyInfo};
 use crate::admin_api::control::ClusterControl;
 use crate::admin_api::dispatch::{Call, Routes};
 use crate::admin_api::endpoints;
 use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::ranges::{BucketDetails, BucketReport};
 use crate::admin_api::rate_limits::{BucketSummary, KeyReport, RateLimitControl};
 
 impl KeyReport {
@@ -21,21 +20,9 @@ impl KeyReport {
 
 impl BucketSummary {
     pub(super) fn new(control: &dyn ClusterControl, bucket: BucketInfo) -> Self {
-        Self { rate_limits: bucket_limits(control, &bucket.name), bucket }
+        let limits = control.rate_limits().map(|limits| limits.bucket_limits(&bucket.name));
+        Self { bucket, rate_limits: limits.unwrap_or_default() }
     }
-}
-
-impl BucketReport {
-    pub(super) fn new(control: &dyn ClusterControl, details: BucketDetails) -> Self {
-        let name = &details.bucket.name;
-        let (rate_limits, logging) = (bucket_limits(control, name), control.bucket_logging(name));
-        let website = control.bucket_website(name);
-        Self { details, rate_limits, logging, website }
-    }
-}
-
-fn bucket_limits(control: &dyn ClusterControl, name: &str) -> RateLimits {
-    control.rate_limits().map(|limits| limits.bucket_limits(name)).unwrap_or_default()
 }
 
 pub(super) fn routes() -> Routes {

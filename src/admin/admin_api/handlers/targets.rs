@@ -16,9 +16,7 @@ use crate::admin_api::dispatch::{Call, Routes};
 use crate::admin_api::endpoints;
 use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
 use crate::admin_api::identity::DeleteQuery;
-use crate::admin_api::targets::{
-    TargetChange, TargetControl, TargetReport, TargetRequest, TargetTest,
-};
+use crate::admin_api::targets::{TargetControl, TargetInfo, TargetRequest, TargetTest};
 
 /// The region for which requests to an S3 target are signed by default.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -29,8 +27,8 @@ impl TargetRequest {
         url.map_err(|error| TargetError::Invalid(error.to_string()))
     }
 
-    /// Applies the fields that are set. The registry validates the result.
-    fn apply(&self, target: &mut Target) -> Result<(), TargetError> {
+    /// Applies the fields that are set, other than the connection settings.
+    fn apply_destination(&self, target: &mut Target) -> Result<(), TargetError> {
         let invalid = |problem: &str| Err(TargetError::Invalid(problem.to_owned()));
         if self.name.as_ref().is_some_and(|name| *name != target.name) {
             return invalid("a target cannot be renamed, because bucket configurations name it");
@@ -108,11 +106,14 @@ fn require_confidential_sts(settings: &ConnectionSettings) -> Result<(), TargetE
     }
 }
 
-impl TargetChange {
+impl TargetRequest {
     /// Applies the fields that are set. The registry validates the result.
-    fn apply(&self, target: &mut Target) -> Result<(), TargetError> {
+    ///
+    /// # Errors
+    /// Returns [`TargetError::Invalid`] if a field is invalid or does not fit the kind of target.
+    pub fn apply(&self, target: &mut Target) -> Result<(), TargetError> {
         self.remove_replaced_credentials(target);
-        self.target.apply(target)?;
+        self.apply_destination(target)?;
         let url = |text: &str, name: &str| {
             let problem = format!("the {name} is not a valid HTTP URL");
             text.parse::<TargetUrl>().map_err(|_| TargetError::Invalid(problem))
@@ -140,7 +141,7 @@ impl TargetChange {
     /// Removes the settings of the other sources of credentials, if the request names a source.
     fn remove_replaced_credentials(&self, target: &mut Target) {
         let sources =
-            [&self.target.secret_access_key, &self.credentials_file, &self.web_identity_token_file];
+            [&self.secret_access_key, &self.credentials_file, &self.web_identity_token_file];
         let [has_key, has_file, has_token] =
             sources.map(|field| field.as_ref().is_some_and(|text| !text.is_empty()));
         if !(has_key || has_file || has_token) {
@@ -162,14 +163,6 @@ impl TargetChange {
     }
 }
 
-/// Applies the fields of `change` that are set, as `quorate target set` does.
-///
-/// # Errors
-/// Returns [`TargetError::Invalid`] if a field is invalid or does not fit the kind of target.
-pub fn apply_target_change(change: &TargetChange, target: &mut Target) -> Result<(), TargetError> {
-    change.apply(target)
-}
-
 pub(super) fn routes() -> Routes {
     Routes::new()
         .serve(endpoints::LIST_TARGETS, list)
@@ -188,11 +181,11 @@ fn operations(control: &dyn ClusterControl) -> Result<&dyn TargetControl, AdminE
 /// Returns the request, with each account in its allow list replaced by the account's number.
 fn parse(
     control: &dyn ClusterControl,
-    input: ApiResult<TargetChange>,
-) -> Result<TargetChange, AdminError> {
+    input: ApiResult<TargetRequest>,
+) -> Result<TargetRequest, AdminError> {
     let mut request = input?;
     let (registry, _) = control.identity_registry()?;
-    for entry in request.target.allow.iter_mut().flatten() {
+    for entry in request.allow.iter_mut().flatten() {
         if let Some(account) = entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
             let number = AccountNumber::of(&find_account(&registry, account)?.0);
             *entry = format!("{ALLOW_ACCOUNT_PREFIX}{number}");
@@ -207,27 +200,20 @@ fn find(control: &dyn ClusterControl, name: &str) -> Result<Arc<Target>, AdminEr
     registry.target(name).ok_or_else(missing)
 }
 
-async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetReport> {
+async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetInfo> {
     let report = operations(control)?.describe_targets(std::slice::from_ref(&target)).await?.pop();
-    let (registry, _) = control.identity_registry()?;
-    let report = report.map(|info| TargetReport::new(info, &target, &registry));
     report.ok_or_else(|| AdminError::new(ErrorKind::Internal, "the report is empty"))
 }
 
-async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetReport>> {
+async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetInfo>> {
     let targets = control.identity_registry()?.0.targets();
-    let described = operations(&*control)?.describe_targets(&targets).await?;
-    let (registry, _) = control.identity_registry()?;
-    let pairs = described.into_iter().zip(&targets);
-    Ok(pairs.map(|(info, it)| TargetReport::new(info, it, &registry)).collect())
+    operations(&*control)?.describe_targets(&targets).await
 }
 
-async fn add(Call { control, input, .. }: Call<0, TargetChange>) -> ApiResult<TargetReport> {
+async fn add(Call { control, input, .. }: Call<0, TargetRequest>) -> ApiResult<TargetInfo> {
     let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
     let failed = |error| operations.target_error(error);
-    let (Some(name), Some(url)) =
-        (&request.target.name, request.target.parsed_url().map_err(failed)?)
-    else {
+    let (Some(name), Some(url)) = (&request.name, request.parsed_url().map_err(failed)?) else {
         return Err(AdminError::new(ErrorKind::Invalid, "a new target needs a name and a URL"));
     };
     let mut target = Target::new(name, url);
@@ -237,13 +223,13 @@ async fn add(Call { control, input, .. }: Call<0, TargetChange>) -> ApiResult<Ta
     describe(&*control, Arc::new(target)).await
 }
 
-async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetReport> {
+async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetInfo> {
     describe(&*control, find(&*control, &name)?).await
 }
 
 async fn change(
-    Call { control, path: [name], input }: Call<1, TargetChange>,
-) -> ApiResult<TargetReport> {
+    Call { control, path: [name], input }: Call<1, TargetRequest>,
+) -> ApiResult<TargetInfo> {
     let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
     let (registry, _) = control.identity_registry()?;
     let changed = Box::pin(registry.update_target(&name, |target| request.apply(target))).await;

@@ -180,7 +180,7 @@ impl dyn LocalNode {
         findings
     }
 
-    pub(crate) fn possible_losses(&self, objects: &ClusterObjects) -> Vec<PossibleLoss> {
+    fn possible_losses(&self, objects: &ClusterObjects) -> Vec<PossibleLoss> {
         let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
         for (shard, detected) in objects.losses.suspected() {
             let Some(bucket) = self.registry.bucket_by_id(shard.bucket) else { continue };
@@ -222,7 +222,11 @@ impl dyn LocalNode {
                 loss.acknowledged &= tally.lost <= objects.losses.acknowledged_objects(*shard);
             });
         }
-        LossReport { buckets: by_name.into_values().collect(), complete: !objects.tally.is_partial }
+        LossReport {
+            buckets: by_name.into_values().collect(),
+            complete: !objects.tally.is_partial,
+            possible: self.possible_losses(objects),
+        }
     }
 }
 
