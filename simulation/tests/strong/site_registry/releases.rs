@@ -53,7 +53,9 @@ fn an_older_site_is_refused_and_catches_up_after_its_upgrade() {
         assert!(error.contains(&expected), "{error}");
         assert_eq!((network.set("b"), network.set("c")), (BTreeSet::new(), BTreeSet::from([1])));
 
-        report_revision(&network.site("b"), Some(PREVIOUS_REVISION));
+        report_revision(&network.site("b"), None);
+        *network.method_error.lock() = PREVIOUS_ERROR;
+        network.sleep(11_000).await;
         assert_eq!(error_of_b(&network).await, None);
         network.start_workers();
         network.sleep(5_000).await;
@@ -64,7 +66,6 @@ fn an_older_site_is_refused_and_catches_up_after_its_upgrade() {
 #[test]
 fn a_site_without_a_revision_is_refused_only_during_an_older_hold() {
     with_sites(2, async |network| {
-        *network.method_error.lock() = PREVIOUS_ERROR;
         report_revision(&network.site("b"), None);
         network.sleep(11_000).await;
         assert_eq!(error_of_b(&network).await, None);
