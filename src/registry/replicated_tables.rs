@@ -32,7 +32,7 @@ pub(super) const TABLES: [TableId; 2] = [TableId::Buckets, TableId::Credentials]
 
 /// Returns whether the layouts table is in use, which is the case once the layout has changed.
 pub(super) fn has_layout_row(layout: &Layout) -> bool {
-    layout.rebalance().deciders.is_some() || layout.version().0 > 1
+    layout.rebalance().voters.is_some() || layout.version().0 > 1
 }
 
 /// Returns the tables that two members keep identical: [`TABLES`], plus the layouts table if both

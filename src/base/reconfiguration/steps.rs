@@ -481,7 +481,7 @@ impl<'a> NextLayoutBuilder<'a> {
             }
         }
         if next != voters {
-            self.next.rebalance.deciders = Some(next);
+            self.next.rebalance.voters = Some(next);
             self.has_changed = true;
         }
     }

@@ -102,7 +102,7 @@ impl Layout {
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
         let LayoutDraft { members, lists, rebalance } = next;
         let members = sort_and_validate_members(members)?;
-        if rebalance.deciders.as_ref().is_some_and(|voters| voters.nodes.is_empty()) {
+        if rebalance.voters.as_ref().is_some_and(|voters| voters.nodes.is_empty()) {
             return Err(LayoutError::Unsound("it has no metadata voters"));
         }
         let width = lists.iter().map(Vec::len).max().unwrap_or(0).min(LIST_LENGTH_MAX);
@@ -160,7 +160,7 @@ impl Layout {
     /// Returns the metadata voters.
     #[must_use]
     pub fn voters(&self) -> VoterSet {
-        self.rebalance.deciders.clone().unwrap_or_else(|| VoterSet {
+        self.rebalance.voters.clone().unwrap_or_else(|| VoterSet {
             nodes: self
                 .members
                 .iter()
@@ -265,7 +265,7 @@ impl Layout {
             lists: self.ring_partitions().map(list).collect(),
             // Record the voters explicitly. Otherwise, a new member could become a voter by
             // default.
-            rebalance: Rebalance { deciders: Some(self.voters()), ..self.rebalance().clone() },
+            rebalance: Rebalance { voters: Some(self.voters()), ..self.rebalance().clone() },
         }
     }
 

@@ -166,7 +166,7 @@ pub struct Rebalance {
     pub reassignments: BTreeMap<Partition, Reassignment>,
     /// The metadata voters. `None` means the first members of the first layout.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
-    pub deciders: Option<VoterSet>,
+    pub voters: Option<VoterSet>,
     /// The target layout of the rebalance in progress.
     #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Box<Layout>>,

@@ -79,7 +79,7 @@ impl Layout {
         let voters = self.members().iter().take(METADATA_VOTERS_MAX.max(wanted_replicas.into()));
         let rebalance = Rebalance {
             splits: place_ranges(&Roster::of(self.members()), &splits),
-            deciders: Some(VoterSet { nodes: voters.map(|it| it.node).collect(), ..self.voters() }),
+            voters: Some(VoterSet { nodes: voters.map(|it| it.node).collect(), ..self.voters() }),
             ..Rebalance::default()
         };
         let (members, lists) =

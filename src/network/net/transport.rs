@@ -9,10 +9,6 @@ use bytes::Bytes;
 use quorate_base::env::Monotonic;
 use quorate_base::types::{ByteCount, FailureCause, NodeId};
 
-/// The start of the rejection of an unknown service, which the service's number follows. It is part
-/// of the wire format, because earlier releases send and match this text.
-const UNKNOWN_SERVICE: &str = "unknown service ";
-
 /// Identifier of the service that handles a request. The values are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceId(pub u8);
@@ -84,12 +80,6 @@ impl PeerError {
     pub const fn certainly_not_done(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Refused { .. })
     }
-
-    /// Returns whether the peer lacks the requested service, because it runs an earlier release.
-    #[must_use]
-    pub fn is_unknown_service(&self) -> bool {
-        matches!(self, Self::Refused { reason, .. } if reason.starts_with(UNKNOWN_SERVICE))
-    }
 }
 
 impl From<PeerError> for FailureCause {
@@ -115,10 +105,10 @@ pub enum HandlerError {
 }
 
 impl HandlerError {
-    /// Returns the rejection that [`PeerError::is_unknown_service`] recognizes.
+    /// Returns the rejection of a request for a service that this node lacks.
     #[must_use]
     pub fn unknown_service(service: ServiceId) -> Self {
-        Self::Refused(format!("{UNKNOWN_SERVICE}{}", service.0))
+        Self::Refused(format!("unknown service {}", service.0))
     }
 }
 
@@ -287,23 +277,4 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Installs `handler` for all subsequent peer requests.
     fn serve(&self, handler: Arc<dyn Handler>);
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_base::types::NodeId;
-
-    use super::{HandlerError, PeerError, ServiceId};
-
-    #[test]
-    fn only_the_rejection_of_an_unknown_service_is_recognized_as_one() {
-        let peer = NodeId::from_bytes([1; 16]);
-        let refused = |reason: &str| PeerError::Refused { peer, reason: reason.to_owned() };
-        let sent = HandlerError::unknown_service(ServiceId(17)).to_string();
-
-        assert_eq!(sent, "unknown service 17");
-        assert!(refused(&sent).is_unknown_service());
-        assert!(!refused("no worker is named 'unknown service 17'").is_unknown_service());
-        assert!(!PeerError::Failed { peer, reason: sent }.is_unknown_service());
-    }
 }

@@ -97,8 +97,8 @@ pub async fn serve_opened_disk(
     }
 }
 
-/// Waits for the calls that a node accepted before it stopped serving. A forwarded write would
-/// otherwise end with an unknown outcome. Handlers on a hung disk get as long as their callers wait.
+/// Waits for the calls that a node accepted before it stopped serving. A write would otherwise
+/// end with an unknown outcome. Handlers on a hung disk get as long as their callers wait.
 async fn finish_sibling_calls(running: &RunningNode) {
     let node = &running.process.node;
     let clock = &*node.environment().clock;

@@ -3,8 +3,6 @@
 //! A member that is down or out counts with the revision that it last reported, and at least with that
 //! of the previous release. Before `cluster init`, every feature is off.
 
-use std::sync::Arc;
-
 use quorate_base::types::NodeId;
 
 use super::QuorumCoordinator;
@@ -30,19 +28,6 @@ impl QuorumCoordinator {
     #[must_use]
     pub fn peer_supports(&self, node: NodeId, feature: Feature) -> bool {
         self.peers.revision(node) >= feature.revision()
-    }
-
-    /// Returns the other sites that reported that they lack `feature`. An unlisted site may lack it
-    /// too: that site may not have responded, and sites report only [`Feature::EntryReplication`].
-    #[must_use]
-    pub fn sites_without(&self, feature: Feature) -> Vec<String> {
-        let missing = self.missing_at_sites.load();
-        missing.iter().filter(|(_, it)| *it == feature).map(|(site, _)| site.clone()).collect()
-    }
-
-    /// Replaces the list of the features that other sites lack.
-    pub fn set_missing_at_sites(&self, missing: Vec<(String, Feature)>) {
-        self.missing_at_sites.store(Arc::new(missing));
     }
 
     /// Returns the name of the first member whose [feature

@@ -46,7 +46,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -54,7 +53,7 @@ use tokio::sync::Semaphore;
 
 use quorate_macros::boxed;
 
-use crate::membership::{Feature, LayoutHolder, Liveness};
+use crate::membership::{LayoutHolder, Liveness};
 use quorate_base::codec::encode_message;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::ring::{Epoch, Layout, Partition};
@@ -158,8 +157,6 @@ pub struct CoordinatorState {
     pub(in crate::tables) diverged: Arc<DivergedPartitions>,
     response_times: ResponseTimes,
     epoch_mismatches: Arc<EpochMismatchCounter>,
-    /// The other sites that reported that they lack a feature.
-    missing_at_sites: ArcSwap<Vec<(String, Feature)>>,
 }
 
 /// The dependencies of a coordinator.
@@ -198,7 +195,6 @@ impl QuorumCoordinator {
             hint_ledger,
             response_times: ResponseTimes::default(),
             epoch_mismatches: Arc::default(),
-            missing_at_sites: ArcSwap::default(),
         };
         Self { shared: Arc::new(state) }
     }

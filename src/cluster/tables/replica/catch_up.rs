@@ -152,7 +152,7 @@ impl CatchUpState {
 
     fn joining_in(&self, layout: &Layout, partition: Partition) -> Option<Epoch> {
         let since = match partition {
-            METADATA_PARTITION => since(&layout.rebalance().deciders.as_ref()?.shift, self.node),
+            METADATA_PARTITION => since(&layout.rebalance().voters.as_ref()?.shift, self.node),
             _ => since(layout.reassignment(partition)?, self.node),
         };
         let rejoin_version = self.rejoin_version.load(Ordering::Acquire);
@@ -204,7 +204,7 @@ impl CatchUpState {
     /// [`METADATA_PARTITION`].
     pub(super) fn serves(&self, partition: Partition, requested: Epoch) -> bool {
         let epoch = |layout: Arc<Layout>| match partition {
-            METADATA_PARTITION => voter_epoch(layout.rebalance().deciders.as_ref()),
+            METADATA_PARTITION => voter_epoch(layout.rebalance().voters.as_ref()),
             _ => layout.epoch(partition),
         };
         self.layout.current().map(epoch) == Some(requested)
