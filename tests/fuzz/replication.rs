@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde_bytes::ByteArray;
 
+use super::quorum::level::Level;
 use super::replica::hint::{HintKey, HintRow};
 use super::replica::hooks::WritePurpose;
 use super::replica::message::{

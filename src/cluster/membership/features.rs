@@ -1,13 +1,11 @@
 //! The table of the features that the previous release would ignore or misread.
 //!
-//! A node gossips one [revision](facts::REVISION), and thereby allows every feature up to it. During
-//! a held upgrade, it gossips the revision of the previous release.
+//! A node gossips one [revision](super::facts::REVISION), and thereby allows every feature up to it.
+//! During a held upgrade, it gossips the revision of the previous release.
 //!
 //! A new stored format or peer message needs a row with a revision that no release has announced,
-//! which [`facts::CURRENT_REVISION`] must then equal. The revision of a released row never changes.
-//! A row and its checks are deleted once [`facts::PREVIOUS_REVISION`] reaches its revision.
-
-use super::facts;
+//! which `CURRENT_REVISION` must then equal. The revision of a released row never changes.
+//! A row and its checks are deleted once `PREVIOUS_REVISION` reaches its revision.
 
 macro_rules! features {
     ($($(#[$doc:meta])* $name:ident = $revision:literal,)*) => {
@@ -28,7 +26,7 @@ macro_rules! features {
         }
 
         // A feature above the current revision would never be enabled.
-        $(const _: () = assert!(Feature::$name.revision() <= facts::CURRENT_REVISION);)*
+        $(const _: () = assert!(Feature::$name.revision() <= super::facts::CURRENT_REVISION);)*
     };
 }
 

@@ -12,7 +12,7 @@ use quorate_base::env::{NodeSlot, blocking};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Gossip;
 use quorate_network::net::Transport;
-use quorate_node::config::{Config, InitialResources, RootCredential, Secret};
+use quorate_node::config::{InitialResources, RootCredential, Secret};
 use quorate_node::server::serve_opened_disk;
 use quorate_node::supervision::{Progress, Supervision, Supervisor};
 use quorate_node::{EmptyDirectory, NodeEnvironment, OpenedNode, ServeOptions, StoredState};
@@ -59,12 +59,7 @@ impl Server {
     }
 
     /// Opens the storage and the links of a node, as `OpenedNode::open` does on a real machine.
-    async fn open(
-        &self,
-        launch: &NodeLaunch,
-        sim: &SimNode,
-        config: &Config,
-    ) -> anyhow::Result<OpenedNode> {
+    async fn open(&self, launch: &NodeLaunch, sim: &SimNode) -> anyhow::Result<OpenedNode> {
         let (world, supervisor) = (self.cluster.world(), &*launch.supervisor);
         let storage = self.cluster.next_boot_storage(sim.node).context("the run has ended")?;
         let environment = NodeEnvironment {
@@ -103,7 +98,7 @@ impl Server {
             sim.gossip.withdraw();
         }
         launch.configure(&mut config, sim.address.ip().to_string(), u32::try_from(members)?)?;
-        let opened = Box::pin(self.open(&launch, sim, &config)).await?;
+        let opened = Box::pin(self.open(&launch, sim)).await?;
         let root = Some(RootCredential {
             access_key_id: ACCESS_KEY.to_owned(),
             secret_access_key: Secret::new(SECRET_KEY),
