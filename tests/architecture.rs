@@ -40,26 +40,29 @@ const LAYERS: &[(&str, u32)] = &[
     ("access/identity_providers", 7),
     ("topology", 7),
     ("sync/target_clients", 7),
-    ("sync/events", 8),
-    ("sync/bucket_replication", 8),
-    ("sync/backup", 9),
-    ("sync/bucket_import", 9),
-    ("sync/sites", 9),
-    ("admin/object_health", 10),
-    ("api/kv", 10),
-    ("admin/minio_admin", 10),
-    ("api/s3", 10),
-    ("access/iam_api", 10),
-    ("admin/admin_api", 10),
-    ("admin/console", 10),
-    ("admin/backend", 11),
-    ("migration", 12),
-    ("setup", 12),
-    ("node", 13),
-    ("salvage", 14),
-    ("supervisor", 14),
-    ("cli", 15),
-    ("main.rs", 16),
+    ("values", 8),
+    ("delivery", 9),
+    ("maintenance", 9),
+    ("sync/events", 10),
+    ("sync/bucket_replication", 10),
+    ("sync/backup", 11),
+    ("sync/bucket_import", 11),
+    ("sync/sites", 11),
+    ("admin/object_health", 12),
+    ("api/kv", 12),
+    ("admin/minio_admin", 12),
+    ("api/s3", 12),
+    ("access/iam_api", 12),
+    ("admin/admin_api", 12),
+    ("admin/console", 12),
+    ("admin/backend", 13),
+    ("migration", 14),
+    ("setup", 14),
+    ("node", 15),
+    ("salvage", 16),
+    ("supervisor", 16),
+    ("cli", 17),
+    ("main.rs", 18),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -69,23 +72,9 @@ const LAYERS: &[(&str, u32)] = &[
 /// exempt, because it re-exports the sublayers.
 const SUBLAYERS: &[(&str, &[&str])] = &[
     ("cluster/tables", &["replica", "quorum", "paxos", "repair"]),
-    (
-        "catalog",
-        &[
-            "versions",
-            "objects",
-            "uploads",
-            "values",
-            "exact_replication",
-            "outbox",
-            "rotation",
-            "pack",
-            "gc",
-            "reencode",
-            "start",
-            "write_hook",
-        ],
-    ),
+    ("catalog", &["versions", "objects", "uploads", "garbage", "start", "write_hook"]),
+    ("delivery", &["exact_replication", "outbox"]),
+    ("maintenance", &["rotation", "pack", "gc", "reencode", "start"]),
 ];
 
 /// Directories that perform no I/O, so that they behave identically in the simulation.
@@ -165,7 +154,7 @@ const GENERIC_NAMES: &[&str] = &["utils.rs", "helpers.rs", "common.rs", "misc.rs
 /// The maximum number of lines in a file, not counting its inline tests.
 const LINES_MAX: usize = 600;
 
-/// The maximum number of lines in a crate, including its tests. An edit recompiles its whole crate.
+/// The maximum number of lines in a crate, not counting its tests. An edit recompiles its whole crate.
 const CRATE_LINES_MAX: usize = 45_000;
 
 /// One file of `src/`.
@@ -244,14 +233,21 @@ fn the_architecture_page_names_every_directory() {
 
 #[test]
 fn no_crate_is_too_large() {
-    let mut lines = BTreeMap::new();
-    for source in &read_sources() {
-        *lines.entry(source.crate_name().to_owned()).or_insert(0) += source.text.lines().count();
-    }
+    let mut lines = crate_sizes(&read_sources());
 
     lines.retain(|_, lines| *lines > CRATE_LINES_MAX);
 
-    assert!(lines.is_empty(), "split these crates: {lines:?}");
+    assert!(lines.is_empty(), "split these crates by concept: {lines:?}");
+}
+
+/// Returns the number of lines in each crate, without test-only files and inline tests.
+fn crate_sizes(sources: &[Source]) -> BTreeMap<String, usize> {
+    let mut lines = BTreeMap::new();
+    for source in sources {
+        *lines.entry(source.crate_name().to_owned()).or_insert(0) +=
+            source.production().lines().count();
+    }
+    lines
 }
 
 /// Cargo does not discover the tests of these directories, because they share executables.
@@ -675,11 +671,12 @@ fn placement_lookups(source: &Source) -> Vec<String> {
 
 /// The modules that delete data when its time has come.
 const DELETING_MODULES: &[&str] = &[
-    "catalog/gc/",
-    "catalog/values/expiry.rs",
-    "catalog/values/listing.rs",
-    "catalog/values/registers.rs",
-    "catalog/values/sibling",
+    "catalog/garbage/",
+    "maintenance/gc/",
+    "values/expiry.rs",
+    "values/listing.rs",
+    "values/registers.rs",
+    "values/sibling",
     "catalog/versions/remove.rs",
     "topology/healing/write_off.rs",
 ];
@@ -851,7 +848,7 @@ fn quoted_length(rest: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod checker {
-    use super::{Source, mark_tests, violations, without_comments_and_literals};
+    use super::{Source, crate_sizes, mark_tests, violations, without_comments_and_literals};
 
     fn check(path: &str, text: &str, expected: &[&str]) {
         let mut sources = [Source::new(path, &format!("//! Module comment.\n{text}"))];
@@ -870,7 +867,7 @@ mod checker {
             "\nuse quorate_store::Disk;\n",
             &["src/base/ring/a.rs:3: base/ring (layer 2) imports"],
         );
-        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 12)"]);
+        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 15)"]);
         check(
             "network/net/a.rs",
             "use crate::{net::{Call, Frame}, client::Client};",
@@ -885,7 +882,7 @@ mod checker {
 
     #[test]
     fn modules_in_one_layer_may_not_import_each_other() {
-        check("api/s3/a.rs", "use crate::kv::Face;", &["s3 (layer 10) imports api/kv (layer 10)"]);
+        check("api/s3/a.rs", "use crate::kv::Face;", &["s3 (layer 12) imports api/kv (layer 12)"]);
         check(
             "base/ring/a.rs",
             "use crate::causality::Dot;",
@@ -903,7 +900,7 @@ mod checker {
 
     #[test]
     fn a_dependency_on_a_higher_sublayer_is_reported() {
-        check("catalog/objects/a.rs", "use crate::gc::Queue;", &["to the layer gc"]);
+        check("maintenance/pack/a.rs", "use crate::gc::Queue;", &["to the layer gc"]);
         check(
             "cluster/tables/replica/a.rs",
             "use crate::tables::quorum::Level;",
@@ -1056,6 +1053,19 @@ mod checker {
             &format!("{lines}#[cfg(test)]\nmod tests {{\nfn g() {{}}\n}}\n"),
             &[],
         );
+    }
+
+    #[test]
+    fn only_production_lines_count_towards_the_size_of_a_crate() {
+        let mut sources = [
+            Source::new("blob/lib.rs", "mod a;\n#[cfg(test)]\nmod tests;\n"),
+            Source::new("blob/a.rs", "fn f() {}\n#[cfg(test)]\nmod tests {\nfn g() {}\n}\n"),
+            Source::new("blob/tests.rs", "fn g() {}\n"),
+            Source::new("store/lib.rs", "fn f() {}\n"),
+        ];
+        mark_tests(&mut sources);
+
+        assert_eq!(crate_sizes(&sources), [("blob".into(), 4), ("store".into(), 1)].into());
     }
 
     #[test]

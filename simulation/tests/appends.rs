@@ -9,10 +9,11 @@ use futures_util::TryStreamExt;
 use futures_util::future::{join, join_all};
 use quorate_base::types::Key;
 use quorate_catalog::{
-    AppendError, AppendTarget, CatalogError, CatalogLimits, DeletionRequest, GcSettings, NewObject,
+    AppendError, AppendTarget, CatalogError, CatalogLimits, DeletionRequest, NewObject,
     ObjectReader, PackSettings, WriteCondition,
 };
 use quorate_cluster::tables::{Level, Outcome, RepairSettings};
+use quorate_maintenance::GcSettings;
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;

@@ -11,10 +11,11 @@ use quorate_base::codec::murmur128;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, NodeId};
 use quorate_catalog::{
-    Catalog, CatalogError, CompletedPart, DeletionRequest, GcSettings, ListObjects, ListUploads,
-    NewObject, ObjectLock, ObjectRecord, VersionId, WriteCondition,
+    Catalog, CatalogError, CompletedPart, DeletionRequest, ListObjects, ListUploads, NewObject,
+    ObjectLock, ObjectRecord, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_maintenance::GcSettings;
 use quorate_registry::settings::lifecycle::{
     Expiration, LifecycleFilter, Transition, TransitionTime,
 };

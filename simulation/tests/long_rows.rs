@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, KvBase, KvRead, KvWriteReceipt};
+use quorate_catalog::CatalogError;
 use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
@@ -16,6 +16,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::faults;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_store::Family;
+use quorate_values::{KvBase, KvRead, KvWriteReceipt, Values};
 
 const BUCKET: &str = "grown";
 /// The number of replicas. The cluster has one more node, which is a gateway.

@@ -15,10 +15,11 @@ use quorate_base::env::Backlog;
 use quorate_base::types::{ByteCount, Key, NodeId};
 use quorate_blob::{Availability, BlobRepairSettings, CHUNK_BYTES, ExtentRef, Share};
 use quorate_catalog::{
-    CatalogError, CatalogLimits, DeletionRequest, GcSettings, NewObject, PackSettings, VersionId,
+    CatalogError, CatalogLimits, DeletionRequest, NewObject, PackSettings, VersionId,
     WriteCondition,
 };
 use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_maintenance::{GcSettings, Maintenance};
 use quorate_node::Node;
 use quorate_registry::settings::StorageClass;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
@@ -283,7 +284,13 @@ impl TestCluster {
     }
 
     async fn wait_reason(&self) -> String {
-        self.node().catalog.packing_status(&self.bucket()).await.wait_reason.unwrap_or_default()
+        self.node()
+            .catalog
+            .packs()
+            .packing_status(&self.bucket())
+            .await
+            .wait_reason
+            .unwrap_or_default()
     }
 
     async fn findings(&self) -> BTreeSet<String> {
@@ -304,7 +311,7 @@ fn packed_objects_take_less_space_and_a_read_transfers_only_its_chunks() {
             harness.node().catalog.head_object(&harness.bucket(), &harness.keys[0], None).await;
         let (before, after) = (before.unwrap().0, after.unwrap().0);
         assert_eq!((before.modified, before.etag), (after.modified, after.etag));
-        let status = harness.node().catalog.packing_status(&harness.bucket()).await;
+        let status = harness.node().catalog.packs().packing_status(&harness.bucket()).await;
         assert_eq!((status.packed.objects, status.pending.objects), (32, 0));
         // Object 15 crosses the boundary between two stripes.
         for (number, chunks) in [(1, 1), (15, 2)] {

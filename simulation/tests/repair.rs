@@ -14,8 +14,7 @@ use quorate_base::merkle::Leaf;
 use quorate_base::ring::Partition;
 use quorate_base::types::{Key, NodeId};
 use quorate_catalog::{
-    BodyError, BodySource, CatalogError, DeletionRequest, KvBase, KvScan, NewObject, VerifiedBody,
-    WriteCondition,
+    BodyError, BodySource, CatalogError, DeletionRequest, NewObject, VerifiedBody, WriteCondition,
 };
 use quorate_cluster::tables::{
     Inventory, Level, OperatorCommand, REPAIR_SERVICE, RedundancySummary, RepairSettings,
@@ -30,6 +29,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::faults::{self, Fault, FaultTarget, Kind};
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_store::{Batch, Family};
+use quorate_values::{KvBase, KvScan, Values};
 
 const BUCKET: &str = "repaired";
 const PARTITIONS: u32 = 16;

@@ -11,8 +11,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use quorate_blob::BlobRepairSettings;
-use quorate_catalog::{
-    CatalogLimits, CheckDepth, DamagedBody, DataCursor, DataQuery, DigestScope, ReplicaData,
+use quorate_catalog::CatalogLimits;
+use quorate_delivery::{
+    ChangeDelivery, CheckDepth, DamagedBody, DataCursor, DataQuery, DigestScope, ReplicaData,
     ReplicaRights, ReplicaSender,
 };
 use quorate_network::client::HttpResponse;
@@ -638,14 +639,14 @@ async fn heal_with_wrong_and_right_data(pair: &Pair, west: &Site) -> Result<()> 
     let (mut damaged, mut next) = (Vec::<DamagedBody>::new(), Some(DataCursor::default()));
     while let Some(cursor) = next {
         let query = DataQuery { scope: scope.clone(), depth: CheckDepth::Bytes, cursor };
-        let page = node.catalog.find_damaged_bodies(&bucket, &query).await?;
+        let page = node.catalog.exact_replication().find_damaged_bodies(&bucket, &query).await?;
         damaged.extend(page.damaged);
         next = page.next;
     }
     assert_eq!(damaged.len(), 1, "{damaged:?}");
     let (body, key) = (&damaged[0], Some(damaged[0].key.clone()));
     let sender = ReplicaSender::Bucket(ReplicaRights { key, ..<_>::default() });
-    let receiver = node.catalog.replica_receiver(&bucket, &sender)?;
+    let receiver = node.catalog.exact_replication().replica_receiver(&bucket, &sender)?;
     let heal = async |data: Bytes| {
         let mut source = ReadyBody::new(data);
         receiver.heal_body(body, ReplicaData::Attached(&mut source)).await

@@ -157,7 +157,7 @@ pub enum CatalogError {
 impl CatalogError {
     /// Adapts the error for an unconditional operation: a lost race becomes a retryable `SlowDown`.
     #[must_use]
-    pub(super) fn without_condition(self) -> Self {
+    pub fn without_condition(self) -> Self {
         match self {
             Self::Overtaken => Self::SlowDown { reason: self.to_string() },
             other => other,

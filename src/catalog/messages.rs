@@ -4,17 +4,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::causality::HybridTime;
+use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{BucketId, ExtentId};
-use quorate_blob::ObjectName;
-use quorate_cluster::tables::TableId;
+use quorate_network::net::{HandlerError, Message};
 use quorate_registry::RegistryError;
-use quorate_registry::settings::StorageAmount;
 
 use super::changes::outbox_index::LaneId;
-use super::changes::outbox_state::SubscriptionBacklog;
-use super::classes::pack_state::PackingStatus;
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
 use super::usage::{CountResult, CountedKeys, ShardUsage};
@@ -22,13 +17,6 @@ use super::usage::{CountResult, CountedKeys, ShardUsage};
 /// A peer request about objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum CatalogRequest {
-    /// Return the purge watermark of this partition. `bounds_changes` is the sender's
-    /// [`Splits::changes`](quorate_base::ring::Splits::changes).
-    PurgeFloor {
-        partition: u32,
-        #[serde(default)]
-        bounds_changes: u64,
-    },
     /// Return the lost writes that this node has recorded for an object.
     Lost { routing: Bytes, sort: Bytes },
     /// Works like `CountSegments` for whole index shards. Version 0.4.0 sends it to a peer whose
@@ -39,40 +27,14 @@ pub(super) enum CatalogRequest {
     CountSegments { segments: Vec<CountedKeys>, age_max_millis: u64 },
     /// Record a lost write. The receiver is the first replica of the object.
     TakeLost { key: Bytes, lost: Bytes },
-    /// Return how much of this bucket the node has yet to re-encode.
-    Reencoding { bucket: BucketId },
-    /// Return the packing status of this bucket's rows that the node is responsible for.
-    Packing { bucket: BucketId },
-    /// Return the queried extents that the local replicas of the object records reference.
-    References { queries: Vec<ReferenceQuery> },
-    /// Returns the last local keys of a range of the key-value API.
-    LastKeys(super::values::LastKeysQuery),
-    /// Returns the backlogs for which the node is responsible, in one bucket or in all buckets.
-    Backlogs { bucket: Option<BucketId> },
     /// Returns the time of the oldest change of each lane in the node's outbox index.
     OldestPending,
-    /// Returns up to `max` of the oldest keys in the node's outbox index.
-    PendingKeys { lane: LaneId, max: usize },
-    /// Reports rows with overdue changes, by table, routing key and sort key.
-    OverdueRows { lane: LaneId, rows: Vec<(TableId, Bytes, Bytes)> },
-}
-
-/// The extents to look for in the record of one object.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ReferenceQuery {
-    pub(super) object: ObjectName,
-    /// The replication factor of the object record.
-    pub(super) n: usize,
-    pub(super) extents: Vec<ExtentId>,
 }
 
 /// The response to a [`CatalogRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum CatalogReply {
     Done,
-    PurgeFloor {
-        floor: HybridTime,
-    },
     Lost {
         lost: Vec<LostWrite>,
     },
@@ -85,39 +47,25 @@ pub(super) enum CatalogReply {
     Failed {
         error: RegistryError,
     },
-    Reencoding {
-        left: StorageAmount,
-    },
-    Packing {
-        status: PackingStatus,
-    },
-    References {
-        extents: Vec<ExtentId>,
-    },
-    /// The response to [`CatalogRequest::LastKeys`].
-    LastKeys(quorate_cluster::tables::LastKeys),
     /// The response to [`CatalogRequest::OldestPending`].
     OldestPending {
         lanes: Vec<(LaneId, UnixMillis)>,
     },
-    /// The response to [`CatalogRequest::Backlogs`].
-    Backlogs {
-        backlogs: Vec<SubscriptionBacklog>,
-    },
-    /// The response to [`CatalogRequest::PendingKeys`], with the time of each key's oldest change.
-    PendingKeys {
-        keys: Vec<(UnixMillis, Bytes)>,
-    },
 }
 
-impl CatalogReply {
-    pub(super) fn failed(error: CatalogError) -> Self {
-        let error = match error {
-            CatalogError::Unavailable { outcome, reason } => {
-                RegistryError::Unavailable { outcome, reason }
-            }
-            other => RegistryError::Internal { reason: other.to_string() },
-        };
-        Self::Failed { error }
-    }
+/// Encodes the response to a request of the registry's service. Every kind of request reports an
+/// error in the same form.
+///
+/// # Errors
+/// Returns a [`HandlerError`] if the response cannot be encoded.
+pub fn encode_reply<R: Serialize>(reply: Result<R, CatalogError>) -> Result<Message, HandlerError> {
+    let failed = |error| encode_message(&CatalogReply::Failed { error });
+    let encoded = match reply {
+        Ok(reply) => encode_message(&reply),
+        Err(CatalogError::Unavailable { outcome, reason }) => {
+            failed(RegistryError::Unavailable { outcome, reason })
+        }
+        Err(other) => failed(RegistryError::Internal { reason: other.to_string() }),
+    };
+    encoded.map(Message::from).map_err(|error| HandlerError::Failed(error.to_string()))
 }

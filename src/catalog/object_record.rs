@@ -44,26 +44,28 @@ impl PutReceipt {
 
 /// The new contents of an object record: an object or a deletion, and its inline data.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RecordUpdate {
-    pub(super) object: Option<StoredObject>,
-    pub(super) inline: Bytes,
+pub struct RecordUpdate {
+    /// The object, or `None` for a deletion.
+    pub object: Option<StoredObject>,
+    /// The data that is stored with the record.
+    pub inline: Bytes,
     /// The time at which the object was written, if that is earlier than this write.
-    pub(super) written: Option<HybridTime>,
+    pub written: Option<HybridTime>,
     /// The versioning state, in a versioned bucket.
-    pub(super) version_state: Option<VersionState>,
+    pub version_state: Option<VersionState>,
     /// The meaning of the update for subscribers.
-    pub(super) effect: Effect,
+    pub effect: Effect,
 }
 
 impl RecordUpdate {
     /// Returns an update that keeps the data of the current object and replaces its metadata.
-    pub(super) fn of_metadata(object: StoredObject, inline: &Bytes) -> Self {
+    pub fn of_metadata(object: StoredObject, inline: &Bytes) -> Self {
         let (object, inline) = (Some(object), inline.clone());
         Self { object, inline, effect: Effect::Metadata, ..Self::default() }
     }
 
     /// Returns an update that keeps the current version, or the tombstone, as it is.
-    pub(super) fn unchanged(current: Option<&ObjectRow>, inline: &Bytes) -> Self {
+    pub fn unchanged(current: Option<&ObjectRow>, inline: &Bytes) -> Self {
         let Some((row, state)) = current.and_then(|row| Some((row, VersionState::of(row)?))) else {
             return Self::default();
         };
@@ -85,7 +87,7 @@ impl RecordUpdate {
 
 /// A function that computes a new object record from the current record and its inline data, or
 /// rejects the update. It may be called several times and must depend only on its arguments.
-pub(super) type UpdateRecordFn =
+pub(crate) type UpdateRecordFn =
     dyn Fn(Option<&ObjectRow>, &Bytes) -> Result<RecordUpdate, CatalogError> + Send + Sync;
 
 impl Catalog {
@@ -93,7 +95,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    pub(super) async fn read_object_row(
+    pub async fn read_object_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -84,29 +84,31 @@ pub struct Catalog {
 
 /// The replication factor and the consistency level of a row operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ReplicationParams {
-    pub(super) n: usize,
-    pub(super) level: Level,
+pub struct ReplicationParams {
+    /// The replication factor.
+    pub n: usize,
+    /// The consistency level.
+    pub level: Level,
 }
 
 impl ReplicationParams {
     /// Returns the settings of a bucket.
-    pub(super) fn of(bucket: &BucketRecord) -> Self {
+    pub fn of(bucket: &BucketRecord) -> Self {
         Self { n: usize::from(bucket.n), level: bucket.level }
     }
 }
 
 /// The result of reading a row.
 #[derive(Debug)]
-pub(super) struct RowRead<R> {
+pub struct RowRead<R> {
     /// The record, which may be a tombstone.
-    pub(super) row: Option<R>,
+    pub row: Option<R>,
     /// The inline data, if it was requested.
-    pub(super) inline: Bytes,
+    pub inline: Bytes,
     /// Whether a quorum of replicas holds the record.
-    pub(super) held_by: HeldBy,
+    pub held_by: HeldBy,
     /// The consistency level that the read achieved.
-    pub(super) served: ServiceLevel,
+    pub served: ServiceLevel,
 }
 
 /// Reads and decodes a row.
@@ -114,7 +116,7 @@ pub(super) struct RowRead<R> {
 /// # Errors
 /// Returns [`CatalogError::Unavailable`] if too few replicas respond. A row is reported as missing
 /// only if a quorum confirms it.
-pub(super) async fn read_row<R: Record>(
+pub async fn read_row<R: Record>(
     coordinator: &Coordinator,
     row: &RowKey,
     replication: ReplicationParams,
@@ -128,7 +130,7 @@ pub(super) async fn read_row<R: Record>(
 
 impl Catalog {
     /// Calls [`read_row`] with this catalog's coordinator.
-    pub(super) fn read<'a, R: Record>(
+    pub fn read<'a, R: Record>(
         &'a self,
         row: &'a RowKey,
         replication: ReplicationParams,
@@ -182,7 +184,7 @@ impl Catalog {
     /// # Errors
     /// Returns the error that `build` produced for the row's current value, or an error if too few
     /// replicas respond.
-    pub(super) async fn update_row<R: Record>(
+    pub async fn update_row<R: Record>(
         &self,
         subject: RowToChange<'_, R>,
         build: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, CatalogError> + Send + Sync + 'static,
@@ -194,12 +196,12 @@ impl Catalog {
     }
 
     /// Returns the deadline for retrying an operation that loses races.
-    pub(super) fn retry_deadline(&self) -> Monotonic {
+    pub fn retry_deadline(&self) -> Monotonic {
         deadline_in(&*self.coordinator.context().clock, self.coordinator.timeouts().answer)
     }
 
     /// Sleeps for a short random time, so that competing requests can finish.
-    pub(super) async fn back_off(&self) {
+    pub async fn back_off(&self) {
         let context = self.coordinator.context();
         let pause = Duration::from_millis(1 + context.entropy.below(BACKOFF_MILLIS_MAX));
         context.clock.sleep(pause).await;
@@ -223,11 +225,7 @@ impl Catalog {
     ///
     /// The caller's layout has `bounds_changes`. The result is zero if this node has seen later
     /// splits, because the watermark does not cover keys that were split off.
-    pub(super) fn purge_watermark_as_of(
-        &self,
-        partition: Partition,
-        bounds_changes: u64,
-    ) -> HybridTime {
+    pub fn purge_watermark_as_of(&self, partition: Partition, bounds_changes: u64) -> HybridTime {
         // The caller waits for the watermark, which does not rise by itself in an unused partition.
         self.coordinator.replica().request_purge(partition);
         let watermark = self.coordinator.replica().local_status().of(partition).ground.purged;
@@ -237,7 +235,7 @@ impl Catalog {
     }
 
     /// Returns a client for the keys that the external KMS protects.
-    pub(super) fn kms(&self) -> KmsClient<'_> {
+    pub fn kms(&self) -> KmsClient<'_> {
         KmsClient { coordinator: &self.coordinator, kms_keys: &self.kms_keys }
     }
 
@@ -263,5 +261,65 @@ impl Catalog {
     #[must_use]
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
+    }
+
+    /// Returns the size thresholds.
+    #[must_use]
+    pub const fn limits(&self) -> &CatalogLimits {
+        &self.limits
+    }
+
+    /// Returns the limit on request bodies in flight.
+    #[must_use]
+    pub const fn body_limiter(&self) -> &Arc<BodyLimiter> {
+        &self.bodies
+    }
+
+    /// Returns the members' storage class settings.
+    #[must_use]
+    pub const fn classes(&self) -> &Arc<StorageClasses> {
+        &self.classes
+    }
+
+    /// Returns this node's backlog of re-encoding.
+    #[must_use]
+    pub const fn reencode_backlog(&self) -> &Arc<ReencodeBacklog> {
+        &self.backlog
+    }
+
+    /// Returns the index from which the background jobs take their work.
+    #[must_use]
+    pub const fn job_index(&self) -> &Arc<JobIndex> {
+        &self.jobs
+    }
+
+    /// Returns the state that the packer and the pack collector share.
+    #[must_use]
+    pub const fn pack_state(&self) -> &Arc<PackState> {
+        &self.packing
+    }
+
+    /// Returns the fences of the key generations that are being retired.
+    #[must_use]
+    pub const fn key_fences(&self) -> &Arc<KeyFences> {
+        &self.key_fences
+    }
+
+    /// Returns the state of this node's outboxes.
+    #[must_use]
+    pub const fn outbox_state(&self) -> &Arc<OutboxState> {
+        &self.outbox
+    }
+
+    /// Returns this node's intermediate keys.
+    #[must_use]
+    pub const fn kms_keys(&self) -> &Arc<KmsKeyCache> {
+        &self.kms_keys
+    }
+
+    /// Returns the circumstances of the writes through this handle.
+    #[must_use]
+    pub const fn write_context(&self) -> &Option<Arc<WriteContext>> {
+        &self.context
     }
 }

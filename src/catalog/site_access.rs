@@ -26,7 +26,7 @@ const PURGE_PAGE_ROWS: usize = 64;
 const PURGED_TABLES: [TableId; 2] = [TableId::Objects, TableId::Versions];
 
 /// Rejects a client's write if the bucket is frozen or another site accepts its writes.
-pub(super) fn check_client_write(bucket: &BucketRecord) -> Result<(), CatalogError> {
+pub fn check_client_write(bucket: &BucketRecord) -> Result<(), CatalogError> {
     match bucket.settings.write_refusal(&ChangeSource::Client) {
         Some(reason) => Err(CatalogError::SlowDown { reason }),
         None => Ok(()),

@@ -1,27 +1,22 @@
-//! Construction of the catalog, its tables and background workers, and the handler for peer
-//! requests.
+//! Construction of the catalog and its tables, and the handler for peer requests.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::Worker;
+use quorate_base::codec::decode_message;
 use quorate_blob::{Blobs, ExtentRow};
-use quorate_cluster::tables::{Coordinator, Repair, Tables};
+use quorate_cluster::tables::{Coordinator, Tables};
 use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message};
 use quorate_registry::Registry;
 
 use super::body::limiter::BodyLimiter;
 use super::classes::StorageClasses;
-use super::classes::pack_state::PackSettings;
-use super::encryption::key_messages::KeyRequest;
-use super::gc::GcSettings;
-use super::messages::{CatalogReply, CatalogRequest};
+use super::messages::{CatalogReply, CatalogRequest, encode_reply};
 use super::rows::{ObjectRow, UploadRow, VersionRow};
 use super::service::{Catalog, CatalogLimits};
 use super::usage::{CountResult, CountedKeys};
-use super::values::{KvRow, RegisterRow};
+use super::value_rows::{KvRow, RegisterRow};
 use super::write_hook::CatalogWriteHook;
 
 /// The dependencies of a [`Catalog`].
@@ -87,33 +82,6 @@ impl Catalog {
         }
     }
 
-    /// Returns the background workers for lost writes, garbage collection, orphans and lifecycle
-    /// rules.
-    #[must_use]
-    pub fn workers(&self, settings: GcSettings) -> [Worker; 4] {
-        let gc = self.garbage_collector();
-        [
-            self.lost_write_worker(),
-            gc.collector_worker(settings),
-            gc.orphan_worker(settings.read_grace),
-            gc.lifecycle_worker(settings.lifecycle_day),
-        ]
-    }
-
-    /// Returns the background workers that pack small objects and reclaim the space of packs.
-    /// Pausing `repair` also pauses packing and repacking.
-    #[must_use]
-    pub fn packing_workers(
-        &self,
-        settings: PackSettings,
-        collection: GcSettings,
-        repair: &Arc<Repair>,
-    ) -> Vec<Worker> {
-        let collector = self.garbage_collector().pack_collector((collection, settings), repair);
-        let packer = settings.enabled.then(|| self.packer(settings, repair));
-        packer.into_iter().chain([collector]).collect()
-    }
-
     /// Handles a request from a peer.
     ///
     /// # Errors
@@ -121,20 +89,10 @@ impl Catalog {
     /// encoded.
     #[boxed]
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
-        if let Ok(key_request) = decode_message::<KeyRequest>(&request.body) {
-            let reply = encode_message(&self.key_rotation().serve_key_request(key_request).await);
-            return reply
-                .map(Message::from)
-                .map_err(|error| HandlerError::Failed(error.to_string()));
-        }
         let Ok(catalog_request) = decode_message::<CatalogRequest>(&request.body) else {
             return self.registry.serve(request).await;
         };
         let response = match catalog_request {
-            CatalogRequest::PurgeFloor { partition, bounds_changes } => {
-                let floor = self.purge_watermark_as_of(partition.into(), bounds_changes);
-                Ok(CatalogReply::PurgeFloor { floor })
-            }
             CatalogRequest::Count { shards, age_max_millis } => {
                 let segments = shards.into_iter().map(CountedKeys::of_shard).collect();
                 let age_max = Duration::from_millis(age_max_millis);
@@ -147,22 +105,7 @@ impl Catalog {
                 let counted = self.usage_cache.count_local(self, segments, age_max).await;
                 Ok(CatalogReply::CountedSegments { counted })
             }
-            CatalogRequest::Reencoding { bucket } => {
-                Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
-            }
-            CatalogRequest::Packing { bucket } => self
-                .local_packing_status(bucket)
-                .await
-                .map(|status| CatalogReply::Packing { status }),
-            CatalogRequest::References { queries } => {
-                let extents = self.garbage_collector().local_references(queries).await;
-                Ok(CatalogReply::References { extents })
-            }
             CatalogRequest::OldestPending => self.oldest_pending().await,
-            request @ (CatalogRequest::Backlogs { .. }
-            | CatalogRequest::PendingKeys { .. }
-            | CatalogRequest::OverdueRows { .. }) => self.serve_outbox_request(request).await,
-            CatalogRequest::LastKeys(query) => self.local_last_keys(query).await,
             CatalogRequest::Lost { routing, sort } => {
                 self.local_lost_writes(routing, sort).map(|lost| CatalogReply::Lost { lost })
             }
@@ -170,8 +113,6 @@ impl Catalog {
                 self.lost_writes.accept_report(key, lost).await.map(|()| CatalogReply::Done)
             }
         };
-        encode_message(&response.unwrap_or_else(CatalogReply::failed))
-            .map(Message::from)
-            .map_err(|error| HandlerError::Failed(error.to_string()))
+        encode_reply(response)
     }
 }

@@ -16,12 +16,11 @@ use quorate_store::{Batch, Family, Rows};
 use super::changes::outbox_state::OutboxState;
 use super::classes::reencode_backlog::ReencodeBacklog;
 use super::encryption::key_generation::KeyFences;
-use super::gc::{queue_garbage, queue_object_garbage};
+use super::encryption::references::check_key_fences;
+use super::garbage::{NOTES_PREFIX, queue_garbage, queue_object_garbage};
 use super::jobs::JobIndex;
 use super::lost_writes::LostWrites;
 use super::objects::queue_sloppy_body;
-use super::pack::NOTES_PREFIX;
-use super::rotation::check_key_fences;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
 
 /// The catalog's write hook. It queues unreferenced extents for garbage collection, records lost
@@ -48,7 +47,7 @@ impl CatalogWriteHook {
             lost_writes,
             key_fences: Arc::default(),
             backlog: Arc::default(),
-            jobs: Arc::new(JobIndex::new(&NOTES_PREFIX, super::values::stored_size)),
+            jobs: Arc::new(JobIndex::new(&NOTES_PREFIX, super::value_rows::stored_size)),
             outbox: Arc::default(),
         })
     }
@@ -110,7 +109,7 @@ impl WriteHook for CatalogWriteHook {
         check_key_fences(&self.key_fences.fenced_keys(|| self.context.clock.monotonic()), change)?;
         self.outbox.index_change(change, batch);
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
-            super::values::index_expiry(change, batch);
+            super::value_rows::index_expiry(change, batch);
             self.index_for_jobs(change, batch);
             return Ok(DataPresence::All);
         }
@@ -183,7 +182,7 @@ mod tests {
 
     use super::CatalogWriteHook;
     use crate::encryption::key_generation::KeyGeneration;
-    use crate::values::{KvValue, RegisterRow};
+    use crate::value_rows::{KvValue, RegisterRow};
     use quorate_base::causality::HybridTime;
     use quorate_base::codec::encode_format;
     use quorate_base::env::{OsClock, OsEntropy, TokioTasks};

@@ -12,13 +12,13 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 
 use quorate_base::types::{ByteCount, counted};
-use quorate_catalog::{KvData, KvItem};
 use quorate_node::config::Config;
 use quorate_salvage::{
     EXAMPLES_MAX, Inputs, Item, Job, KeyFiles, Keys, Kind, Ledger, Output, Progress, REPORT_FILE,
     Selection, Status, Summary,
 };
 use quorate_supervisor::{expand, relevant_variables};
+use quorate_values::{KvData, KvItem};
 
 use super::kv::records::{MergedType, Record as Line, Sibling};
 use super::report::{Exit, Report};

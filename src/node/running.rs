@@ -14,8 +14,9 @@ use quorate_admin::backend::{AdminBackend, STORED_SECRETS, TrafficHistory};
 use quorate_base::env::{PerNode, blocking, build_info, deadline_in, log, metrics, timeout_at};
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
-use quorate_catalog::{CatalogLimits, GcSettings};
+use quorate_catalog::CatalogLimits;
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
+use quorate_maintenance::GcSettings;
 use quorate_network::http::Tls;
 
 use super::audit::RequestLogs;

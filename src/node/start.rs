@@ -14,7 +14,7 @@ use quorate_base::ring::Capacity;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook};
 use quorate_catalog::{
-    BucketContents, Catalog, CatalogLimits, CatalogParts, ClassSettings, GcSettings, StorageClasses,
+    BucketContents, Catalog, CatalogLimits, CatalogParts, ClassSettings, StorageClasses,
 };
 use quorate_cluster::membership::{
     ClusterClock, Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
@@ -25,6 +25,7 @@ use quorate_cluster::tables::{
     Repair, RepairSettings, ReplicationError, ReplicationFactorRange, Timeouts,
 };
 use quorate_macros::boxed;
+use quorate_maintenance::{GcSettings, PlanReencoder};
 use quorate_network::http::Tls;
 use quorate_network::net::{LargeCallServer, Transport};
 use quorate_registry::Registry;
@@ -35,6 +36,7 @@ use quorate_sync::bucket_import::Importer;
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::WatchHub;
 use quorate_topology::Topology;
+use quorate_values::Values;
 
 use super::cluster::older_peers::Refusing;
 use super::cluster::peers::GossipPeerView;
@@ -315,7 +317,7 @@ impl Node {
 
     /// Starts the worker that deletes the expired keys of the key-value API.
     pub fn start_key_expiry(&self) {
-        self.workers.start([self.catalog.expiry_worker()]);
+        self.workers.start([self.catalog.kv().expiry_worker()]);
     }
 
     /// Recovers the on-disk state, wires the components together, and starts serving peers. No
@@ -374,7 +376,7 @@ impl Node {
         membership.rely_on(stored_state.witness);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
-        topology.rely_on_reencoder(Arc::new(catalog.clone()));
+        topology.rely_on_reencoder(Arc::new(PlanReencoder(catalog.clone())));
         let parts = NodeParts {
             name: settings.name.clone(),
             capacity_is_limit: settings.capacity_is_limit,

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 
 use quorate_base::env::{Idleness, NextStep, Step, Worker, blocking, log};
 use quorate_catalog::PackSettings;
+use quorate_maintenance::Maintenance;
 
 use super::cluster::gossip_events;
 use super::monitoring::metrics;
@@ -38,13 +39,11 @@ impl Node {
         self.workers.start(self.blobs.workers());
         self.workers.start(self.coordinator.workers(self.settings.upkeep.scrub_interval));
         self.workers.start(self.registry().workers());
-        self.workers.start(self.catalog.workers(self.settings.collection));
-        self.workers.start([
-            self.catalog.garbage_collector().reference_checker(),
-            self.catalog.indexer(),
-            self.object_monitor.worker(),
-        ]);
-        self.workers.start([self.catalog.reencoder(&self.repair), self.hints.worker()]);
+        self.workers.start([self.catalog.lost_write_worker()]);
+        self.workers.start(self.catalog.garbage_collector().workers(self.settings.collection));
+        self.workers.start([self.catalog.indexer(), self.object_monitor.worker()]);
+        self.workers
+            .start([self.catalog.reencoding().reencoder(&self.repair), self.hints.worker()]);
         self.workers.start(self.repair.workers());
         self.workers.start([self.repair.split_worker()]);
         self.workers.start(self.topology.range_workers());
@@ -69,7 +68,8 @@ impl Node {
         // Deleted data may spend the other half of this period in a pack.
         self.blobs.segments().set_zero_after(settings.repack_after / 2);
         let collection = self.settings.collection;
-        self.workers.start(self.catalog.packing_workers(settings, collection, &self.repair));
+        let collector = self.catalog.garbage_collector();
+        self.workers.start(collector.packing_workers(settings, collection, &self.repair));
     }
 
     fn checkpointer(self: &Arc<Self>) -> Worker {

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use quorate_base::env::{Clock as _, Monotonic, OsClock};
-use quorate_catalog::KvItem;
+use quorate_values::KvItem;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of lost items that the summary retains as examples.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use quorate_base::codec::decode_format;
 use quorate_blob::{ExtentRecord, ExtentRef, ObjectName};
-use quorate_catalog::stored::PackIndex;
+use quorate_maintenance::PackIndex;
 use quorate_store::{KeyRange, next_prefix};
 
 use super::destination::Place;

@@ -7,9 +7,10 @@ use anyhow::Context as _;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::stored::KeyRecord;
-use quorate_catalog::{CatalogError, EncryptionError, KvState};
+use quorate_catalog::{CatalogError, EncryptionError};
 use quorate_cluster::tables::{Level, Record, ServiceLevel};
 use quorate_registry::KeyName;
+use quorate_values::KvState;
 
 use super::keys::SECRET_REMEDY;
 use super::ledger::{Item, Kind};
@@ -52,7 +53,8 @@ impl Salvager<'_> {
             key.ok_or(CatalogError::Encryption(EncryptionError::OtherKey))
         };
         let read = (OsClock::new().wall(), ServiceLevel { level: Level::Eventual, degraded: true });
-        record.decrypted_state((bucket, &key), read, &keys).map_err(|error| error.to_string())
+        quorate_values::decrypted_state(&record, (bucket, &key), read, &keys)
+            .map_err(|error| error.to_string())
     }
 
     fn write_entry(&mut self, mut item: Item, state: &KvState) -> anyhow::Result<()> {

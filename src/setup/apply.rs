@@ -12,6 +12,7 @@ use quorate_admin::admin_api::SetupReport;
 use quorate_macros::boxed;
 use quorate_registry::identities::{AccountEdit, IamError};
 use quorate_registry::{RegistryError, Target, TargetError};
+use quorate_values::Values;
 
 use super::bucket_state::BucketState;
 use super::error::{SetupError, is_rejection};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::gc::Referrers;
-use super::gc::{
+use super::index::Referrers;
+use super::index::{
     ExtentRole, GcEntry, GcEntryKey, GcEntryKind, extents_of_object, extents_of_upload,
     extents_of_version,
 };
@@ -12,7 +12,7 @@ use super::messages::{CatalogReply, CatalogRequest};
 use super::objects::decode_manifest;
 use super::rows::{ObjectRow, UploadRow};
 use super::rows::{VersionContents, VersionId, VersionName, VersionRow};
-use super::values::{KvRow, KvValue};
+use super::value_rows::{KvRow, KvValue};
 use quorate_base::causality::{Actor, CausalContext, Dot, HybridTime, Stamp};
 use quorate_base::codec::{decode_format, encode_format, encode_message};
 use quorate_base::env::UnixMillis;
@@ -182,17 +182,6 @@ fn requests_and_responses() {
     messages(
         "catalog requests",
         &[
-            CatalogRequest::PurgeFloor { partition: 7, bounds_changes: 2 },
-            CatalogRequest::References {
-                queries: vec![super::messages::ReferenceQuery {
-                    object: quorate_blob::ObjectName {
-                        routing: bytes(b"routing"),
-                        sort: bytes(b"sort"),
-                    },
-                    n: 3,
-                    extents: vec![quorate_base::types::ExtentId::from_bytes([7; 16])],
-                }],
-            },
             CatalogRequest::Lost { routing: bytes(b"routing"), sort: bytes(b"sort") },
             CatalogRequest::TakeLost { key: bytes(b"key"), lost: bytes(b"lost") },
         ],
@@ -202,7 +191,6 @@ fn requests_and_responses() {
         "catalog responses",
         &[
             CatalogReply::Done,
-            CatalogReply::PurgeFloor { floor: TIME },
             CatalogReply::Lost { lost: vec![lost()] },
             CatalogReply::Failed { error: RegistryError::Unavailable { outcome, reason } },
         ],

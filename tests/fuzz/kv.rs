@@ -5,11 +5,11 @@ use super::route::{self, Operation};
 use super::scan::{ScanQuery, decode_token, token};
 use quorate_base::causality::{CausalContext, HybridTime};
 use quorate_base::types::Key;
-use quorate_catalog::{KvBase, kv_context_scope};
 use quorate_cluster::tables::Level;
 use quorate_fuzz::{Target, parse_request_headers};
 use quorate_network::signature::RequestParts;
 use quorate_registry::BucketRecord;
+use quorate_values::{KvBase, kv_context_scope};
 
 const REQUESTS: [&str; 6] = [
     "GET /kv/v1/bucket/a%2Fkey?level=quorum\nhost: h",

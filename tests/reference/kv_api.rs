@@ -7,9 +7,9 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use quorate_base::causality::CONTEXT_TEXT_MAX;
-use quorate_catalog::KV_VALUE_MAX;
 use quorate_reference::assert_up_to_date;
 use quorate_reference::openapi::{Direction, Document, Schemas, info, reference};
+use quorate_values::KV_VALUE_MAX;
 
 use super::batch::{BatchDocument, DeletionDocument, ResultsDocument};
 use super::documents::{TypedDocument, ValuesDocument};

@@ -16,13 +16,14 @@ use parking_lot::Mutex;
 use quorate_base::causality::CausalContext;
 use quorate_base::env::{Entropy, Tasks};
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, KvChange, KvData, KvState, KvWrite};
+use quorate_catalog::CatalogError;
 use quorate_cluster::tables::{Level, Outcome, ScanQuery, ScanVisibility, TableId};
 use quorate_jepsen::checker::key_types::{self, Request, TTL};
 use quorate_jepsen::history::{Entry, FINAL_READS, Kind, NEMESIS, Operation};
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{BucketSettings, KvMode};
+use quorate_values::{KvChange, KvData, KvState, KvWrite, Values};
 use serde_json::Value;
 
 use super::phases::{self, Findings, Phase, SharedPhase};

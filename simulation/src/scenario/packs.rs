@@ -21,6 +21,7 @@ use quorate_catalog::{
     CatalogError, DeletionRequest, NewObject, PackSettings, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_maintenance::Maintenance;
 use quorate_node::Node;
 use quorate_registry::{BucketRecord, Versioning};
 
@@ -331,7 +332,7 @@ async fn run_phases(
     // Long enough to repack the packs that the last deletions left sparse, and to free them.
     state.time.sleep(Duration::from_secs(90)).await;
     eventually(cluster, state, async |client| {
-        let status = client.node.catalog.packing_status(&*client.bucket()?).await;
+        let status = client.node.catalog.packs().packing_status(&*client.bucket()?).await;
         match status.pending.bytes > UNPACKED_MAX {
             true => bail!("small objects are not packed: {status:?}"),
             false => Ok(()),

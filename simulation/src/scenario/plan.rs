@@ -6,8 +6,9 @@ use std::time::Duration;
 use quorate_base::codec::murmur128;
 use quorate_base::types::{ByteCount, Code, Key, NodeId};
 use quorate_blob::BlobRepairSettings;
-use quorate_catalog::{CatalogLimits, GcSettings};
+use quorate_catalog::CatalogLimits;
 use quorate_cluster::tables::{HintLimits, Level, RepairSettings, Timeouts};
+use quorate_maintenance::GcSettings;
 use quorate_topology::HealingSettings;
 use serde::{Deserialize, Serialize};
 

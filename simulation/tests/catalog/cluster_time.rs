@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_admin::admin_api::HealthLevel;
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, DeletionRequest, KvChange, KvWrite};
+use quorate_catalog::{CatalogError, DeletionRequest};
 use quorate_cluster::membership::TimeFault;
 use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_registry::settings::{BucketSettings, KvMode};
@@ -16,6 +16,7 @@ use quorate_registry::{
 use quorate_simulation::clock::WallClock;
 use quorate_simulation::cluster::{ClusterOptions, Speed, Volume};
 use quorate_simulation::world::World;
+use quorate_values::{KvChange, KvWrite, Values};
 
 use super::{TestCluster, put, with_cluster, with_options};
 

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, join3};
 use quorate_base::types::Key;
-use quorate_catalog::{KvBase, KvChange, KvData, KvState, KvType, KvWrite};
+use quorate_catalog::KvType;
 use quorate_cluster::tables::Level;
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::world::World;
+use quorate_values::{KvBase, KvChange, KvData, KvState, KvWrite, Values};
 
 use super::eventual_uploads::upload;
 use super::{TestCluster, assert_object_size, put, with_options};

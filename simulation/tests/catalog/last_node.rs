@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_catalog::{CatalogError, KvChange, KvListing, KvScan, KvWrite, ListEntry, ListObjects};
+use quorate_catalog::{CatalogError, ListEntry, ListObjects};
 use quorate_cluster::tables::{Level, ScanGaps};
 use quorate_registry::BucketRecord;
+use quorate_values::{KvChange, KvListing, KvScan, KvWrite, Values};
 
 use super::eventual_uploads::{PART_BYTES, upload_unlisted};
 use super::forwarding::{assert_count, increment, key};

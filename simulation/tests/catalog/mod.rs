@@ -27,12 +27,13 @@ use quorate_base::ring::{Partition, PartitionCount};
 use quorate_base::types::{Key, NodeId, UploadId};
 use quorate_blob::{EXTENT_BYTES_MAX, STALL_MAX};
 use quorate_catalog::{
-    BodyError, BodyMd5, BodySource, CatalogError, CompletedPart, DeletionRequest, GcSettings,
-    KvBase, KvListed, KvScan, ListObjects, ListVersions, LostWrite, NewObject, ObjectSettings,
-    PutReceipt, VerifiedBody, VersionId, WriteCondition,
+    BodyError, BodyMd5, BodySource, CatalogError, CompletedPart, DeletionRequest, ListObjects,
+    ListVersions, LostWrite, NewObject, ObjectSettings, PutReceipt, VerifiedBody, VersionId,
+    WriteCondition,
 };
 use quorate_cluster::tables::{Level, OperatorCommand, Outcome, RepairSettings};
 use quorate_macros::boxed;
+use quorate_maintenance::GcSettings;
 use quorate_node::Node;
 use quorate_registry::settings::Tags;
 use quorate_registry::{
@@ -45,6 +46,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::tasks::SimTasks;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_store::Family;
+use quorate_values::{KvBase, KvListed, KvScan, Values};
 
 /// A running cluster and the task schedulers of its nodes.
 struct TestCluster {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_catalog::{KvChange, KvWrite};
 use quorate_cluster::tables::Level;
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
+use quorate_values::{KvChange, KvWrite, Values};
 
 use super::forwarding::key;
 use super::with_cluster;

@@ -10,10 +10,10 @@ use quorate_base::codec::murmur128;
 use quorate_base::types::{ByteCount, Key, NodeId};
 use quorate_blob::Availability;
 use quorate_catalog::{
-    CatalogError, DeletionRequest, GcSettings, ListEntry, ListObjects, ListUploads, ListVersions,
-    NewObject,
+    CatalogError, DeletionRequest, ListEntry, ListObjects, ListUploads, ListVersions, NewObject,
 };
 use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_maintenance::GcSettings;
 use quorate_registry::settings::lifecycle::Expiration;
 use quorate_registry::settings::{LifecycleRule, Quota, SettingsChange, SmallObjectRule};
 use quorate_registry::{BucketRecord, RegistryError, Versioning};

@@ -8,11 +8,9 @@ use bytes::Bytes;
 use quorate_admin::backend::LocalNode;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::types::{ByteCount, Key};
-use quorate_catalog::{
-    CatalogLimits, DeletionRequest, GcSettings, KvChange, KvWrite, ListUploads, NewObject,
-    WriteCondition,
-};
+use quorate_catalog::{CatalogLimits, DeletionRequest, ListUploads, NewObject, WriteCondition};
 use quorate_cluster::tables::Level;
+use quorate_maintenance::{GcSettings, Maintenance};
 use quorate_node::config::Config;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::lifecycle::{Expiration, LifecycleFilter, LifecycleRule};
@@ -22,6 +20,7 @@ use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
 use quorate_simulation::scenario::packs::keys_of_one_shard;
 use quorate_store::{Batch, Disk, Family};
+use quorate_values::{KvChange, KvWrite, Values};
 use serde::{Deserialize, Serialize};
 
 use super::{TestCluster, cost_of, key, options, run_configured};
@@ -130,7 +129,7 @@ fn jobs_read_nothing_while_idle_and_only_the_changes_otherwise() {
             expire(harness, &bucket, &[("", 1_000), ("object/9", 1)]).await;
             harness.sleep(SETTLE).await;
             assert_eq!(
-                harness.node(0).catalog.packing_status(&bucket).await.pending.bytes >> 19,
+                harness.node(0).catalog.packs().packing_status(&bucket).await.pending.bytes >> 19,
                 0
             );
             assert_eq!(rows_read(&cost_of(harness.sleep(30)).await), BTreeMap::new());
@@ -237,7 +236,7 @@ fn resting_nodes_pack_objects_when_they_come_of_age() {
         assert_jobs_rest(harness).await;
         // The first round finds only the oldest object of age. The next follows 325 seconds later.
         harness.sleep(480).await;
-        assert!(harness.node(0).catalog.packing_status(&bucket).await.packed.objects > 0);
+        assert!(harness.node(0).catalog.packs().packing_status(&bucket).await.packed.objects > 0);
     });
 }
 
@@ -304,7 +303,7 @@ fn rows_that_an_earlier_release_wrote_are_counted_packed_and_expired() {
 
         let expected = StorageAmount { objects: 16, bytes: 16 * BODY_BYTES as u64 };
         assert_eq!(usage(harness, &bucket).await, expected);
-        assert_eq!(harness.node(0).catalog.packing_status(&bucket).await.packed, expected);
+        assert_eq!(harness.node(0).catalog.packs().packing_status(&bucket).await.packed, expected);
         assert!(harness.node(0).catalog.head_object(&bucket, &key(900_000), None).await.is_err());
         for node in &nodes {
             let rows = cluster.rows(*node).into_keys();

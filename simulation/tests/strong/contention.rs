@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate_catalog::{CatalogError, KvBase, WriteCondition};
+use quorate_catalog::{CatalogError, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{CreateBucket, OwnerId};
+use quorate_values::{KvBase, Values};
 
 use crate::strong::harness::{key, with_cluster};
 

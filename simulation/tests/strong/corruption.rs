@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_catalog::{DeletionRequest, KvBase, ListVersions, VersionEntry, WriteCondition};
+use quorate_catalog::{DeletionRequest, ListVersions, VersionEntry, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_store::Family;
+use quorate_values::{KvBase, Values};
 
 use crate::strong::harness::{TestCluster, id, key, with_cluster, with_cluster_of};
 

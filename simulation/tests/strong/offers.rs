@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_admin::backend::published::STOPPING;
-use quorate_catalog::{CatalogError, KvBase, WriteCondition};
+use quorate_catalog::{CatalogError, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::io_counters;
 use quorate_store::Family;
+use quorate_values::{KvBase, Values};
 
 use crate::strong::harness::{TestCluster, id, key, with_cluster};
 

@@ -17,7 +17,7 @@ use quorate_base::env::probe::{self, Listener};
 use quorate_base::ring::{
     Epoch, LayoutAssignment, LayoutDraft, LayoutVersion, Partition, Reassignment,
 };
-use quorate_catalog::{DeletionRequest, KvBase, KvWriteReceipt, WriteCondition};
+use quorate_catalog::{DeletionRequest, WriteCondition};
 use quorate_cluster::tables::{Level, Outcome, RepairSettings};
 use quorate_registry::{
     BucketRecord, CreateBucket, OwnerId, REGISTRY_SERVICE, RegistryError, Versioning,
@@ -26,6 +26,7 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_store::Family;
+use quorate_values::{KvBase, KvWriteReceipt, Values};
 
 use crate::strong::harness::{TestCluster, id, key};
 

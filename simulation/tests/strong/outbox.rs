@@ -9,10 +9,11 @@ use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use quorate_admin::backend::published::STOPPING;
 use quorate_catalog::{
-    BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
-    ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
+    CatalogError, DeletionRequest, DeliveryRequest, ObjectSettings, OverflowPolicy,
+    ReplicationStatus, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_delivery::{BacklogLimit, ChangeDelivery, Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_registry::settings::{
     EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
@@ -210,7 +211,7 @@ fn hot_key_keeps_every_event_in_order_while_the_target_is_down() {
             put(&harness, u8::try_from(size % 3 + 1).unwrap(), "hot", size).await;
         }
         harness.sleep(5).await;
-        let report = harness.node(3).catalog.backlogs(None).await.unwrap();
+        let report = harness.node(3).catalog.outboxes().backlogs(None).await.unwrap();
         assert_eq!(report.backlogs.iter().map(|it| it.pending).sum::<u64>(), 70);
         target.set_down(false);
         harness.sleep(20).await;

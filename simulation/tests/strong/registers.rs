@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate_catalog::{CatalogError, KvBase, KvRead, KvScan};
+use quorate_catalog::CatalogError;
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, RegistryError};
+use quorate_values::{KvBase, KvRead, KvScan, Values};
 
 use crate::strong::harness::{TestCluster, id, key, with_cluster};
 

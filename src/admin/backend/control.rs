@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use quorate_macros::boxed;
+use quorate_maintenance::Maintenance;
 use quorate_sync::sites::{Placements, Sites};
+use quorate_values::Values;
 
 use super::local_node::{LocalNode, ProcessControl};
 use crate::admin_api::{
@@ -331,12 +333,12 @@ impl ClusterControl for AdminBackend {
         let bucket = self.bucket_record(name)?;
         let usage = self.node.catalog.usage_of(&bucket).await;
         let (current_usage, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
-        let to_reencode = Some(self.node.catalog.reencoding_left(&bucket).await);
+        let to_reencode = Some(self.node.catalog.reencoding().reencoding_left(&bucket).await);
         Ok(BucketInfo {
             holds: current_usage,
             open_uploads,
             to_reencode,
-            packing: Some(self.node.catalog.packing_status(&bucket).await),
+            packing: Some(self.node.catalog.packs().packing_status(&bucket).await),
             ..self.bucket_info(&bucket)
         })
     }

@@ -8,7 +8,7 @@ use crate::admin_api::{
     AdminError, EncryptionChange, EncryptionKeyInfo, EncryptionReport, ErrorKind, KeyUsage,
     KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
-use quorate_catalog::{KeyCensus, RetireError, WhenInUse};
+use quorate_maintenance::{KeyCensus, Maintenance, RetireError, WhenInUse};
 use quorate_registry::{NamedKey, Registry, RegistryError};
 
 use super::control::AdminBackend;

@@ -2,9 +2,9 @@
 //! that protection (I21).
 
 use quorate_base::consensus::majority;
-use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::counted;
+use quorate_maintenance::Maintenance;
 
 use quorate_registry::BucketRecord;
 
@@ -31,10 +31,11 @@ impl dyn LocalNode {
         let voters = layout.voters();
         Some(ServerProtection {
             disks: disks as u32,
-            weaker_objects: self.catalog.underprotected_objects(),
+            weaker_objects: self.catalog.reencoding().underprotected_objects(),
             weaker_buckets: buckets.len() as u64,
             weaker_classes: self
                 .catalog
+                .reencoding()
                 .weaker_classes(disks)
                 .iter()
                 .map(ToString::to_string)
@@ -45,7 +46,8 @@ impl dyn LocalNode {
     }
 
     pub(super) fn underprotected_finding(&self) -> Option<Finding> {
-        let objects = self.catalog.underprotected_objects().filter(|objects| *objects > 0)?;
+        let objects =
+            self.catalog.reencoding().underprotected_objects().filter(|objects| *objects > 0)?;
         let disks = counted(self.catalog.promised_disks() as u64, "disk");
         Some(HealthCode::ObjectsUnderprotected.finding(
             format!("{} would not survive the loss of {disks} yet", counted(objects, "object")),

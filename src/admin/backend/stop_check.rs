@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures_util::future::{join, join3};
 
 use quorate_macros::boxed;
+use quorate_maintenance::Maintenance;
 
 use crate::admin_api::{AdminError, ErrorKind, HintsReport, StopObstacle, StopReport, StopRequest};
 use crate::backend::LocalNode;
 use crate::backend::published::{ability, is_draining};
 use quorate_base::consensus::majority;
 use quorate_base::env::Monotonic;
-use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{NodeId, SortSmall, counted};
 use quorate_cluster::membership::Liveness;
@@ -153,10 +153,10 @@ impl dyn LocalNode {
             layout,
             down: nodes.clone(),
             uncounted: UncountedReplicas::new(),
-            protected_disks: self.catalog.protected_disks(),
+            protected_disks: self.catalog.reencoding().protected_disks(),
         };
         let now = ClusterView {
-            protected_disks: self.catalog.protected_disks(),
+            protected_disks: self.catalog.reencoding().protected_disks(),
             layout,
             down: nodes | absent,
             uncounted: self.topology.uncounted(layout),

@@ -13,11 +13,11 @@ use crate::admin_api::{
 use crate::backend::LocalNode;
 use crate::backend::published::ability;
 use quorate_base::consensus::majority;
-use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::{FailuresSurvived, Layout, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap};
 use quorate_blob::fragment_write_quorum;
 use quorate_cluster::tables::{Level, METADATA_PARTITION, ReplicaSet};
+use quorate_maintenance::Maintenance;
 use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::UncountedReplicas;
@@ -248,7 +248,7 @@ impl dyn LocalNode {
             layout,
             down,
             uncounted: self.topology.uncounted(layout),
-            protected_disks: self.catalog.protected_disks(),
+            protected_disks: self.catalog.reencoding().protected_disks(),
         }
     }
 

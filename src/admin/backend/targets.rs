@@ -6,7 +6,7 @@ use crate::admin_api::{
     AdminError, DeleteQuery, ErrorKind, TargetControl, TargetInfo, TargetTest, TargetUse,
 };
 use quorate_base::types::counted;
-use quorate_catalog::BacklogReport;
+use quorate_delivery::{BacklogReport, ChangeDelivery};
 use quorate_macros::boxed;
 use quorate_registry::backup::backup_label;
 use quorate_registry::settings::{BucketSettings, Purpose};
@@ -23,7 +23,7 @@ impl AdminBackend {
         if !self.node.registry.has_subscriptions() {
             return Ok(BacklogReport::default());
         }
-        self.node.catalog.backlogs(None).await.map_err(|error| self.catalog_error(error))
+        self.node.catalog.outboxes().backlogs(None).await.map_err(|error| self.catalog_error(error))
     }
 
     /// Returns the subscriptions of `buckets` to a target, with their backlogs.

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, deadline_in};
 use quorate_base::types::{Key, SortSmall};
-use quorate_catalog::{
-    KV_PAGE_BYTES_MAX, KV_VALUE_MAX, KvChange, KvConditions, KvListed, KvState, KvWrite,
-};
 use quorate_cluster::tables::{Outcome, ServiceLevel};
 use quorate_network::signature::RequestParts;
+use quorate_values::{
+    KV_PAGE_BYTES_MAX, KV_VALUE_MAX, KvChange, KvConditions, KvListed, KvState, KvWrite, Values,
+};
 
 use super::call::Call;
 use super::documents::{ContentsDocument, DataDocument, context_text};

@@ -3,13 +3,14 @@
 use quorate_access::rate_limit::{RateLimiter, Tenants};
 use quorate_base::env::Clock;
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, CatalogError, KvState, KvWrite, KvWriteError};
+use quorate_catalog::{Catalog, CatalogError};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_network::http::Caller;
 use quorate_network::signature::RequestParts;
 use quorate_registry::identities::CallContext;
 use quorate_registry::{BucketRecord, Principal};
 use quorate_sync::events::WatchHub;
+use quorate_values::{KvState, KvWrite, KvWriteError, Values};
 
 use super::access;
 use super::error::KvError;

@@ -5,9 +5,9 @@ use serde::Serialize;
 use quorate_base::causality::CausalContext;
 use quorate_base::env::log;
 use quorate_base::types::Key;
-use quorate_catalog::{KvData, KvItem, KvState, kv_context_scope};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
+use quorate_values::{KvData, KvItem, KvState, kv_context_scope};
 
 use super::response;
 

@@ -7,9 +7,10 @@ use http::StatusCode;
 
 use quorate_base::env::log;
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, EncryptionError, KV_VALUE_MAX, KvItem, KvWriteError};
+use quorate_catalog::{CatalogError, EncryptionError};
 use quorate_cluster::tables::Outcome;
 use quorate_network::signature::{AuthCode, AuthError};
+use quorate_values::{KV_VALUE_MAX, KvItem, KvWriteError};
 
 macro_rules! kinds {
     ($($name:ident $text:literal $status:literal $doc:literal;)*) => {

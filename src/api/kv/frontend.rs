@@ -16,7 +16,7 @@ use quorate_access::audit::{self, Api};
 use quorate_access::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
-use quorate_catalog::{BucketTraffic, Catalog, CatalogError, KV_VALUE_MAX, KvChange, KvTags};
+use quorate_catalog::{BucketTraffic, Catalog, CatalogError};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_macros::boxed;
 use quorate_network::http::admission::Permit;
@@ -28,6 +28,7 @@ use quorate_registry::identities::CallContext;
 use quorate_registry::{BucketRecord, OwnerId, Principal};
 use quorate_sync::events::WatchHub;
 use quorate_sync::sites::Placements;
+use quorate_values::{KV_VALUE_MAX, KvChange, KvTags, Values};
 
 use super::admission::Admission;
 use super::auth::authenticate;

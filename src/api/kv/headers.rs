@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use http::{HeaderMap, header};
 
-use quorate_catalog::{KvConditions, KvTag, KvTags};
+use quorate_catalog::KvTag;
 use quorate_network::signature::RequestParts;
+use quorate_values::{KvConditions, KvTags};
 
 use super::error::KvError;
 use quorate_network::headers::HeaderLookup as _;
@@ -218,7 +219,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{Accepted, content_type, format_tag, parse_tags, request_content_type};
-    use quorate_catalog::{KvTag, KvTags};
+    use quorate_catalog::KvTag;
+    use quorate_values::KvTags;
 
     fn accepting(value: &str) -> Accepted {
         let value = HeaderValue::from_str(value).unwrap();

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorate_base::causality::CausalContext;
 use quorate_base::types::Key;
-use quorate_catalog::{KvBase, kv_context_scope};
 use quorate_cluster::tables::Level;
 use quorate_network::signature::RequestParts;
 use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketName, BucketRecord};
+use quorate_values::{KvBase, kv_context_scope};
 
 use super::error::{Kind, KvError};
 use super::headers::{self, LEVEL};
@@ -255,11 +255,11 @@ mod tests {
     use crate::kv::error::Kind;
     use crate::kv::route::Operation;
     use quorate_base::causality::{CausalContext, HybridTime};
-    use quorate_catalog::{KvBase, kv_context_scope};
     use quorate_cluster::tables::Level;
     use quorate_network::signature::{RequestParts, bucket_of_host};
     use quorate_registry::BucketRecord;
     use quorate_registry::settings::{BucketSettings, KvMode};
+    use quorate_values::{KvBase, kv_context_scope};
 
     fn parts(uri: &str, headers: &[(&str, &str)]) -> RequestParts {
         let mut request = http::Request::get(uri);

@@ -12,11 +12,12 @@ use serde::Serialize;
 use quorate_base::codec::murmur128;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::KEY_BYTES_MAX;
-use quorate_catalog::{KvListed, KvListedPage, KvListing, KvScan, KvTag, KvType, kv_after_prefix};
+use quorate_catalog::{KvTag, KvType};
 use quorate_cluster::tables::ScanGaps;
 use quorate_network::signature::RequestParts;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
+use quorate_values::{KvListed, KvListedPage, KvListing, KvScan, Values as _, kv_after_prefix};
 
 use super::call::Call;
 use super::documents::ContentsDocument;

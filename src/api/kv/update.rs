@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use quorate_catalog::{KV_MEMBER_BYTES_MAX, KvChange};
+use quorate_values::{KV_MEMBER_BYTES_MAX, KvChange};
 
 use super::error::KvError;
 

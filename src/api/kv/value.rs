@@ -6,13 +6,13 @@ use ring::digest::{Context, SHA256};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_catalog::{
-    Catalog, KvBase, KvChange, KvConditions, KvItem, KvState, KvTag, KvType, KvWrite,
-    KvWriteReceipt,
-};
+use quorate_catalog::{Catalog, KvTag, KvType};
 use quorate_cluster::tables::Level;
 use quorate_network::signature::RequestParts;
 use quorate_registry::BucketRecord;
+use quorate_values::{
+    KvBase, KvChange, KvConditions, KvItem, KvState, KvWrite, KvWriteReceipt, Values,
+};
 
 use super::call::Call;
 use super::documents::{
@@ -302,7 +302,7 @@ mod tests {
     use quorate_base::causality::{Actor, Dot, HybridTime, Stamp};
     use quorate_base::codec::Crc32c;
     use quorate_base::types::NodeId;
-    use quorate_catalog::{KvItem, KvValueRead};
+    use quorate_values::{KvItem, KvValueRead};
 
     fn siblings(texts: [&'static str; 2]) -> [KvItem; 2] {
         let node = NodeId::from_bytes([1; 16]);

@@ -27,11 +27,12 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 
 use quorate_base::env::{Clock, Monotonic, NodeSlot, UnixMillis, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, Key};
-use quorate_catalog::{Catalog, CatalogError, KvTag, KvTags};
+use quorate_catalog::{Catalog, CatalogError, KvTag};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_network::http::admission::{Permit, PermitPool};
 use quorate_registry::{BucketRecord, OwnerId};
 use quorate_sync::events::{KeySelector, Notice, Watch, WatchError, WatchHub};
+use quorate_values::{KvTags, Values};
 
 use super::error::{Kind, KvError};
 use super::headers::Accepted;

@@ -59,7 +59,7 @@ impl Catalog {
 }
 
 /// The limits on the request bodies of one node.
-pub(crate) struct BodyLimiter {
+pub struct BodyLimiter {
     own: SharedBodies,
     shared: OnceLock<SharedBodies>,
     sending: Semaphore,
@@ -90,13 +90,13 @@ impl BodyLimiter {
     }
 
     /// Reserves the memory of a streamed body, or returns [`CatalogError::SlowDown`].
-    pub(crate) fn try_acquire(&self) -> Result<Permit<()>, CatalogError> {
+    pub fn try_acquire(&self) -> Result<Permit<()>, CatalogError> {
         self.memory_kib().try_acquire((), STREAMED_BODY_KIB).map_err(exhausted)
     }
 
     /// Reserves the memory of a body of the declared `length`. Waits while other bodies finish, and
     /// otherwise returns [`CatalogError::SlowDown`].
-    pub(crate) async fn acquire(
+    pub async fn acquire(
         &self,
         clock: &dyn Clock,
         length: Option<u64>,

@@ -4,7 +4,9 @@
 mod relay;
 mod version_notes;
 
+pub use relay::Relay;
 use std::sync::Arc;
+pub use version_notes::VersionNote;
 
 use parking_lot::Mutex;
 
@@ -27,12 +29,9 @@ use super::rows::{
 };
 use super::service::Catalog;
 
-pub(super) use relay::Relay;
-pub(super) use version_notes::VersionNote;
-
 /// The meaning of an update of an object record for subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Effect {
+pub enum Effect {
     /// The update stores a new object, a delete marker or a tombstone.
     #[default]
     Write,
@@ -46,27 +45,27 @@ pub(super) enum Effect {
 
 /// The meaning of an update that applies a change of another cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ReplicaEffect {
+pub struct ReplicaEffect {
     /// The kind of the event, if the update adds or deletes an object or a version.
-    pub(super) kind: Option<EventKind>,
+    pub kind: Option<EventKind>,
     /// Whether the update changes metadata, in which case the kind of the event is inferred.
-    pub(super) changes_metadata: bool,
+    pub changes_metadata: bool,
     /// The version that the change concerns, which may not be the current version.
-    pub(super) version: Option<VersionId>,
+    pub version: Option<VersionId>,
     /// The object that was added or deleted, if the row does not hold it.
-    pub(super) object: Option<StoredObject>,
+    pub object: Option<StoredObject>,
     /// The stamps of a deletion.
-    pub(super) deleted: Option<Stamps>,
+    pub deleted: Option<Stamps>,
     /// The name of a deleted `null` version.
-    pub(super) null_floor: Option<VersionName>,
+    pub null_floor: Option<VersionName>,
     /// The term of a `null` version that becomes the newest one.
-    pub(super) null_term: Option<u64>,
+    pub null_term: Option<u64>,
     /// The subscribers to which the change is passed on.
-    pub(super) relay: Relay,
+    pub relay: Relay,
     /// The record that the update adds to a version's row.
-    pub(super) note: Option<VersionNote>,
+    pub note: Option<VersionNote>,
     /// The time at which the change arrived, if the update finishes it later.
-    pub(super) received: Option<UnixMillis>,
+    pub received: Option<UnixMillis>,
 }
 
 /// The reason that a subscribed row was not written.
@@ -97,7 +96,7 @@ struct Draft<'a> {
 }
 
 /// The inputs from which one write derives its outbox entry.
-pub(super) struct ChangeRecorder {
+pub struct ChangeRecorder {
     settings: Arc<BucketSettings>,
     is_versioned: bool,
     key: Key,
@@ -114,7 +113,7 @@ pub(super) struct ChangeRecorder {
 
 impl Catalog {
     /// Returns the recorder for a write whose sequencer must be at least `floor`.
-    pub(super) fn change_recorder(
+    pub fn change_recorder(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -256,7 +255,7 @@ impl ChangeRecorder {
     }
 
     /// Works like [`ChangeRecorder::for_version`] for a change of another cluster.
-    pub(super) fn for_received_version(
+    pub fn for_received_version(
         &self,
         (current, new): (Option<&VersionRow>, &VersionRow),
         effect: &ReplicaEffect,
@@ -314,7 +313,7 @@ impl ChangeRecorder {
     }
 
     /// Counts the events that the committed write dropped.
-    pub(super) fn count_dropped(&self) {
+    pub fn count_dropped(&self) {
         for target in self.dropped.lock().drain(..) {
             DROPPED.with_label_values(&[target]).inc();
         }

@@ -11,7 +11,7 @@ use crate::rows::{Entry, ObjectRow, Outbox, StoredObject};
 
 /// The subscribers that receive a change of another site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Relay {
+pub enum Relay {
     /// The replication targets, and all sites except the sender.
     #[default]
     Onward,

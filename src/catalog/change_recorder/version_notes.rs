@@ -7,7 +7,7 @@ use crate::rows::{ChangeSummary, Outbox, VersionId, Withdrawal};
 
 /// A record that the change of another cluster adds to a version's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum VersionNote {
+pub enum VersionNote {
     /// The version has yet to be linked, with an event of this kind.
     PendingLink(EventKind),
     /// The version's mark is replaced.

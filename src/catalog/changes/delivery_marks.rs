@@ -17,7 +17,7 @@ use crate::rows::{ChangeSummary, Outbox};
 
 /// A hash of the version vector and the dots of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct StateDigest([u8; 16]);
+pub struct StateDigest([u8; 16]);
 
 impl StateDigest {
     pub(crate) fn of(seen: &VersionVector, dots: impl Iterator<Item = Dot>) -> Self {
@@ -34,7 +34,7 @@ impl StateDigest {
 
 /// The progress of one subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Mark {
+pub enum Mark {
     /// The subscription needs nothing while the row has this state.
     Delivered(StateDigest),
     /// The subscription needs the row, whatever its state.
@@ -46,10 +46,11 @@ pub(crate) enum Mark {
 /// The marks of one row, each with the time from which changes may be undelivered. The later mark
 /// wins a merge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeliveryMarks(SortedMap<SubscriptionId, (HybridTime, Mark)>);
+pub struct DeliveryMarks(SortedMap<SubscriptionId, (HybridTime, Mark)>);
 
 impl DeliveryMarks {
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns whether no subscription has a mark.
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -65,19 +66,20 @@ impl DeliveryMarks {
     }
 
     /// Replaces the mark of a subscription.
-    pub(crate) fn set(&mut self, id: SubscriptionId, time: HybridTime, mark: Mark) {
+    pub fn set(&mut self, id: SubscriptionId, time: HybridTime, mark: Mark) {
         let floor = self.0.get(&id).map_or(0, |(time, _)| time.0.saturating_add(1));
         self.0.insert(id, (time.max(HybridTime(floor)), mark));
     }
 
     /// Makes a row with this state pending. A row that is already pending keeps its age.
-    pub(crate) fn queue(&mut self, id: SubscriptionId, state: StateDigest, time: HybridTime) {
+    pub fn queue(&mut self, id: SubscriptionId, state: StateDigest, time: HybridTime) {
         if !self.is_pending(id, state) {
             self.set(id, time, Mark::Queued);
         }
     }
 
-    pub(crate) fn is_pending(&self, id: SubscriptionId, state: StateDigest) -> bool {
+    /// Returns whether the subscription `id` has yet to receive `state`.
+    pub fn is_pending(&self, id: SubscriptionId, state: StateDigest) -> bool {
         match self.0.get(&id) {
             Some((_, Mark::Delivered(it))) => *it != state,
             Some((_, Mark::Queued)) => true,
@@ -86,7 +88,7 @@ impl DeliveryMarks {
     }
 
     /// Returns whether a delivery of this state started at or after `time`.
-    pub(crate) fn is_delivered_since(
+    pub fn is_delivered_since(
         &self,
         id: SubscriptionId,
         state: StateDigest,
@@ -96,7 +98,7 @@ impl DeliveryMarks {
     }
 
     /// Returns the equivalent outbox of a row that was last written at `written`.
-    pub(crate) fn to_outbox(&self, state: StateDigest, written: HybridTime) -> Outbox {
+    pub fn to_outbox(&self, state: StateDigest, written: HybridTime) -> Outbox {
         let mut outbox = Outbox::default();
         for (id, (time, _)) in self.0.iter().filter(|(id, _)| self.is_pending(**id, state)) {
             let summary = ChangeSummary::bare(EventKind::Put, None);

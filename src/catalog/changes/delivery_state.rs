@@ -49,7 +49,7 @@ pub struct DeliveryState {
     /// Whether the version that was looked up is the current version.
     pub(crate) is_current: bool,
     /// Whether bucket replication stored the version.
-    pub(crate) is_replica: bool,
+    pub is_replica: bool,
 }
 
 impl DeliveryState {

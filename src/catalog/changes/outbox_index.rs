@@ -11,6 +11,7 @@ use quorate_base::codec::{decode_format, decode_message};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{BucketId, SortedMap};
 use quorate_cluster::tables::{RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_registry::bucket_of;
 use quorate_registry::settings::SubscriptionId;
 use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
@@ -23,14 +24,16 @@ const PREFIX: &[u8] = b"outbox/";
 
 /// One subscription of one bucket. The dispatcher serves each lane independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct LaneId {
-    pub(crate) bucket: BucketId,
-    pub(crate) subscription: SubscriptionId,
+pub struct LaneId {
+    /// The bucket.
+    pub bucket: BucketId,
+    /// The subscription.
+    pub subscription: SubscriptionId,
 }
 
 impl LaneId {
     /// Returns the range of the lane's index entries.
-    pub(crate) fn range(self) -> KeyRange {
+    pub fn range(self) -> KeyRange {
         KeyRange::prefix(
             [PREFIX, self.bucket.as_bytes(), &self.subscription.0.to_be_bytes()].concat(),
         )
@@ -38,24 +41,26 @@ impl LaneId {
 }
 
 /// Returns the range of the whole index.
-pub(crate) fn whole_index() -> KeyRange {
+pub fn whole_index() -> KeyRange {
     KeyRange::prefix(PREFIX)
 }
 
 /// An entry of the index: one row with pending changes for one lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct IndexEntry {
-    pub(crate) lane: LaneId,
+pub struct IndexEntry {
+    /// The lane that has pending changes in the row.
+    pub lane: LaneId,
     /// The time of the row's oldest pending change.
-    pub(crate) oldest: UnixMillis,
-    pub(crate) row: RowKey,
+    pub oldest: UnixMillis,
+    /// The row.
+    pub row: RowKey,
     /// The number of pending changes in the row itself.
-    pub(crate) count: u8,
+    pub count: u8,
 }
 
 impl IndexEntry {
     /// Encodes the key: the prefix, the lane, the time, the table and the row key.
-    pub(crate) fn key(&self) -> Bytes {
+    pub fn key(&self) -> Bytes {
         let mut key = BytesMut::from(&self.lane.range().start[..]);
         key.put_u64(self.oldest.0);
         key.put_u8(self.row.table.number());
@@ -88,7 +93,7 @@ struct RegisterOutbox {
 
 /// Returns the outbox of an encoded record. Records of other formats are not decoded, so rows
 /// without an outbox cost nothing here.
-pub(crate) fn outbox_in(table: TableId, record: &[u8]) -> Option<Box<Outbox>> {
+pub fn outbox_in(table: TableId, record: &[u8]) -> Option<Box<Outbox>> {
     if u16::from_le_bytes(*record.first_chunk()?) < OUTBOX_FORMAT {
         return None;
     }
@@ -102,7 +107,7 @@ pub(crate) fn outbox_in(table: TableId, record: &[u8]) -> Option<Box<Outbox>> {
 }
 
 /// Returns the index entries of a row with this outbox.
-pub(crate) fn entries_of(row: &RowKey, outbox: Option<&Outbox>) -> Vec<IndexEntry> {
+pub fn entries_of(row: &RowKey, outbox: Option<&Outbox>) -> Vec<IndexEntry> {
     let (Some(outbox), Some(bucket)) = (outbox, bucket_of(&row.routing)) else { return Vec::new() };
     let mut by_subscription = SortedMap::new();
     for entry in &outbox.entries {
@@ -132,7 +137,8 @@ pub(crate) fn replace_entries(before: &[IndexEntry], after: &[IndexEntry], batch
 }
 
 /// Reads up to `max` entries of `range`. Also returns the rest of the range, if there is any.
-pub(crate) async fn read_page(
+#[boxed]
+pub async fn read_page(
     rows: &Rows,
     range: KeyRange,
     max: usize,

@@ -37,17 +37,17 @@ const OVERFLOW_ORDER: u64 = u64::MAX;
 
 /// Returns the key of the overflow row whose last entry has this sequencer. The rows of one object
 /// sort by sequencer.
-pub(crate) fn overflow_row(object: &ObjectName, sequencer: u64) -> RowKey {
+pub fn overflow_row(object: &ObjectName, sequencer: u64) -> RowKey {
     version_row_of(object, VersionName::new(OVERFLOW_ORDER, !sequencer))
 }
 
 /// Returns the sort key prefix of an object's overflow rows.
-pub(crate) fn overflow_prefix(key: &[u8]) -> Bytes {
+pub fn overflow_prefix(key: &[u8]) -> Bytes {
     [&versions_of_key(key)[..], &(!OVERFLOW_ORDER).to_be_bytes()].concat().into()
 }
 
 /// Returns the last sequencer of the overflow row with this sort key, or `None` for another row.
-pub(crate) fn overflow_sequencer(sort: &[u8]) -> Option<u64> {
+pub fn overflow_sequencer(sort: &[u8]) -> Option<u64> {
     let (_, name) = parse_version_key(sort)?;
     (name.order() == OVERFLOW_ORDER).then_some(!name.salt())
 }
@@ -63,7 +63,7 @@ pub(crate) fn row_to_change<'a, R: OutboxRow>(
 
 impl Catalog {
     /// Works like [`Catalog::update_object_row`] in a bucket with subscriptions.
-    pub(crate) async fn update_subscribed_row(
+    pub async fn update_subscribed_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -111,7 +111,7 @@ impl Catalog {
     /// Applies `edit` to the outbox of a row, and writes the row if `edit` returns `true`. The row
     /// still counts as the same write afterwards, so clients and concurrent operations see no
     /// change.
-    pub(crate) async fn edit_outbox<R: OutboxRow>(
+    pub async fn edit_outbox<R: OutboxRow>(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,

@@ -64,51 +64,57 @@ pub struct TargetBacklog {
 
 /// A row that has just received a change.
 #[derive(Clone, Debug)]
-pub(crate) struct FreshRow {
-    pub(crate) row: RowKey,
+pub struct FreshRow {
+    /// The row.
+    pub row: RowKey,
     /// The sequencer of the change, which may not be decided yet.
-    pub(crate) sequencer: u64,
+    pub sequencer: u64,
 }
 
 /// The work that waits for one lane, and its latest result.
 #[derive(Default)]
-pub(crate) struct LaneInbox {
-    pub(crate) fresh: VecDeque<FreshRow>,
+pub struct LaneInbox {
+    /// The rows that were just written through this node.
+    pub fresh: VecDeque<FreshRow>,
     /// The rows that other replicas reported as overdue.
-    pub(crate) reported: Vec<RowKey>,
+    pub reported: Vec<RowKey>,
     /// Whether the index has overdue entries.
-    pub(crate) needs_sweep: bool,
+    pub needs_sweep: bool,
     /// Whether the lane has received work since the last census.
-    pub(crate) is_active: bool,
-    pub(crate) error: Option<String>,
+    pub is_active: bool,
+    /// The reason why the last delivery failed.
+    pub error: Option<String>,
 }
 
 /// The mailbox of a lane.
 #[derive(Default)]
-pub(crate) struct LaneMailbox {
-    pub(crate) inbox: Mutex<LaneInbox>,
-    pub(crate) wake: Notify,
+pub struct LaneMailbox {
+    /// The rows that wait for the lane.
+    pub inbox: Mutex<LaneInbox>,
+    /// The signal that the inbox has changed.
+    pub wake: Notify,
 }
 
 /// The shared state of this node's outboxes.
 #[derive(Default)]
-pub(crate) struct OutboxState {
-    pub(crate) lanes: Mutex<BTreeMap<LaneId, Arc<LaneMailbox>>>,
+pub struct OutboxState {
+    /// The mailbox of each lane.
+    pub lanes: Mutex<BTreeMap<LaneId, Arc<LaneMailbox>>>,
     /// The signal that `lanes` has changed.
-    pub(crate) lanes_changed: Arc<Notify>,
+    pub lanes_changed: Arc<Notify>,
     /// Whether the outbox index has changed since the last census.
-    pub(crate) is_index_changed: AtomicBool,
+    pub is_index_changed: AtomicBool,
     /// The backlogs for which this node is responsible, as of the last census.
-    pub(crate) local_backlogs: ArcSwap<Vec<SubscriptionBacklog>>,
+    pub local_backlogs: ArcSwap<Vec<SubscriptionBacklog>>,
     /// The overdue changes of the whole cluster, as of the last census.
-    pub(crate) target_backlogs: ArcSwap<Vec<TargetBacklog>>,
+    pub target_backlogs: ArcSwap<Vec<TargetBacklog>>,
     /// The targets whose backlog has reached its limit.
-    pub(crate) overflowing: ArcSwap<SortedMap<String, OverflowPolicy>>,
+    pub overflowing: ArcSwap<SortedMap<String, OverflowPolicy>>,
 }
 
 impl OutboxState {
     /// Changes the inbox of a lane and wakes the lane, which is started if necessary.
-    pub(crate) fn post(&self, lane: LaneId, change: impl FnOnce(&mut LaneInbox)) {
+    pub fn post(&self, lane: LaneId, change: impl FnOnce(&mut LaneInbox)) {
         let mailbox = Arc::clone(self.lanes.lock().entry(lane).or_insert_with(|| {
             self.lanes_changed.notify_one();
             Arc::default()

@@ -12,20 +12,20 @@ use crate::rows::{
 use crate::service::Catalog;
 
 /// Returns whether other clusters receive the objects of a bucket.
-pub(crate) fn is_replicated(bucket: &BucketRecord) -> bool {
+pub fn is_replicated(bucket: &BucketRecord) -> bool {
     let mut subscriptions = bucket.settings.subscriptions.iter();
     subscriptions.any(|it| matches!(it.purpose(), Purpose::Replication | Purpose::Site))
 }
 
 /// Returns the term in which the local cluster writes to a bucket.
-pub(crate) fn term_of(bucket: &BucketRecord) -> u64 {
+pub fn term_of(bucket: &BucketRecord) -> u64 {
     let placement = bucket.settings.placement.as_deref();
     placement.map_or(0, |it| it.term)
 }
 
 /// Returns the local term if `change` is a repair by a home that awaits no failed site. A
 /// write of an earlier term that such a home lacks comes from a site that was removed.
-pub(crate) fn settled_term(bucket: &BucketRecord, change: &ChangeSummary) -> Option<u64> {
+pub fn settled_term(bucket: &BucketRecord, change: &ChangeSummary) -> Option<u64> {
     let placement = bucket.settings.placement.as_deref()?;
     let is_settled = bucket.settings.is_home() && placement.failed.is_empty();
     (change.is_repair() && is_settled).then_some(placement.term)

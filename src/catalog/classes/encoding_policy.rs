@@ -35,14 +35,14 @@ pub(crate) fn default_code(
 
 /// Returns the code for the manifest that lists `extents`: among their codes that `fits` accepts, the
 /// one that survives the most failures. Losing the manifest would lose all the extents.
-pub(crate) fn manifest_code(extents: &[ExtentRef], fits: impl Fn(Code) -> bool) -> Option<Code> {
+pub fn manifest_code(extents: &[ExtentRef], fits: impl Fn(Code) -> bool) -> Option<Code> {
     let codes = extents.iter().filter_map(|extent| extent.code).filter(|code| fits(*code));
     codes.max_by_key(|code| (code.parity(), std::cmp::Reverse(code.data())))
 }
 
 /// The way in which a stored extent differs from its storage class. Later variants are more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mismatch {
+pub enum Mismatch {
     /// The extent would not survive the loss of a zone, and is not rewritten until the
     /// configuration is corrected, or until a member that is out is removed.
     UnsafeAsConfigured,
@@ -58,8 +58,9 @@ pub(crate) enum Mismatch {
 
 /// The properties of an extent that decide whether it is re-encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ExtentForm {
-    pub(crate) code: Option<Code>,
+pub struct ExtentForm {
+    /// The erasure code, or `None` for replication.
+    pub code: Option<Code>,
     /// The number of chunks, capped at the maximum number of data fragments of any code.
     pub(crate) chunks: u64,
     pub(crate) medium: Medium,
@@ -68,7 +69,8 @@ pub(crate) struct ExtentForm {
 }
 
 impl ExtentForm {
-    pub(crate) fn of(extent: &ExtentRef) -> Self {
+    /// Returns the form of `extent`.
+    pub fn of(extent: &ExtentRef) -> Self {
         let chunks = extent.length.div_ceil(CHUNK_BYTES as u64).min(u64::from(Code::DATA_MAX));
         let wide_replicas = extent.code.map_or(wide_extent::replicas(extent.id.as_bytes()), |_| 0);
         Self { code: extent.code, chunks, medium: Medium::of(extent.id), wide_replicas }
@@ -79,13 +81,13 @@ impl ExtentForm {
         Self { code: None, chunks: 0, medium: Medium::Regular, wide_replicas: 0 };
 
     /// Returns the form of a small body, which is replicated in every class.
-    pub(crate) fn small(extent: &ExtentRef) -> Self {
+    pub fn small(extent: &ExtentRef) -> Self {
         Self { code: None, chunks: 0, ..Self::of(extent) }
     }
 
     /// Returns the form of one of a body's `count` extents. In a body with several extents, a short
     /// extent counts as long, because losing it would lose the whole object.
-    pub(crate) fn in_body(extent: &ExtentRef, count: usize) -> Self {
+    pub fn in_body(extent: &ExtentRef, count: usize) -> Self {
         match count {
             0 | 1 => Self::of(extent),
             _ => Self { chunks: u64::from(Code::DATA_MAX), ..Self::of(extent) },
@@ -117,7 +119,7 @@ struct ClassRule {
 
 /// The form that the extents of one bucket should have in the target layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct EncodingPolicy {
+pub struct EncodingPolicy {
     placement: FragmentPlacement,
     replicas: usize,
     rules: SortedMap<StorageClass, ClassRule>,
@@ -184,7 +186,7 @@ impl EncodingPolicy {
     }
 
     /// Returns whether replicated extents need more replicas than the bucket's replication factor.
-    pub(crate) const fn needs_wide_extents(&self) -> bool {
+    pub const fn needs_wide_extents(&self) -> bool {
         self.disks_survived >= self.replicas
     }
 
@@ -215,34 +217,34 @@ impl EncodingPolicy {
     }
 
     /// Returns the medium to which the extents of `class` are moved, or `None` if they stay.
-    pub(crate) fn medium(&self, class: StorageClass) -> Option<Medium> {
+    pub fn medium(&self, class: StorageClass) -> Option<Medium> {
         self.media.0.get(&class).copied()
     }
 
     /// Returns the code to which long extents of `class` are re-encoded.
-    pub(crate) fn code(&self, class: StorageClass) -> Option<Code> {
+    pub fn code(&self, class: StorageClass) -> Option<Code> {
         self.rules.get(&class).and_then(|rule| rule.code)
     }
 
     /// Returns the maximum number of fragments of any class's code, or `None` if all classes use
     /// replication.
-    pub(crate) fn widest(&self) -> Option<usize> {
+    pub fn widest(&self) -> Option<usize> {
         self.rules.values().filter_map(|rule| rule.code).map(Code::fragments).max()
     }
 
     /// Returns whether the target layout has a node for each fragment of `code`.
-    pub(crate) const fn fits(&self, code: Code) -> bool {
+    pub const fn fits(&self, code: Code) -> bool {
         self.placement.fits(code)
     }
 
     /// Returns the code to which an extent is re-encoded. An extent shorter than one stripe is
     /// replicated.
-    pub(crate) fn destination(&self, class: StorageClass, form: ExtentForm) -> Option<Code> {
+    pub fn destination(&self, class: StorageClass, form: ExtentForm) -> Option<Code> {
         self.code(class).filter(|code| form.chunks >= code.data() as u64)
     }
 
     /// Returns how an extent of the manifest that lists `extents` differs from [`manifest_code`].
-    pub(crate) fn classify_manifest(
+    pub fn classify_manifest(
         &self,
         manifest: &ExtentRef,
         extents: &[ExtentRef],
@@ -262,7 +264,7 @@ impl EncodingPolicy {
     }
 
     /// Returns whether a long extent with `code` matches `class`.
-    pub(crate) fn accepts(&self, class: StorageClass, code: Code) -> bool {
+    pub fn accepts(&self, class: StorageClass, code: Code) -> bool {
         let form = ExtentForm {
             code: Some(code),
             chunks: u64::from(Code::DATA_MAX),
@@ -274,7 +276,7 @@ impl EncodingPolicy {
 
     /// Returns whether a safe extent in `code` is rewritten for the automatic code of `class`. The
     /// automatic code is temporary while members are out, and a short extent would become replicas.
-    pub(crate) fn upgrades(&self, class: StorageClass, code: Code, chunks: u64) -> bool {
+    pub fn upgrades(&self, class: StorageClass, code: Code, chunks: u64) -> bool {
         self.rules.get(&class).is_some_and(|rule| rule.scope == ReencodeScope::Automatic)
             && self.restored_zones.is_empty()
             && self.code(class).is_none_or(|chosen| chunks >= chosen.data() as u64)
@@ -282,7 +284,7 @@ impl EncodingPolicy {
     }
 
     /// Returns how an extent differs from `class`, or `None` if it does not need re-encoding.
-    pub(crate) fn classify(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
+    pub fn classify(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
         let scope = self.rules.get(&class)?.scope;
         let is_unsafe = form.code.is_some_and(|code| !self.placement.is_zone_safe(code));
         match (form.code, scope) {

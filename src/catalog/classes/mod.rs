@@ -105,7 +105,7 @@ impl AutomaticClasses {
 
 /// The settings on which all members agree, and the classes on which they disagree.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Agreement {
+pub struct Agreement {
     pub(super) agreed: ClassSettings,
     pub(super) automatic: BTreeSet<StorageClass>,
     pub(super) disputed: BTreeSet<StorageClass>,
@@ -129,7 +129,7 @@ impl Agreement {
     }
 
     /// Returns the code of `class` at replication factor `replicas`, once no plan is running.
-    pub(super) fn code(
+    pub fn code(
         &self,
         class: StorageClass,
         placement: &FragmentPlacement,
@@ -156,10 +156,12 @@ impl Agreement {
 }
 
 /// The fragment placements of one layout version and of its target layout.
-pub(super) struct Placements {
+pub struct Placements {
     version: LayoutVersion,
-    pub(super) current: FragmentPlacement,
-    pub(super) target: FragmentPlacement,
+    /// The placement of the active layout.
+    pub current: FragmentPlacement,
+    /// The placement once the running plan has finished.
+    pub target: FragmentPlacement,
 }
 
 impl Placements {
@@ -193,7 +195,7 @@ impl StorageClasses {
     }
 
     /// Returns the placements of `layout`. They are computed once per layout version.
-    pub(super) fn placements(&self, layout: &Layout) -> Arc<Placements> {
+    pub fn placements(&self, layout: &Layout) -> Arc<Placements> {
         let (version, mut cached) = (layout.version(), self.placements.lock());
         if let Some(placements) = cached.as_ref().filter(|cached| cached.version == version) {
             return Arc::clone(placements);
@@ -205,16 +207,18 @@ impl StorageClasses {
         Arc::clone(cached.insert(Arc::new(Placements { version, current, target })))
     }
 
-    pub(super) fn peers(&self) -> Vec<PeerState> {
+    /// Returns the gossip state of all known nodes.
+    pub fn peers(&self) -> Vec<PeerState> {
         self.gossip.peers()
     }
 
     /// Publishes a gossip fact of the re-encoding job.
-    pub(super) fn publish(&self, fact: &str, value: String) {
+    pub fn publish(&self, fact: &str, value: String) {
         self.gossip.publish(fact, value);
     }
 
-    pub(super) fn agreement(&self, layout: &Layout) -> Arc<Agreement> {
+    /// Returns the settings on which the live members of `layout` agree.
+    pub fn agreement(&self, layout: &Layout) -> Arc<Agreement> {
         let changes = *self.gossip.changes().borrow();
         let mut cached = self.agreement.lock();
         if cached.0 != Some(changes) {

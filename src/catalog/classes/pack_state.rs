@@ -51,7 +51,7 @@ pub struct PackingStatus {
 
 impl PackingStatus {
     /// Adds the status of another node or bucket.
-    pub(crate) fn absorb(&mut self, other: Self) {
+    pub fn absorb(&mut self, other: Self) {
         self.packed += other.packed;
         self.pending += other.pending;
         self.wait_reason = self.wait_reason.take().or(other.wait_reason);
@@ -60,14 +60,14 @@ impl PackingStatus {
 
 /// The shared packing state of one node.
 #[derive(Default)]
-pub(crate) struct PackState {
+pub struct PackState {
     /// The reason why each bucket waits for this node, or `None` if the node does not pack.
-    pub(crate) wait_reasons: Mutex<Option<BTreeMap<BucketId, String>>>,
+    pub wait_reasons: Mutex<Option<BTreeMap<BucketId, String>>>,
     /// The lock that a task holds while it buffers bodies, so that a node buffers at most one pack.
-    pub(crate) buffer: tokio::sync::Mutex<()>,
+    pub buffer: tokio::sync::Mutex<()>,
     /// The total time spent on storing copies. The slowest node of each copy determines that time,
     /// or `repair.fetch_rate` does.
-    pub(crate) storing_time: Mutex<Duration>,
+    pub storing_time: Mutex<Duration>,
     /// The time of the last lifecycle transition, which can add to the backlog without any client.
-    pub(crate) last_transition: Mutex<Option<Monotonic>>,
+    pub last_transition: Mutex<Option<Monotonic>>,
 }

@@ -19,25 +19,28 @@ use crate::rows::BodyLocation;
 /// The counts of one shard's objects that do not match their storage class, grouped by their most
 /// urgent mismatch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MismatchCounts(pub(crate) SortedMap<Mismatch, StorageAmount>);
+pub struct MismatchCounts(pub SortedMap<Mismatch, StorageAmount>);
 
 impl MismatchCounts {
-    pub(crate) fn of(&self, mismatch: Mismatch) -> StorageAmount {
+    /// Returns the amount that has `mismatch`.
+    pub fn of(&self, mismatch: Mismatch) -> StorageAmount {
         self.0.get(&mismatch).copied().unwrap_or_default()
     }
 
-    pub(crate) fn add(&mut self, mismatch: Mismatch, amount: StorageAmount) {
+    /// Adds an amount to the count of `mismatch`.
+    pub fn add(&mut self, mismatch: Mismatch, amount: StorageAmount) {
         *self.0.entry(mismatch).or_default() += amount;
     }
 
-    pub(crate) fn subtract(&mut self, mismatch: Mismatch, done: StorageAmount) {
+    /// Removes a rewritten amount from the count of `mismatch`.
+    pub fn subtract(&mut self, mismatch: Mismatch, done: StorageAmount) {
         let left = self.0.entry(mismatch).or_default();
         left.objects = left.objects.saturating_sub(done.objects);
         left.bytes = left.bytes.saturating_sub(done.bytes);
     }
 
     /// Returns the amount that the job will re-encode.
-    pub(crate) fn pending(&self) -> StorageAmount {
+    pub fn pending(&self) -> StorageAmount {
         self.of(Mismatch::Outdated)
             + self.of(Mismatch::Underprotected)
             + self.of(Mismatch::ZoneUnsafe)
@@ -45,34 +48,34 @@ impl MismatchCounts {
     }
 
     /// Returns the number of objects that would not survive the loss of a zone.
-    pub(crate) fn zone_unsafe(&self) -> u64 {
+    pub fn zone_unsafe(&self) -> u64 {
         (self.of(Mismatch::ZoneUnsafe) + self.of(Mismatch::UnsafeAsConfigured)).objects
     }
 }
 
 /// The re-encoding status of one scan range of an index shard.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ShardStatus {
+pub struct ShardStatus {
     /// The mismatch counts, or `None` until the shard has been counted under the current policy.
-    pub(crate) census: Option<MismatchCounts>,
+    pub census: Option<MismatchCounts>,
     /// The first layout version of the plan that this shard no longer blocks. None of the shard's
     /// extents is too wide for that plan.
-    pub(crate) cleared_for: Option<LayoutVersion>,
+    pub cleared_for: Option<LayoutVersion>,
     /// The reason why the shard's work is postponed or has failed.
-    pub(crate) wait_reason: Option<String>,
+    pub wait_reason: Option<String>,
 }
 
 /// The shared re-encoding state of one node.
 #[derive(Default)]
-pub(crate) struct ReencodeBacklog {
+pub struct ReencodeBacklog {
     /// The codes written to each index shard since the job last collected them.
-    pub(crate) written: Mutex<BTreeMap<Bytes, SortedSet<Code>>>,
+    pub written: Mutex<BTreeMap<Bytes, SortedSet<Code>>>,
     /// The scan ranges that this node is responsible for.
-    pub(crate) shards: Mutex<BTreeMap<ScanRange, ShardStatus>>,
+    pub shards: Mutex<BTreeMap<ScanRange, ShardStatus>>,
     /// The amount re-encoded since the node started.
-    pub(crate) done: Mutex<StorageAmount>,
+    pub done: Mutex<StorageAmount>,
     /// Whether the job index is known to list no manifest as unreadable.
-    pub(crate) has_no_unreadable: AtomicBool,
+    pub has_no_unreadable: AtomicBool,
 }
 
 impl ReencodeBacklog {
@@ -90,7 +93,7 @@ impl ReencodeBacklog {
     }
 
     /// Returns the total over the shards of `bucket`, or over all shards if `bucket` is `None`.
-    pub(crate) fn census(&self, bucket: Option<BucketId>) -> MismatchCounts {
+    pub fn census(&self, bucket: Option<BucketId>) -> MismatchCounts {
         let mut sum = MismatchCounts::default();
         for (shard, status) in self.shards.lock().iter() {
             if bucket.is_none() || bucket_of(&shard.routing) == bucket {

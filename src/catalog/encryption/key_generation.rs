@@ -64,23 +64,25 @@ struct Fence {
 /// restart removes them. After a retirement has counted the references, it therefore confirms that
 /// every fence is still in place.
 #[derive(Default)]
-pub(crate) struct KeyFences(RwLock<SortedMap<OperationId, Fence>>);
+pub struct KeyFences(RwLock<SortedMap<OperationId, Fence>>);
 
 impl KeyFences {
-    pub(crate) fn set_fence(&self, id: OperationId, key: KeyGeneration, now: Monotonic) {
+    /// Rejects new references to `key` for the retirement `id`.
+    pub fn set_fence(&self, id: OperationId, key: KeyGeneration, now: Monotonic) {
         let mut fences = self.0.write();
         fences.retain(|_, fence| now < fence.expires);
         fences.insert(id, Fence { key, expires: now + FENCE_LIFETIME });
     }
 
     /// Restarts a fence's lifetime. Returns whether the fence has been in place since it was set.
-    pub(crate) fn confirm_fence(&self, id: OperationId, now: Monotonic) -> bool {
+    pub fn confirm_fence(&self, id: OperationId, now: Monotonic) -> bool {
         let mut fences = self.0.write();
         let fence = fences.get_mut(&id).filter(|fence| now < fence.expires);
         fence.map(|fence| fence.expires = now + FENCE_LIFETIME).is_some()
     }
 
-    pub(crate) fn lift_fence(&self, id: OperationId) {
+    /// Removes the fence of the retirement `id`.
+    pub fn lift_fence(&self, id: OperationId) {
         self.0.write().remove(&id);
     }
 

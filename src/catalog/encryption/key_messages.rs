@@ -8,7 +8,9 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::deadline_in;
 use quorate_base::types::{BucketId, NodeId, OperationId, SortSmall};
 use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::TableId;
 use quorate_cluster::tables::{Coordinator, Revision};
+use quorate_macros::boxed;
 use quorate_network::net::{Message, PeerError};
 use quorate_registry::{KeyName, REGISTRY_SERVICE};
 
@@ -29,46 +31,84 @@ pub struct Dependents {
     pub values: u64,
 }
 
+impl Dependents {
+    /// Applies `combine` to each pair of counts.
+    #[must_use]
+    pub fn combined(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+        Self {
+            objects: combine(self.objects, other.objects),
+            versions: combine(self.versions, other.versions),
+            uploads: combine(self.uploads, other.uploads),
+            values: combine(self.values, other.values),
+        }
+    }
+
+    /// Returns the sum of both counts.
+    #[must_use]
+    pub fn summed_with(self, other: Self) -> Self {
+        self.combined(other, u64::saturating_add)
+    }
+
+    /// Counts one record of `table`.
+    pub fn count_record_of(&mut self, table: TableId) {
+        match table {
+            TableId::Objects => self.objects += 1,
+            TableId::Versions => self.versions += 1,
+            TableId::Uploads => self.uploads += 1,
+            _ => self.values += 1,
+        }
+    }
+}
+
 /// The key generation, bucket and partition to which a reference count applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct CountScope {
-    pub(crate) key: KeyGeneration,
-    pub(crate) bucket: BucketId,
-    pub(crate) partition: u32,
+pub struct CountScope {
+    /// The key generation.
+    pub key: KeyGeneration,
+    /// The bucket.
+    pub bucket: BucketId,
+    /// The partition.
+    pub partition: u32,
 }
 
 /// One page of a node's reference counts.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct CountPage {
-    pub(crate) counts: Vec<(CountScope, Dependents)>,
+pub struct CountPage {
+    /// The references in the rows of this page.
+    pub counts: Vec<(CountScope, Dependents)>,
     /// The number of rows that could not be decoded. Their key generations are unknown.
-    pub(crate) corrupt: u64,
-    pub(crate) next: Option<RowCursor>,
+    pub corrupt: u64,
+    /// The start of the next page, or `None` on the last page.
+    pub next: Option<RowCursor>,
 }
 
 /// One page of a node's rewrap.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RewrapPage {
+pub struct RewrapPage {
     /// The number of rows for which the node is the first replica. Other rows are excluded, so that
     /// the sum over all nodes counts each row once.
-    pub(crate) seen: u64,
-    pub(crate) rewrapped: u64,
+    pub seen: u64,
+    /// The number of rows that were rewrapped.
+    pub rewrapped: u64,
     /// Each row that was not rewrapped, with the reason.
-    pub(crate) left: Vec<String>,
-    pub(crate) next: Option<RowCursor>,
+    pub left: Vec<String>,
+    /// The start of the next page, or `None` on the last page.
+    pub next: Option<RowCursor>,
 }
 
 /// A cached key that Vault has decrypted.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SharedKey {
+pub struct SharedKey {
     #[serde(with = "serde_bytes")]
     pub(crate) secret: [u8; 32],
     /// The time since Vault last confirmed it.
     pub(crate) age_millis: u64,
 }
 
+/// A peer request about encryption keys.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum KeyRequest {
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum KeyRequest {
     /// Count the references to key generations in this node's rows.
     CountKeyReferences { from: RowCursor },
     /// Rewrap this node's rows of a bucket, under the latest generations that `coordinator` knows.
@@ -87,39 +127,50 @@ pub(crate) enum KeyRequest {
     LiftKeyFence { id: OperationId },
 }
 
+/// The response to a [`KeyRequest`].
 #[derive(Serialize, Deserialize)]
-pub(crate) enum KeyReply {
+pub enum KeyReply {
+    /// The request has succeeded.
     Done,
+    /// One page of reference counts.
     Counted(CountPage),
+    /// The result of one page of a rewrap.
     Rewrapped(RewrapPage),
+    /// The cached key, if the node has it.
     Shared(Option<SharedKey>),
+    /// The request has failed for this reason.
     Failed(String),
 }
 
 /// An error from running a [`KeyRequest`] on a node. Each message is appended to the node's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum KeyCallError {
+pub enum KeyCallError {
+    /// The node appears to be down.
     #[error("is down")]
     Down,
+    /// The node did not accept the request.
     #[error("rejected the request: {0}")]
     Rejected(String),
+    /// The request has failed for this reason.
     #[error("failed: {0}")]
     Failed(String),
 }
 
 impl KeyCallError {
-    pub(crate) fn unexpected_reply() -> Self {
+    /// Returns the error for a response of the wrong kind.
+    pub fn unexpected_reply() -> Self {
         Self::Failed("it sent an unexpected response".to_owned())
     }
 
     /// Formats the error as a sentence about the node called `name`.
-    pub(crate) fn about_node(&self, name: &str) -> String {
+    pub fn about_node(&self, name: &str) -> String {
         format!("node {name} {self}")
     }
 }
 
 impl KeyReply {
-    pub(crate) fn into_result(self) -> Result<Self, KeyCallError> {
+    /// Converts a failure into an error.
+    pub fn into_result(self) -> Result<Self, KeyCallError> {
         match self {
             Self::Failed(reason) => Err(KeyCallError::Failed(reason)),
             reply => Ok(reply),
@@ -129,7 +180,7 @@ impl KeyReply {
 
 /// Returns every node that may hold rows: the current and planned members, except those that were
 /// declared lost and are down.
-pub(crate) fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, CatalogError> {
+pub fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, CatalogError> {
     let layout = coordinator.layout()?;
     let rebalance = layout.rebalance();
     let planned = rebalance.goal.iter().flat_map(|target| target.members());
@@ -146,7 +197,8 @@ fn seems_down(coordinator: &Coordinator, node: NodeId) -> bool {
 }
 
 /// Sends a request to another node.
-pub(crate) async fn send_key_request(
+#[boxed]
+pub async fn send_key_request(
     coordinator: &Coordinator,
     peer: NodeId,
     request: &KeyRequest,

@@ -59,7 +59,7 @@ pub struct KmsAttributes {
 
 /// [`KmsAttributes`] in their stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BoundAttributes {
+pub struct BoundAttributes {
     #[serde(rename = "a")]
     pub(crate) attributes: KmsAttributes,
     #[serde(rename = "m", default, skip_serializing_if = "Option::is_none")]
@@ -81,7 +81,7 @@ impl BoundAttributes {
     }
 
     /// Checks that the context is the one that was bound to this key.
-    pub(crate) fn verify(&self, key: &ObjectKey) -> Result<(), CatalogError> {
+    pub fn verify(&self, key: &ObjectKey) -> Result<(), CatalogError> {
         if context_mac(&self.attributes, key)? == self.context_mac {
             return Ok(());
         }

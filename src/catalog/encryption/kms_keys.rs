@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::Monotonic;
 use quorate_cluster::tables::Coordinator;
+use quorate_macros::boxed;
 use quorate_registry::KeyName;
 
 use super::error::{EncryptionError, KmsError};
@@ -80,11 +81,11 @@ impl IntermediateKey {
 }
 
 /// The name of a Vault key, and an intermediate key that it encrypted.
-type Ciphertext = (KeyName, String);
+pub(crate) type Ciphertext = (KeyName, String);
 
 /// This node's intermediate keys.
 #[derive(Default)]
-pub(crate) struct KmsKeyCache {
+pub struct KmsKeyCache {
     kms: OnceLock<Arc<dyn KeyManagementService>>,
     /// The keys for new objects.
     newest: Mutex<BTreeMap<KeyName, IntermediateKey>>,
@@ -138,7 +139,7 @@ impl KmsKeyCache {
     }
 
     /// Returns a usable cached key for a peer that cannot reach Vault.
-    pub(crate) fn share_key(&self, ciphertext: &Ciphertext, now: Monotonic) -> Option<SharedKey> {
+    pub fn share_key(&self, ciphertext: &Ciphertext, now: Monotonic) -> Option<SharedKey> {
         let key = self.decrypted.lock().get(ciphertext).filter(|key| now < key.expires).cloned()?;
         let age = KEY_USABLE_TIME.saturating_sub(key.expires.since(now)).as_millis();
         Some(SharedKey { secret: key.secret, age_millis: u64::try_from(age).ok()? })
@@ -146,7 +147,7 @@ impl KmsKeyCache {
 }
 
 /// A client that obtains intermediate keys from the cache, from Vault, or from peers.
-pub(crate) struct KmsClient<'a> {
+pub struct KmsClient<'a> {
     pub(crate) coordinator: &'a Coordinator,
     pub(crate) kms_keys: &'a KmsKeyCache,
 }
@@ -190,7 +191,8 @@ impl KmsClient<'_> {
     /// # Errors
     /// Returns [`EncryptionError::Vault`] if the latest version of a key in use cannot be
     /// determined.
-    pub(crate) async fn refresh_intermediate_keys(&self) -> Result<(), CatalogError> {
+    #[boxed]
+    pub async fn refresh_intermediate_keys(&self) -> Result<(), CatalogError> {
         let mut in_use = self.kms_keys.newest.lock().clone();
         in_use.retain(|_, key| key.is_fresh(self.monotonic_now()));
         for (name, old) in in_use {

@@ -17,6 +17,7 @@ pub(crate) mod key_messages;
 pub(crate) mod kms_attributes;
 pub(crate) mod kms_keys;
 pub(crate) mod object_keys;
+pub(crate) mod references;
 
 use std::fmt;
 
@@ -120,31 +121,31 @@ pub struct Encryption {
     pub kept_by: MasterKeyRef,
     /// The wrapped data key.
     #[serde(rename = "w")]
-    pub(super) wrapped: Bytes,
+    pub wrapped: Bytes,
     /// One salt per part, or a single salt for an object without parts.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) salts: Vec<Salt>,
+    pub salts: Vec<Salt>,
     /// The plaintext size that each salt covers, if the data was not encrypted part by part. That
     /// applies to replicas, which are encrypted in the chunks of their transfer.
     #[serde(rename = "z", default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) sizes: Vec<u64>,
+    pub sizes: Vec<u64>,
     /// The bucket to which the data key is bound, if the object is the replica of an SSE-C object.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
-    pub(super) bound_to: Option<Box<BucketId>>,
+    pub bound_to: Option<Box<BucketId>>,
     /// The object key to which the data key is bound, if an SSE-C write was set aside under another key.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
-    pub(super) bound_key: Option<Box<Key>>,
+    pub bound_key: Option<Box<Key>>,
     /// The SSE-KMS attributes, if the writer set any.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
-    pub(super) kms: Option<Box<BoundAttributes>>,
+    pub kms: Option<Box<BoundAttributes>>,
     /// The unwrapped data key, present only during a request. It is never stored.
     #[serde(skip)]
-    pub(super) data_key: Option<ObjectKey>,
+    pub data_key: Option<ObjectKey>,
 }
 
 impl Encryption {
     /// Returns the stored form, with the given salts and without the unwrapped key.
-    pub(super) fn with_salts(&self, salts: Vec<Salt>) -> Self {
+    pub fn with_salts(&self, salts: Vec<Salt>) -> Self {
         Self { salts, data_key: None, ..self.clone() }
     }
 
@@ -163,13 +164,13 @@ impl Encryption {
     }
 
     /// Records the KMS key of a replica's original, so that a restore can use that key again.
-    pub(super) fn with_original_key(mut self, name: &KeyName, attributes: &KmsAttributes) -> Self {
+    pub fn with_original_key(mut self, name: &KeyName, attributes: &KmsAttributes) -> Self {
         self.kms.get_or_insert_default().original = Some((name.clone(), attributes.clone()));
         self
     }
 
     /// Returns the KMS key and the attributes of the original, if this replica uses another key.
-    pub(super) fn original_key(&self) -> Option<(KeyName, KmsAttributes)> {
+    pub fn original_key(&self) -> Option<(KeyName, KmsAttributes)> {
         self.kms.as_ref()?.original.clone()
     }
 

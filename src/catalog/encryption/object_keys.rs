@@ -122,7 +122,8 @@ impl Catalog {
 
     /// Rewraps an object's data key under the current generation of its master key. Returns whether
     /// the data key was wrapped under an earlier generation. Only the wrapping changes.
-    pub(crate) async fn rewrap_key(
+    #[boxed]
+    pub async fn rewrap_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -174,7 +175,7 @@ impl Catalog {
     /// Rewraps a new object's data key if its master key was rotated during the upload. `original`
     /// still holds the unwrapped data key, so this works even if the earlier generation has been
     /// retired.
-    pub(crate) async fn follow_rotation(
+    pub async fn follow_rotation(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -227,7 +228,7 @@ impl Catalog {
 
     /// Checks that the object's cluster key still exists. It may have been retired while the body
     /// was uploaded.
-    pub(crate) fn check_master_key_exists(
+    pub fn check_master_key_exists(
         &self,
         encryption: Option<&Encryption>,
     ) -> Result<(), CatalogError> {
@@ -241,7 +242,7 @@ impl Catalog {
 }
 
 /// Returns the secret of one generation of a cluster key.
-pub(crate) fn cluster_key(
+pub fn cluster_key(
     registry: &Registry,
     name: &KeyName,
     generation: u32,

@@ -59,12 +59,12 @@ impl Assignment {
     }
 
     /// Returns whether this node is the first live replica at replication factor `n`.
-    pub(crate) fn is_responsible(&self, partition: Partition, n: u8) -> bool {
+    pub fn is_responsible(&self, partition: Partition, n: u8) -> bool {
         self.leads(partition) && self.rank(partition, n) == 0
     }
 
     /// Returns the scan ranges of an index shard of which this node is the first live replica.
-    pub(crate) fn own_scan_ranges(&self, shard: &Bytes, n: u8) -> Vec<ScanRange> {
+    pub fn own_scan_ranges(&self, shard: &Bytes, n: u8) -> Vec<ScanRange> {
         let mut scan_ranges = self.layout.scan_ranges_of_shard(shard);
         scan_ranges.retain(|scan_range| self.is_responsible(scan_range.partition, n));
         scan_ranges
@@ -72,7 +72,7 @@ impl Assignment {
 
     /// Returns the number of live replicas that precede this node. For a node that is not a
     /// replica, this is the number of all live replicas, and at least one.
-    pub(crate) fn rank(&self, partition: Partition, n: u8) -> u32 {
+    pub fn rank(&self, partition: Partition, n: u8) -> u32 {
         let replicas = ReplicaSet::of(&self.layout, partition);
         let live = || replicas.owners(usize::from(n)).iter().filter(|it| !self.down.contains(*it));
         let rank = live().position(|it| *it == self.node).unwrap_or_else(|| live().count().max(1));

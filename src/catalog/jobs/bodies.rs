@@ -8,6 +8,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::ring::ScanRange;
 use quorate_cluster::tables::{RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_store::{KeyRange, next_prefix};
 
 use super::cursor::PAGE_ENTRIES;
@@ -15,18 +16,20 @@ use super::entries::bodies_prefix;
 use super::form::RowForm;
 
 /// A row that the index lists under a form.
-pub(crate) struct IndexedBody {
-    pub(crate) row: RowKey,
+pub struct IndexedBody {
+    /// The row.
+    pub row: RowKey,
     /// The key of the index entry.
-    pub(crate) entry: Bytes,
+    pub entry: Bytes,
     /// The time at which the body was written, in milliseconds since the Unix epoch.
-    pub(crate) written: u64,
+    pub written: u64,
 }
 
 impl Catalog {
     /// Returns a page of the rows of `scan_range` that have one of `forms`, from the sort key
     /// `from` on. Also returns the sort key of the next page.
-    pub(crate) async fn indexed_bodies(
+    #[boxed]
+    pub async fn indexed_bodies(
         &self,
         scan_range: &ScanRange,
         forms: &[RowForm],

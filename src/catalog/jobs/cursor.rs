@@ -8,6 +8,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::{Monotonic, PerNode, metrics};
 use quorate_cluster::tables::{LocalRow, ReadDetail, ReplicationError, RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_store::{Family, KeyRange, Visit, next_prefix};
 
 use super::pace::Pace;
@@ -25,31 +26,33 @@ pub(super) static ROWS_READ: PerNode<IntCounterVec> = PerNode::new(|| {
 pub(super) const PAGE_ENTRIES: usize = 256;
 
 /// The key and the value of an entry of the job index.
-pub(crate) type IndexEntry = (Bytes, Bytes);
+pub type IndexEntry = (Bytes, Bytes);
 
 /// A position in a scan of one node's rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RowCursor {
+pub struct RowCursor {
     /// The index into the list of tables that the scan visits.
-    pub(crate) table: u8,
+    pub table: u8,
     /// The first stored key to visit.
-    pub(crate) key: Bytes,
+    pub key: Bytes,
 }
 
 /// A paced pass over a range of the job index.
-pub(crate) struct IndexCursor {
+pub struct IndexCursor {
     rest: Option<KeyRange>,
     pace: Pace,
     page_started: Option<Monotonic>,
 }
 
 impl IndexCursor {
-    pub(crate) const fn new(range: KeyRange, pace: Pace) -> Self {
+    /// Creates a cursor at the start of `range`.
+    pub const fn new(range: KeyRange, pace: Pace) -> Self {
         Self { rest: Some(range), pace, page_started: None }
     }
 
     /// Pauses for the work on the previous page, and returns the next page. A page is never empty.
-    pub(crate) async fn next_page(
+    #[boxed]
+    pub async fn next_page(
         &mut self,
         catalog: &Catalog,
     ) -> Result<Option<Vec<IndexEntry>>, CatalogError> {
@@ -68,7 +71,8 @@ impl IndexCursor {
 impl Catalog {
     /// Returns a page of the local rows of `tables` whose routing key starts with `routing`, and the
     /// position of the next page.
-    pub(crate) async fn local_rows_at(
+    #[boxed]
+    pub async fn local_rows_at(
         &self,
         tables: &[TableId],
         routing: &[u8],
@@ -88,7 +92,8 @@ impl Catalog {
     }
 
     /// Returns the first `max` entries in a range of the job index.
-    pub(crate) async fn index_entries(
+    #[boxed]
+    pub async fn index_entries(
         &self,
         range: KeyRange,
         max: usize,
@@ -107,7 +112,8 @@ impl Catalog {
 
     /// Returns the distinct values of the `length` bytes that follow `prefix` in the job index, each
     /// with the value of its first entry. The other entries are not read.
-    pub(crate) async fn index_groups(
+    #[boxed]
+    pub async fn index_groups(
         &self,
         prefix: &[u8],
         length: usize,
@@ -129,7 +135,8 @@ impl Catalog {
 
     /// Returns the local record that the entry with the key `entry` names. If the entry does not
     /// belong to that record, the entry is removed and the result is `None`.
-    pub(crate) async fn indexed_record(
+    #[boxed]
+    pub async fn indexed_record(
         &self,
         row: &RowKey,
         entry: &Bytes,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::{Backlog, BacklogReport};
+use quorate_macros::boxed;
 use quorate_store::{KeyRange, NEVER};
 
 /// The number of entries that are counted at once.
@@ -16,47 +17,51 @@ const COUNTED_ENTRIES: usize = 4_096;
 
 /// A worker that contributes to the lifecycle backlog.
 #[derive(Clone, Copy)]
-pub(crate) enum Schedule {
+pub enum Schedule {
+    /// The keys to which a lifecycle rule applies.
     Rules,
+    /// The key-value entries that expire.
     Values,
 }
 
 /// A running count of the due entries of a schedule, whose keys begin with a prefix and a time. The
 /// count reads each entry once, and reads no entry that is not due.
-pub(crate) struct DueKeys {
+pub struct DueKeys {
     prefix: &'static [u8],
     /// The first key that has not been counted.
     uncounted: Vec<u8>,
-    pub(crate) size: u64,
+    /// The size, in bytes.
+    pub size: u64,
     /// The time of the first counted entry, in milliseconds since the Unix epoch.
     oldest: Option<u64>,
 }
 
 impl DueKeys {
     /// Starts a count at the key `from`.
-    pub(crate) fn new(prefix: &'static [u8], from: &[u8]) -> Self {
+    pub fn new(prefix: &'static [u8], from: &[u8]) -> Self {
         Self { prefix, uncounted: from.to_vec(), size: 0, oldest: None }
     }
 
     /// Returns the time at which an entry is due.
-    pub(crate) fn time_of(&self, entry: &[u8]) -> Option<u64> {
+    pub fn time_of(&self, entry: &[u8]) -> Option<u64> {
         entry.strip_prefix(self.prefix)?.first_chunk().copied().map(u64::from_be_bytes)
     }
 
     /// Adds an entry that follows all counted ones.
-    pub(crate) fn add(&mut self, entry: &[u8]) {
+    pub fn add(&mut self, entry: &[u8]) {
         self.size += 1;
         self.oldest = self.oldest.or(self.time_of(entry));
     }
 
     /// Removes the first counted entry.
-    pub(crate) fn remove(&mut self, entry: &[u8]) {
+    pub fn remove(&mut self, entry: &[u8]) {
         self.size = self.size.saturating_sub(1);
         self.oldest = self.time_of(entry).filter(|_| self.size > 0);
     }
 
     /// Adds this node's own entries that have become due by `now`.
-    pub(crate) async fn count_until(
+    #[boxed]
+    pub async fn count_until(
         &mut self,
         catalog: &Catalog,
         now: u64,
@@ -76,7 +81,7 @@ impl DueKeys {
     }
 
     /// Returns the time for which the first counted entry has been due.
-    pub(crate) fn age(&self, now: u64) -> Duration {
+    pub fn age(&self, now: u64) -> Duration {
         Duration::from_millis(self.oldest.map_or(0, |oldest| now.saturating_sub(oldest)))
     }
 }
@@ -92,19 +97,20 @@ fn combine([rules, values]: [BacklogReport; 2]) -> BacklogReport {
 
 impl Catalog {
     /// Returns the time of the first entry in the schedule with `prefix`, or [`NEVER`].
-    pub(crate) async fn first_due(&self, prefix: &'static [u8]) -> Result<u64, CatalogError> {
+    #[boxed]
+    pub async fn first_due(&self, prefix: &'static [u8]) -> Result<u64, CatalogError> {
         let first = self.index_entries(KeyRange::prefix(prefix), 1).await?.pop();
         Ok(first.map_or(NEVER, |(key, _)| DueKeys::new(prefix, prefix).time_of(&key).unwrap_or(0)))
     }
 
     /// Returns how long an idle job may rest if its work is `due` at that time. The limit is a day.
-    pub(crate) fn time_until(&self, due: u64) -> Duration {
+    pub fn time_until(&self, due: u64) -> Duration {
         let now = self.coordinator.context().time_of_day().0;
         Duration::from_millis(due.saturating_sub(now).min(24 * 3_600_000))
     }
 
     /// Reports one worker's part of the lifecycle backlog.
-    pub(crate) fn report_due_keys(&self, schedule: Schedule, report: BacklogReport) {
+    pub fn report_due_keys(&self, schedule: Schedule, report: BacklogReport) {
         let mut parts = self.jobs.due_keys.lock();
         parts[schedule as usize] = report;
         self.pacer().report(Backlog::Lifecycle, combine(*parts));

@@ -24,21 +24,21 @@ pub(super) const BODIES: &[u8] = b"jobs/body/";
 pub(super) const OPEN_UPLOADS: &[u8] = b"jobs/current-upload/";
 /// The rows whose manifest has not been read, keyed by table and row. The value identifies the
 /// manifest.
-pub(crate) const UNCHECKED_MANIFESTS: &[u8] = b"jobs/manifest/";
+pub const UNCHECKED_MANIFESTS: &[u8] = b"jobs/manifest/";
 /// The extents that await their orphan check, keyed by the object's shard, the start time and the
 /// extent's row. The value is the object's replication factor and routing key.
-pub(crate) const UNCHECKED_EXTENTS: &[u8] = b"jobs/new-extent/";
+pub const UNCHECKED_EXTENTS: &[u8] = b"jobs/new-extent/";
 /// The other live extents, keyed by bucket and row.
-pub(crate) const CHECKED_EXTENTS: &[u8] = b"jobs/extent/";
+pub const CHECKED_EXTENTS: &[u8] = b"jobs/extent/";
 /// The changes in buckets with lifecycle rules, keyed by shard, key stem, a zero byte and time.
-pub(crate) const CHANGED_KEYS: &[u8] = b"jobs/changed/";
+pub const CHANGED_KEYS: &[u8] = b"jobs/changed/";
 
 /// The length of the routing key of an index shard.
-pub(crate) const SHARD_BYTES: usize = 18;
+pub const SHARD_BYTES: usize = 18;
 
 /// Returns the *stem* of a row's object key, which ends before the first zero byte. A stem has the
 /// same encoding in all tables, and no range boundary divides its keys.
-pub(crate) fn key_stem(table: TableId, sort: &[u8]) -> &[u8] {
+pub fn key_stem(table: TableId, sort: &[u8]) -> &[u8] {
     let key = sort.get(usize::from(table == TableId::Uploads)..).unwrap_or_default();
     key.split(|byte| *byte == 0).next().unwrap_or_default()
 }
@@ -53,7 +53,7 @@ fn body_key(form: RowForm, row: &RowKey) -> Bytes {
 }
 
 /// Returns the row that a key under [`BODIES`], [`OPEN_UPLOADS`] or [`CHECKED_EXTENTS`] names.
-pub(crate) fn row_of_entry(key: &[u8]) -> Option<RowKey> {
+pub fn row_of_entry(key: &[u8]) -> Option<RowKey> {
     if let Some(rest) = key.strip_prefix(CHECKED_EXTENTS) {
         return RowKey::parse(TableId::Extents, &Bytes::copy_from_slice(rest.get(16..)?));
     }
@@ -67,17 +67,19 @@ pub(crate) fn row_of_entry(key: &[u8]) -> Option<RowKey> {
 }
 
 /// Returns the key prefix of the mixed manifests.
-pub(crate) fn mixed_manifests() -> Vec<u8> {
+pub fn mixed_manifests() -> Vec<u8> {
     [BODIES, &RowForm::bare(RowKind::MixedManifest).to_bytes()].concat()
 }
 
 /// An entry that belongs to a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct DerivedEntry {
-    pub(crate) key: Bytes,
-    pub(crate) value: Bytes,
+pub struct DerivedEntry {
+    /// The key in the index.
+    pub key: Bytes,
+    /// The stored value.
+    pub value: Bytes,
     /// The key to which a job may move the entry after its check.
-    pub(crate) successor: Option<Bytes>,
+    pub successor: Option<Bytes>,
 }
 
 impl DerivedEntry {

@@ -16,13 +16,13 @@ const OWN_EXTENT_STRIPES: u64 = 4;
 const CHUNK: u64 = CHUNK_BYTES as u64;
 
 /// Returns the number of data bytes in one stripe.
-pub(crate) fn stripe_bytes(code: Code) -> u64 {
+pub fn stripe_bytes(code: Code) -> u64 {
     code.data() as u64 * CHUNK
 }
 
 /// Returns whether an extent of `length` bytes wastes little space on the parity of its last stripe.
 /// Each parity chunk is as long as the first data chunk of its stripe.
-pub(crate) fn is_efficient(code: Code, length: u64) -> bool {
+pub fn is_efficient(code: Code, length: u64) -> bool {
     let stripe = stripe_bytes(code);
     let parity = (length / stripe * CHUNK + (length % stripe).min(CHUNK)) * code.parity() as u64;
     (length + parity) * code.data() as u64 * 100
@@ -38,8 +38,10 @@ fn is_padded(extent: &ExtentRef) -> bool {
 
 /// The contents of a row. The position of each variant is stored, so only append to the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum RowKind {
+pub enum RowKind {
+    /// An object whose body is stored with its record.
     Inline,
+    /// An object with one extent on the replicas of its record.
     Attached,
     /// A body that is replicated in every class until it is packed.
     Small,
@@ -47,14 +49,17 @@ pub(crate) enum RowKind {
     Padded,
     /// Any other body in extents of its own. A manifest stands for the extents that it lists.
     Extents,
+    /// An object in a pack.
     Packed,
     /// A manifest whose extents may differ from the manifest's own form.
     MixedManifest,
     /// A part of an upload. Its storage class is stored only in the upload's record.
     Part,
+    /// An upload that is neither completed nor aborted.
     OpenUpload,
     /// An entry of the key-value API.
     Value,
+    /// A row that cannot be decoded.
     Corrupt,
     /// The bytes that compression saves, which the total of a version's other form omits.
     Saved,
@@ -88,10 +93,13 @@ impl RowKind {
 
 /// The properties of a row that decide which jobs need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RowForm {
-    pub(crate) kind: RowKind,
-    pub(crate) class: StorageClass,
-    pub(crate) extent: ExtentForm,
+pub struct RowForm {
+    /// The kind of the row.
+    pub kind: RowKind,
+    /// The storage class.
+    pub class: StorageClass,
+    /// The form of the body's extents.
+    pub extent: ExtentForm,
 }
 
 impl RowForm {
@@ -139,7 +147,7 @@ impl RowForm {
     }
 
     /// Returns whether a body of this form takes less space in a pack with `code`.
-    pub(crate) fn is_packable(self, code: Code) -> bool {
+    pub fn is_packable(self, code: Code) -> bool {
         match self.kind {
             RowKind::Attached | RowKind::Small => true,
             RowKind::Padded => self.extent.code == Some(code),

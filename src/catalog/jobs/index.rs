@@ -16,6 +16,7 @@ use quorate_base::codec::decode_message;
 use quorate_base::env::{BacklogReport, log};
 use quorate_base::types::{BucketId, ByteCount};
 use quorate_cluster::tables::{Change, NodeContext, ReplicationError, RowKey, TableId};
+use quorate_macros::boxed;
 use quorate_registry::bucket_of;
 use quorate_store::{Agenda, Batch, Family, KeyRange, MetaStore, Operation, StoreError, Visit};
 
@@ -29,26 +30,28 @@ use super::indexer::IndexState;
 use super::totals::Cells;
 
 /// The key prefix of the [`WatchedRules`] of each bucket.
-pub(crate) const RULES: &[u8] = b"jobs/rules/";
+pub const RULES: &[u8] = b"jobs/rules/";
 
 /// The lifecycle rules for which the keys of a bucket are scheduled.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct WatchedRules {
+pub struct WatchedRules {
     /// The hash of everything that determines the due times.
-    pub(crate) fingerprint: Bytes,
+    pub fingerprint: Bytes,
     /// The prefix of all key stems that the rules can select.
-    pub(crate) prefix: Bytes,
+    pub prefix: Bytes,
     /// Whether the uploads outside `prefix` expire too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_all_uploads: bool,
+    pub has_all_uploads: bool,
     /// The position from which existing keys have yet to be scheduled.
-    pub(crate) unscheduled: Option<RowCursor>,
+    pub unscheduled: Option<RowCursor>,
 }
 
 /// A job that follows the bodies in the index.
 #[derive(Clone, Copy)]
-pub(crate) enum Follower {
+pub enum Follower {
+    /// The job that packs small objects.
     Packer,
+    /// The job that re-encodes bodies.
     Reencoder,
 }
 
@@ -56,7 +59,7 @@ pub(crate) enum Follower {
 type ChangedBodies = BTreeSet<(RowForm, [u8; SHARD_BYTES])>;
 
 /// The in-memory part of one node's job index.
-pub(crate) struct JobIndex {
+pub struct JobIndex {
     /// The value of `store.attached_max`. The write hook exists before the catalog supplies it.
     small_max: OnceLock<ByteCount>,
     value_size: ValueSize,
@@ -65,15 +68,17 @@ pub(crate) struct JobIndex {
     /// The changes that each [`Follower`] has not collected yet.
     pub(super) changed_bodies: Mutex<[ChangedBodies; 2]>,
     /// Whether a manifest may be unchecked.
-    pub(crate) has_manifests: AtomicBool,
+    pub has_manifests: AtomicBool,
     /// The buckets whose changes are recorded for the lifecycle worker.
-    pub(crate) rules: RwLock<BTreeMap<BucketId, WatchedRules>>,
+    pub rules: RwLock<BTreeMap<BucketId, WatchedRules>>,
     /// The age at which an upload is aborted if no lifecycle rule selects it.
     pub(crate) upload_expiry: OnceLock<std::time::Duration>,
     /// The last report of each [`Schedule`](super::Schedule).
     pub(super) due_keys: Mutex<[BacklogReport; 2]>,
-    pub(crate) garbage: Agenda,
-    pub(crate) pack_notes: Agenda,
+    /// The due times in the garbage collection queue.
+    pub garbage: Agenda,
+    /// The due times of the pack notes.
+    pub pack_notes: Agenda,
 }
 
 impl JobIndex {
@@ -175,7 +180,7 @@ impl JobIndex {
     }
 
     /// Returns whether a lifecycle rule may select `row`.
-    pub(crate) fn has_rules_for(&self, row: &RowKey) -> bool {
+    pub fn has_rules_for(&self, row: &RowKey) -> bool {
         let rules = self.rules.read();
         let watched = bucket_of(&row.routing).and_then(|bucket| rules.get(&bucket));
         watched.is_some_and(|it| {
@@ -217,20 +222,23 @@ impl JobIndex {
 
 impl Catalog {
     /// Commits changes of the job index or of the garbage collection queue, and announces them.
-    pub(crate) async fn commit_for_jobs(&self, batch: Batch) -> Result<(), CatalogError> {
+    #[boxed]
+    pub async fn commit_for_jobs(&self, batch: Batch) -> Result<(), CatalogError> {
         let committed = self.coordinator.replica().rows().commit(batch.clone()).await;
         self.jobs.announce(&batch);
         Ok(committed.map_err(ReplicationError::from)?)
     }
 
     /// Waits until every announced change is visible or has failed.
-    pub(crate) async fn await_announced(&self) {
+    #[boxed]
+    pub async fn await_announced(&self) {
         // A failed barrier has also waited, and the jobs that free space must run on a full disk.
         drop(self.coordinator.replica().flush().await);
     }
 
     /// Commits the batch that `edit` builds under the row lock from the row's current entries.
-    pub(crate) async fn edit_entries(
+    #[boxed]
+    pub async fn edit_entries(
         &self,
         row: &RowKey,
         edit: &(dyn Fn(&[DerivedEntry], &mut Batch) + Sync),

@@ -127,7 +127,7 @@ impl IndexState {
 
 impl JobIndex {
     /// Returns whether the index covers all local rows.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.state.lock().is_complete
     }
 
@@ -138,7 +138,7 @@ impl JobIndex {
     }
 
     /// Returns a value that changes with each rebuild and each verification.
-    pub(crate) fn pass_id(&self) -> (u32, u64) {
+    pub fn pass_id(&self) -> (u32, u64) {
         let state = self.state.lock();
         (state.generation, state.pass_started)
     }

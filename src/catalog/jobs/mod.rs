@@ -32,15 +32,16 @@ mod totals;
 mod watch;
 
 pub use assignment::Assignment;
-pub use pace::Pace;
-
-pub(super) use cursor::{IndexCursor, IndexEntry, RowCursor};
-pub(super) use due::{DueKeys, Schedule};
-pub(super) use entries::{
+pub use cursor::{IndexCursor, IndexEntry, RowCursor};
+pub use due::{DueKeys, Schedule};
+pub use entries::{
     CHANGED_KEYS, CHECKED_EXTENTS, SHARD_BYTES, UNCHECKED_EXTENTS, UNCHECKED_MANIFESTS, key_stem,
     mixed_manifests, row_of_entry,
 };
-pub(super) use form::{RowForm, RowKind, is_efficient, stripe_bytes};
-pub(super) use index::{Follower, JobIndex, RULES, WatchedRules};
-pub(super) use quorate_store::{NEVER, PageSummary, earliest};
-pub(super) use watch::{FormWatch, ShardWork, WatchChanges};
+pub use form::{RowForm, RowKind, is_efficient, stripe_bytes};
+pub use index::{Follower, RULES, WatchedRules};
+pub use pace::Pace;
+pub use watch::{FormWatch, ShardWork, WatchChanges};
+
+pub(super) use index::JobIndex;
+pub(super) use quorate_store::NEVER;

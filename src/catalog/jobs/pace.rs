@@ -26,12 +26,12 @@ impl Pace {
     pub const TENTH: Self = Self { pause_factor: 9, ..Self::FULL };
 
     /// Returns the pace of a job that pauses for clients only while its backlog is not late.
-    pub(crate) const fn of(backlog: Backlog) -> Self {
+    pub const fn of(backlog: Backlog) -> Self {
         Self { backlog: Some(backlog), ..Self::FULL }
     }
 
     /// Returns this pace without any pause after `deadline`.
-    pub(crate) const fn until(self, deadline: Monotonic) -> Self {
+    pub const fn until(self, deadline: Monotonic) -> Self {
         Self { deadline: Some(deadline), ..self }
     }
 }
@@ -60,12 +60,12 @@ impl Catalog {
     }
 
     /// Sleeps while this node is busy with client requests.
-    pub(crate) async fn yield_to_clients(&self) {
+    pub async fn yield_to_clients(&self) {
         self.coordinator.context().clock.sleep(self.pause_for_clients()).await;
     }
 
     /// Returns the monotonic time, from which a page is measured.
-    pub(crate) fn monotonic(&self) -> Monotonic {
+    pub fn monotonic(&self) -> Monotonic {
         self.coordinator.context().clock.monotonic()
     }
 

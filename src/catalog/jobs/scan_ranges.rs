@@ -14,7 +14,7 @@ use quorate_registry::{BucketRecord, shards};
 use crate::service::Catalog;
 
 /// Returns the scan ranges of all index shards of `bucket`.
-pub(crate) fn scan_ranges_of(layout: &Layout, bucket: &BucketRecord) -> Vec<ScanRange> {
+pub fn scan_ranges_of(layout: &Layout, bucket: &BucketRecord) -> Vec<ScanRange> {
     shards(bucket).iter().flat_map(|shard| layout.scan_ranges_of_shard(shard)).collect()
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn slices_of(bucket: &BucketRecord, scan_range: Option<&ScanRange>) -
 impl Catalog {
     /// Returns the replicas of a scan range that appear to be up, in preference order. The first
     /// one is responsible for the scan range.
-    pub(crate) fn live_replicas(
+    pub fn live_replicas(
         &self,
         layout: &Layout,
         bucket: &BucketRecord,

@@ -43,11 +43,11 @@ const CUTS: &[u8] = b"jobs/cut/";
 type Sums = BTreeMap<Vec<u8>, u128>;
 
 /// The number and size of the rows of each form. A form can appear more than once.
-pub(crate) struct Totals(Vec<(RowForm, StorageAmount)>);
+pub struct Totals(Vec<(RowForm, StorageAmount)>);
 
 impl Totals {
     /// Returns the total of the forms that `selects` accepts.
-    pub(crate) fn of(&self, selects: impl Fn(RowForm) -> bool) -> StorageAmount {
+    pub fn of(&self, selects: impl Fn(RowForm) -> bool) -> StorageAmount {
         self.0.iter().filter(|(form, _)| selects(*form)).map(|(_, amount)| *amount).sum()
     }
 }
@@ -179,7 +179,7 @@ impl Catalog {
     /// Returns the totals of this node's rows in `scan_range`. Rows are read only for the first
     /// call after a split or a rebuild of the index.
     #[boxed]
-    pub(crate) async fn totals_of(&self, scan_range: &ScanRange) -> Result<Totals, CatalogError> {
+    pub async fn totals_of(&self, scan_range: &ScanRange) -> Result<Totals, CatalogError> {
         for bound in [Some(&scan_range.start), scan_range.end.as_ref()] {
             if let Some(bound) =
                 bound.filter(|it| !self.jobs.cells.has_cut(&scan_range.routing, it))

@@ -29,24 +29,26 @@ fn kind_of(bucket: &BucketRecord) -> BucketKind {
 
 /// The inputs of a job's work on one shard.
 #[derive(Clone)]
-pub(crate) struct ShardWork<P> {
-    pub(crate) bucket: Arc<BucketRecord>,
-    pub(crate) policy: Arc<P>,
+pub struct ShardWork<P> {
+    /// The bucket.
+    pub bucket: Arc<BucketRecord>,
+    /// The job's rules for the bucket.
+    pub policy: Arc<P>,
     /// The forms that the job needs and that the shard may store.
-    pub(crate) forms: Vec<RowForm>,
+    pub forms: Vec<RowForm>,
 }
 
 /// The changes since the previous refresh of a watch.
 #[derive(Default)]
-pub(crate) struct WatchChanges {
+pub struct WatchChanges {
     /// The shards in which needed bodies have appeared or disappeared.
-    pub(crate) shards: BTreeSet<Bytes>,
+    pub shards: BTreeSet<Bytes>,
     /// Whether the assignment, a policy or a bucket has changed.
-    pub(crate) is_reassigned: bool,
+    pub is_reassigned: bool,
 }
 
 /// One job's view of the bodies in the index. `P` is the job's policy for a bucket.
-pub(crate) struct FormWatch<P> {
+pub struct FormWatch<P> {
     follower: Follower,
     needs: fn(&P, RowForm) -> bool,
     assignment: Option<Arc<Assignment>>,
@@ -63,7 +65,8 @@ pub(crate) struct FormWatch<P> {
 }
 
 impl<P: PartialEq> FormWatch<P> {
-    pub(crate) fn new(follower: Follower, needs: fn(&P, RowForm) -> bool) -> Self {
+    /// Creates a watch for the rows whose form `needs` selects.
+    pub fn new(follower: Follower, needs: fn(&P, RowForm) -> bool) -> Self {
         let (examples, policies, followed, changes) = <_>::default();
         Self {
             follower,
@@ -79,7 +82,7 @@ impl<P: PartialEq> FormWatch<P> {
     }
 
     /// Applies the current assignment and policies. Call this before each refresh.
-    pub(crate) fn configure(
+    pub fn configure(
         &mut self,
         catalog: &Catalog,
         assignment: &Arc<Assignment>,
@@ -101,10 +104,7 @@ impl<P: PartialEq> FormWatch<P> {
     }
 
     /// Returns the changes since the last successful call. They are visible in the index.
-    pub(crate) async fn refresh(
-        &mut self,
-        catalog: &Catalog,
-    ) -> Result<WatchChanges, CatalogError> {
+    pub async fn refresh(&mut self, catalog: &Catalog) -> Result<WatchChanges, CatalogError> {
         if self.stored.is_none() {
             let forms = catalog.index_groups(BODIES, RowForm::BYTES).await?;
             self.stored = Some(forms.iter().filter_map(|(form, _)| RowForm::parse(form)).collect());
@@ -146,7 +146,7 @@ impl<P: PartialEq> FormWatch<P> {
     }
 
     /// Returns the shards that the job must reconsider after `changes`.
-    pub(crate) fn affected(&self, changes: &WatchChanges) -> BTreeSet<Bytes> {
+    pub fn affected(&self, changes: &WatchChanges) -> BTreeSet<Bytes> {
         match changes.is_reassigned {
             true => self.followed.values().flatten().cloned().collect(),
             false => changes.shards.clone(),
@@ -154,7 +154,7 @@ impl<P: PartialEq> FormWatch<P> {
     }
 
     /// Returns the inputs for a shard, or `None` if its bucket is unknown.
-    pub(crate) fn work_of(&self, catalog: &Catalog, shard: &Bytes) -> Option<ShardWork<P>> {
+    pub fn work_of(&self, catalog: &Catalog, shard: &Bytes) -> Option<ShardWork<P>> {
         let bucket = catalog.registry.bucket_by_id(bucket_of(shard)?)?;
         let policy = Arc::clone(self.policies.get(&kind_of(&bucket))?);
         let stored = self.followed.iter().filter(|(_, shards)| shards.contains(shard));

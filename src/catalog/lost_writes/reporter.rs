@@ -38,7 +38,7 @@ type LastChange = (Option<FamilyVersion>, Monotonic);
 impl Catalog {
     /// Returns the worker that reports lost writes to the first replica of each row and deletes
     /// expired entries.
-    pub(crate) fn lost_write_worker(&self) -> Worker {
+    pub fn lost_write_worker(&self) -> Worker {
         let step: Step<(Self, Monotonic, LastChange)> =
             |(catalog, swept_at, last)| catalog.report_and_sweep(swept_at, last).map(Some).boxed();
         let state = (self.clone(), self.monotonic(), (None, self.monotonic()));

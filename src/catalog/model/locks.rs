@@ -86,11 +86,7 @@ impl ObjectLock {
     ///
     /// # Errors
     /// Returns [`CatalogError::Locked`] if a retention or a legal hold protects the version.
-    pub(crate) fn check_deletion(
-        &self,
-        bypass: Bypass,
-        now: UnixMillis,
-    ) -> Result<(), CatalogError> {
+    pub fn check_deletion(&self, bypass: Bypass, now: UnixMillis) -> Result<(), CatalogError> {
         let retained = self.retention.is_some_and(|retention| is_enforced(&retention, bypass, now));
         if retained || self.hold == Some(LegalHold::On) {
             Err(CatalogError::Locked)

@@ -13,7 +13,7 @@ const UPLOAD_PREFIX: u8 = 0;
 pub(crate) const PART_PREFIX: u8 = 1;
 
 /// Returns the row key of an object record.
-pub(crate) fn object_row(bucket: &BucketRecord, key: &Key) -> RowKey {
+pub fn object_row(bucket: &BucketRecord, key: &Key) -> RowKey {
     RowKey { table: TableId::Objects, routing: routing_of(bucket, key), sort: key.to_bytes() }
 }
 
@@ -23,18 +23,18 @@ pub(crate) fn object_name(row: &RowKey) -> ObjectName {
 }
 
 /// Returns the row key of the named object's record.
-pub(crate) fn object_row_of(object: &ObjectName) -> RowKey {
+pub fn object_row_of(object: &ObjectName) -> RowKey {
     let (routing, sort) = (object.routing.clone(), object.sort.clone());
     RowKey { table: TableId::Objects, routing, sort }
 }
 
 /// Returns the row key of a KV key with siblings.
-pub(crate) fn kv_row(bucket: &BucketRecord, key: &Key) -> RowKey {
+pub fn kv_row(bucket: &BucketRecord, key: &Key) -> RowKey {
     RowKey { table: TableId::Kv, routing: routing_of(bucket, key), sort: key.to_bytes() }
 }
 
 /// Returns the row key of a KV register.
-pub(crate) fn register_row(bucket: &BucketRecord, key: &Key) -> RowKey {
+pub fn register_row(bucket: &BucketRecord, key: &Key) -> RowKey {
     RowKey { table: TableId::Registers, routing: routing_of(bucket, key), sort: key.to_bytes() }
 }
 
@@ -65,7 +65,7 @@ fn upload_sort(kind: u8, key: &[u8], upload: UploadId) -> Vec<u8> {
 }
 
 /// Returns the row key of an upload. It has the same routing key as its object.
-pub(crate) fn upload_row(bucket: &BucketRecord, key: &Key, upload: UploadId) -> RowKey {
+pub fn upload_row(bucket: &BucketRecord, key: &Key, upload: UploadId) -> RowKey {
     RowKey {
         table: TableId::Uploads,
         routing: routing_of(bucket, key),
@@ -99,7 +99,7 @@ pub(crate) fn after_part(key: &Key, upload: UploadId, part: u16) -> Bytes {
 }
 
 /// Returns the sort key prefixes of the uploads of `key` and of their parts, in that order.
-pub(crate) fn uploads_of_key(key: &[u8]) -> [Bytes; 2] {
+pub fn uploads_of_key(key: &[u8]) -> [Bytes; 2] {
     [UPLOAD_PREFIX, PART_PREFIX].map(|kind| {
         let mut sort = vec![kind];
         push_escaped(&mut sort, key);
@@ -109,7 +109,7 @@ pub(crate) fn uploads_of_key(key: &[u8]) -> [Bytes; 2] {
 }
 
 /// Extracts the object key and upload ID from the sort key of an upload or a part.
-pub(crate) fn parse_upload_or_part_key(sort: &[u8]) -> Option<(Bytes, UploadId)> {
+pub fn parse_upload_or_part_key(sort: &[u8]) -> Option<(Bytes, UploadId)> {
     let without_part_number = match *sort.first()? {
         UPLOAD_PREFIX => sort,
         PART_PREFIX => sort.split_last_chunk::<2>()?.0,
@@ -121,7 +121,7 @@ pub(crate) fn parse_upload_or_part_key(sort: &[u8]) -> Option<(Bytes, UploadId)>
 }
 
 /// Extracts the object key and upload ID from the sort key of an upload.
-pub(crate) fn parse_upload_key(sort: &[u8]) -> Option<(Key, UploadId)> {
+pub fn parse_upload_key(sort: &[u8]) -> Option<(Key, UploadId)> {
     let (rest, upload) = sort.split_last_chunk::<16>()?;
     let escaped = rest.strip_prefix(&[UPLOAD_PREFIX])?.strip_suffix(&[0, 1])?;
     Some((Key::new(unescaped(escaped)).ok()?, UploadId::from_bytes(*upload)))

@@ -15,7 +15,7 @@ pub(crate) fn versions_of_key(key: &[u8]) -> Bytes {
 }
 
 /// Returns the sort key prefix of all versions of the keys that start with `prefix`.
-pub(crate) fn versions_prefix(prefix: &[u8]) -> Bytes {
+pub fn versions_prefix(prefix: &[u8]) -> Bytes {
     let mut sort = Vec::with_capacity(prefix.len() + 18);
     push_escaped(&mut sort, prefix);
     sort.into()

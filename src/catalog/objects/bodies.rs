@@ -35,21 +35,26 @@ const EXTENTS_IN_RECORD_MAX: usize = 64;
 const WIDE_INLINE_BYTES_MAX: usize = 4 << 10;
 
 /// A stored body that no record references yet.
-pub(crate) struct StoredBody {
-    pub(crate) body_location: BodyLocation,
-    pub(crate) inline: Bytes,
+pub struct StoredBody {
+    /// The location of the data.
+    pub body_location: BodyLocation,
+    /// The data that is stored with the record.
+    pub inline: Bytes,
     /// The plaintext size in bytes, which may differ from the stored size.
-    pub(crate) size: u64,
-    pub(crate) etag: String,
-    pub(crate) checksums: Vec<Checksum>,
+    pub size: u64,
+    /// The entity tag.
+    pub etag: String,
+    /// The checksums of the five original algorithms.
+    pub checksums: Vec<Checksum>,
     /// The encryption metadata, or `None` for a plaintext body.
-    pub(crate) encryption: Option<Box<Encryption>>,
-    pub(crate) compression: Compression,
+    pub encryption: Option<Box<Encryption>>,
+    /// The compression of the data.
+    pub compression: Compression,
 }
 
 /// The treatment of a body that fits in one message.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SmallBodies {
+pub enum SmallBodies {
     /// The body is stored inline or as one extent, depending on its size.
     Store,
     /// The body is returned as inline data regardless of its size, and the caller appends it. Such
@@ -118,7 +123,7 @@ async fn encrypt_into(
 
 impl Catalog {
     /// Returns the write parameters for new extents of the object `key`.
-    pub(crate) fn extent_write_params(
+    pub fn extent_write_params(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -139,7 +144,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the class.
-    pub(crate) fn extent_write_params_for_class(
+    pub fn extent_write_params_for_class(
         &self,
         class: StorageClass,
         bucket: &BucketRecord,
@@ -161,7 +166,7 @@ impl Catalog {
     }
 
     /// Reads a body to its end and stores it inline or as extents, depending on its size.
-    pub(crate) async fn store_body(
+    pub async fn store_body(
         &self,
         bucket: &BucketRecord,
         params: BlobWriteParams,
@@ -314,7 +319,7 @@ impl Catalog {
     }
 
     /// Returns a body that lists `extents` directly, or stores a manifest if there are too many.
-    pub(crate) async fn body_location(
+    pub async fn body_location(
         &self,
         params: BlobWriteParams,
         extents: Vec<ExtentRef>,
@@ -334,7 +339,7 @@ impl Catalog {
 
     /// Returns the extents of a body, loading its manifest if it has one. The extent of a packed
     /// body is the whole pack.
-    pub(crate) async fn extents_of(
+    pub async fn extents_of(
         &self,
         bucket: &BucketRecord,
         location: &BodyLocation,

@@ -14,26 +14,29 @@ use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Level, ReadDetail, Record, RowKey};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::transition::VersionTarget;
 
 /// The replacement of a body by a copy.
-pub(crate) struct BodySwap {
+pub struct BodySwap {
     /// The body that was copied.
-    pub(crate) before: BodyLocation,
-    pub(crate) after: BodyLocation,
+    pub before: BodyLocation,
+    /// The new location of the data.
+    pub after: BodyLocation,
     /// The time taken before the first byte of the copy was stored. Replicas reject the swap once
     /// the copy may have been garbage collected.
-    pub(crate) started_at: HybridTime,
+    pub started_at: HybridTime,
     /// The consistency level at which a last-write-wins record is read.
-    pub(crate) level: Level,
+    pub level: Level,
 }
 
 impl Catalog {
     /// Applies `swap` to an object version. Returns `false` if the version was deleted or
     /// references a different body.
-    pub(crate) async fn swap_object_body(
+    #[boxed]
+    pub async fn swap_object_body(
         &self,
         bucket: &BucketRecord,
         (key, id): (&Key, VersionId),
@@ -62,7 +65,7 @@ impl Catalog {
 
     /// Applies `swap` to a last-write-wins record. Returns `false` if the record references a
     /// different body or none.
-    pub(crate) async fn revise_body<R: Record>(
+    pub async fn revise_body<R: Record>(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,

@@ -15,6 +15,7 @@ use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{FragmentPlacement, Layout};
 use quorate_base::types::{Code, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
+use quorate_macros::boxed;
 use quorate_registry::settings::{SettingsChange, StorageClass};
 use quorate_registry::{BucketRecord, bucket_of};
 
@@ -46,11 +47,8 @@ impl Catalog {
 
     /// Records on all members that the object's bucket may use `code`. The rules for reassigning a
     /// partition's replicas depend on the codes in use.
-    pub(crate) async fn register_code(
-        &self,
-        object: &ObjectName,
-        code: Code,
-    ) -> Result<(), CatalogError> {
+    #[boxed]
+    pub async fn register_code(&self, object: &ObjectName, code: Code) -> Result<(), CatalogError> {
         let bucket = bucket_of(&object.routing).and_then(|id| self.registry.bucket_by_id(id));
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
         if !bucket.settings.codes.contains(&code) {
@@ -123,6 +121,12 @@ impl Catalog {
         code.map_or(0, Code::parity)
     }
 
+    /// Returns the number of disks whose loss a sole server promises to survive, or zero.
+    #[must_use]
+    pub fn promised_disks(&self) -> usize {
+        self.disks_survived(DEFAULT_REPLICATION_FACTOR)
+    }
+
     /// Returns the space and the failure tolerance of `class` at replication factor `replicas`.
     /// `layout` may be the target of a plan that is not committed yet.
     #[must_use]
@@ -157,7 +161,7 @@ impl Catalog {
 
     /// Checks the settings of `layout`'s members against a cluster that has `placement` and `nodes`
     /// storage nodes. Returns the misconfigurations.
-    pub(crate) fn class_faults_in(
+    pub fn class_faults_in(
         &self,
         layout: &Layout,
         placement: &FragmentPlacement,
@@ -180,7 +184,7 @@ impl Catalog {
 
     /// Returns the encoding policy of `bucket` for `placement`, using the settings of `layout`'s
     /// members.
-    pub(crate) fn encoding_policy(
+    pub fn encoding_policy(
         &self,
         layout: &Layout,
         placement: &FragmentPlacement,

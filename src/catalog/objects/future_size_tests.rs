@@ -22,14 +22,8 @@ fn the_futures_of_small_requests_omit_rare_branches() {
     let delete = size_of_future(|(catalog, bucket, key, deletion)| {
         Catalog::delete_object(catalog, bucket, key, deletion)
     });
-    let read = size_of_future(|(catalog, bucket, key, level)| {
-        Catalog::kv(catalog).read(bucket, key, level)
-    });
-    let write = size_of_future(|(catalog, bucket, key, write)| {
-        Catalog::kv(catalog).write(bucket, key, write)
-    });
 
-    let sizes = [("GET", get), ("PUT", put), ("DELETE", delete), ("read", read), ("write", write)];
+    let sizes = [("GET", get), ("PUT", put), ("DELETE", delete)];
     assert!(
         sizes.iter().all(|(_, size)| *size <= FUTURE_BYTES_MAX),
         "{sizes:?}; call rare branches through boxed_future"

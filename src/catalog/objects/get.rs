@@ -78,7 +78,7 @@ impl Catalog {
     }
 
     /// Returns a reader for the data of an object whose record has been read.
-    pub(crate) fn reader_of(
+    pub fn reader_of(
         &self,
         bucket: &BucketRecord,
         head: ObjectRecord,
@@ -301,7 +301,7 @@ fn decoded(
 }
 
 /// Reads a manifest, which lists the extents of a large body.
-pub(crate) async fn load_manifest(
+pub async fn load_manifest(
     blobs: &Blobs,
     manifest: &[ExtentRef],
     n: usize,

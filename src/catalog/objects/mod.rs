@@ -1,6 +1,7 @@
 //! Object operations: PUT, GET, listing and deletion, in both versioned and unversioned buckets.
 
 mod append;
+mod backfill;
 mod bodies;
 mod body_swap;
 mod change;
@@ -22,7 +23,9 @@ mod sloppy_bodies;
 mod transition;
 
 pub use append::{AppendError, AppendTarget};
-pub use get::{ByteStream, ObjectReader};
+pub use bodies::SmallBodies;
+pub use body_swap::BodySwap;
+pub use get::{ByteStream, ObjectReader, load_manifest};
 pub use history::{CurrentWrite, ObjectHistory};
 pub use inspect::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
@@ -31,12 +34,10 @@ pub use list::{ListEntry, ListObjects, ListPage};
 pub use location::{KeyLocation, ReplicaContents};
 pub use placement::{BodyPlacement, ExtentPlacement};
 pub use settings::ObjectSettingsChange;
+pub use transition::VersionTarget;
 
-pub(super) use bodies::{SmallBodies, StoredBody};
-pub(super) use body_swap::BodySwap;
+pub(super) use bodies::StoredBody;
 #[cfg(test)]
 pub(super) use get::decode_manifest;
-pub(super) use get::load_manifest;
 pub(super) use import::adopt_checksums;
 pub(super) use sloppy_bodies::queue_sloppy_body;
-pub(super) use transition::VersionTarget;

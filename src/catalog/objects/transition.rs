@@ -34,6 +34,7 @@ use quorate_base::env::{Backlog, UnixMillis, deadline_in, probe};
 use quorate_base::types::{Code, ExponentialBackoff, Key, Medium};
 use quorate_blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
 use quorate_cluster::tables::{Outcome, ReadDetail};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
 
@@ -49,10 +50,13 @@ const SHARE_POLLS: ExponentialBackoff =
 
 /// The object version whose body is replaced.
 #[derive(Clone, Copy)]
-pub(crate) struct VersionTarget<'a> {
-    pub(crate) bucket: &'a BucketRecord,
-    pub(crate) key: &'a Key,
-    pub(crate) version: Option<VersionId>,
+pub struct VersionTarget<'a> {
+    /// The bucket.
+    pub bucket: &'a BucketRecord,
+    /// The object's key.
+    pub key: &'a Key,
+    /// The version, or `None` for the current one.
+    pub version: Option<VersionId>,
 }
 
 /// Returns the erasure code of the copy of one of a body's `count` extents, in a class that uses
@@ -82,7 +86,8 @@ impl Catalog {
     /// - [`CatalogError::Class`] if the cluster has too few nodes for the class.
     /// - An unavailability error if the data cannot currently be read or written in the new form.
     /// - The errors of [`Catalog::head_object`].
-    pub(crate) async fn move_to_class(
+    #[boxed]
+    pub async fn move_to_class(
         &self,
         bucket: &BucketRecord,
         listed: &ListedVersion,
@@ -172,7 +177,8 @@ impl Catalog {
 
     /// Copies one extent, and waits until every node that stores the new extent has its share. The
     /// copy is replicated if the code in `params` cannot currently be written.
-    pub(crate) async fn copy_extent(
+    #[boxed]
+    pub async fn copy_extent(
         &self,
         params: BlobWriteParams,
         extent: ExtentRef,
@@ -201,11 +207,8 @@ impl Catalog {
 
     /// Waits until every node of `extent` has its share, except nodes that the operator has
     /// declared lost.
-    pub(crate) async fn await_all_shares(
-        &self,
-        extent: ExtentRef,
-        n: usize,
-    ) -> Result<(), CatalogError> {
+    #[boxed]
+    pub async fn await_all_shares(&self, extent: ExtentRef, n: usize) -> Result<(), CatalogError> {
         let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, SHARE_TIMEOUT);
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
@@ -228,7 +231,8 @@ impl Catalog {
 
     /// Updates the body that a version references. Apart from the storage class, nothing that
     /// clients can see changes.
-    pub(crate) async fn update_body_reference(
+    #[boxed]
+    pub async fn update_body_reference(
         &self,
         VersionTarget { bucket, key, version }: VersionTarget<'_>,
         change: Arc<UpdateObjectFn>,

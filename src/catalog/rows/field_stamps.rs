@@ -20,7 +20,7 @@ type Dot = (u64, u32, HybridTime);
 /// The latest known change of a lock by each writer in each term, in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct LockVector(Vec<Dot>);
+pub struct LockVector(Vec<Dot>);
 
 impl LockVector {
     fn includes(&self, &(term, writer, time): &Dot) -> bool {
@@ -30,7 +30,7 @@ impl LockVector {
     }
 
     /// Returns whether this vector includes every change of `other`.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|dot| self.includes(dot))
     }
 
@@ -44,15 +44,19 @@ impl LockVector {
 
 /// The stamps of the latest changes of each field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FieldStamps {
+pub struct FieldStamps {
+    /// The stamp of the last change of the tags.
     #[serde(rename = "t")]
-    pub(crate) tags: ChangeStamp,
+    pub tags: ChangeStamp,
+    /// The stamp of the last change of the ACL.
     #[serde(rename = "a")]
-    pub(crate) acl: ChangeStamp,
+    pub acl: ChangeStamp,
+    /// The changes of the retention.
     #[serde(rename = "r")]
-    pub(crate) retention: LockVector,
+    pub retention: LockVector,
+    /// The changes of the legal hold.
     #[serde(rename = "h")]
-    pub(crate) hold: LockVector,
+    pub hold: LockVector,
 }
 
 impl FieldStamps {
@@ -75,7 +79,7 @@ impl FieldStamps {
     }
 
     /// Adds the changes of `other`.
-    pub(crate) fn merge(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         (self.tags, self.acl) = (self.tags.max(other.tags), self.acl.max(other.acl));
         other.retention.0.iter().for_each(|dot| self.retention.insert(*dot));
         other.hold.0.iter().for_each(|dot| self.hold.insert(*dot));

@@ -13,16 +13,18 @@ mod withdrawal;
 pub(super) use super::model::version_name::{
     VersionId, VersionName, parse_version_key, version_row_of, versions_of_key, versions_prefix,
 };
-pub(super) use field_stamps::LockVector;
+pub use field_stamps::LockVector;
 pub use object::{
     BodyLocation, ObjectRow, PackedBody, StoredObject, VersionLocation, VersionState,
 };
-pub use outbox::{ChangeSummary, PendingChange};
-pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
-pub(super) use stamps::{ChangeStamp, SourceStamps, Stamps};
-pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
+pub(super) use outbox::OUTBOX_FORMAT;
+pub use outbox::{ChangeSummary, Entry, Failure, Outbox, OutboxRow, PendingChange};
+pub use stamps::{ChangeStamp, SourceStamps, Stamps};
+pub(super) use upload::AttemptProgress;
+pub use upload::{UploadKind, UploadRow, UploadState};
 pub use version::{VersionContents, VersionRow};
-pub(super) use version_state::{PendingVersion, without_data};
+pub(super) use version_state::PendingVersion;
+pub use version_state::without_data;
 pub use withdrawal::{Succession, Withdrawal};
 
 #[cfg(test)]

@@ -31,7 +31,12 @@ pub(super) const COMPRESSED_FORMAT: u16 = 5;
 pub enum BodyLocation {
     /// Stored with the object record, in the same batch.
     #[serde(rename = "i")]
-    Inline { crc: Crc32c, length: u32 },
+    Inline {
+        /// The checksum of the data.
+        crc: Crc32c,
+        /// The length of the data, in bytes.
+        length: u32,
+    },
     /// Stored in one extent in the segment logs of the object record's replicas. Only earlier
     /// releases write this form.
     #[serde(rename = "a")]
@@ -51,8 +56,10 @@ pub enum BodyLocation {
 /// The byte range of a pack that holds one body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PackedBody {
+    /// The extent of the pack.
     #[serde(rename = "x")]
     pub pack: ExtentRef,
+    /// The position of the body in the pack, in bytes.
     #[serde(rename = "o")]
     pub offset: u64,
     /// The stored length, after compression and encryption.
@@ -63,44 +70,51 @@ pub struct PackedBody {
 /// The stored metadata of an existing object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredObject {
+    /// The size, in bytes.
     #[serde(rename = "z")]
-    pub(crate) size: u64,
+    pub size: u64,
+    /// The entity tag.
     #[serde(rename = "e")]
-    pub(crate) etag: String,
+    pub etag: String,
+    /// The headers that a GET returns.
     #[serde(rename = "h")]
-    pub(crate) headers: Vec<(String, String)>,
+    pub headers: Vec<(String, String)>,
+    /// The checksums of the five original algorithms.
     #[serde(rename = "c")]
-    pub(crate) checksums: Vec<Checksum>,
+    pub checksums: Vec<Checksum>,
     /// Checksums of all but the five original algorithms. See
     /// `object_checksum::split_by_compatibility`.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) later_checksums: Vec<Checksum>,
+    pub later_checksums: Vec<Checksum>,
+    /// The parts of a multipart object.
     #[serde(rename = "p")]
-    pub(crate) parts: Vec<PartMetadata>,
+    pub parts: Vec<PartMetadata>,
+    /// The location of the data.
     #[serde(rename = "b")]
     pub body: BodyLocation,
     /// The upload from which the object was completed. It prevents a resumed completion from
     /// creating the object twice.
     #[serde(rename = "u")]
-    pub(crate) upload: Option<UploadId>,
+    pub upload: Option<UploadId>,
     /// The object lock settings.
     #[serde(rename = "l", default, skip_serializing_if = "ObjectLock::is_none")]
-    pub(crate) lock: ObjectLock,
+    pub lock: ObjectLock,
+    /// The tags and other settings.
     #[serde(rename = "s", default, skip_serializing_if = "ObjectSettings::is_default")]
-    pub(crate) settings: ObjectSettings,
+    pub settings: ObjectSettings,
     /// The write that stored the data. It is set only if the headers or settings have changed since
     /// that write.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) data_write: Option<VersionOrder>,
+    pub data_write: Option<VersionOrder>,
     /// The storage class.
     #[serde(rename = "g", default, skip_serializing_if = "StorageClass::is_standard")]
-    pub(crate) class: StorageClass,
+    pub class: StorageClass,
     /// The encryption metadata, or `None` for a plaintext object.
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) encryption: Option<Box<Encryption>>,
+    pub encryption: Option<Box<Encryption>>,
     /// The logical stamps of a replica, or of an object in a bucket that is replicated.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) stamps: Option<Box<Stamps>>,
+    pub stamps: Option<Box<Stamps>>,
     /// The compressed lengths. An encrypted object has one section for each of its first salts.
     #[serde(rename = "j", default, skip_serializing_if = "Compression::is_empty")]
     pub compression: Compression,
@@ -113,7 +127,7 @@ impl StoredObject {
     }
 
     /// Returns the size of the data after compression and encryption.
-    pub(crate) fn stored_length(&self) -> u64 {
+    pub fn stored_length(&self) -> u64 {
         let Some(encryption) = &self.encryption else { return self.compressed_size() };
         let sizes = self.compression.stored_sizes(encryption.body_sizes(self.size, &self.parts));
         sizes.into_iter().map(stored_length).sum()
@@ -121,7 +135,7 @@ impl StoredObject {
 
     /// Returns whether the body is replicated and has at most `max` bytes. Such a body is never
     /// erasure-coded on its own, whatever its storage class.
-    pub(crate) fn has_small_body(&self, max: ByteCount) -> bool {
+    pub fn has_small_body(&self, max: ByteCount) -> bool {
         match &self.body {
             BodyLocation::Inline { .. } | BodyLocation::Attached(_) => true,
             BodyLocation::Extents(extents) => {
@@ -146,7 +160,8 @@ impl StoredObject {
         }
     }
 
-    pub(crate) const fn is_encrypted(&self) -> bool {
+    /// Returns whether the data is encrypted.
+    pub const fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
     }
 
@@ -204,18 +219,19 @@ pub struct VersionState {
     pub name: VersionName,
     /// Whether the current version has the ID `null`.
     #[serde(rename = "n", default, skip_serializing_if = "is_false")]
-    pub(crate) is_null: bool,
+    pub is_null: bool,
+    /// The row that stores the version.
     #[serde(rename = "p")]
     pub location: VersionLocation,
     /// The noncurrent version that has the ID `null`, if any.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) noncurrent_null: Option<VersionName>,
+    pub noncurrent_null: Option<VersionName>,
     /// The version that this write replaced and moved to its own row.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) replaced: Option<VersionName>,
+    pub replaced: Option<VersionName>,
     /// Whether rows of other versions may exist.
     #[serde(rename = "o", default, skip_serializing_if = "is_false")]
-    pub(crate) has_others: bool,
+    pub has_others: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
@@ -225,7 +241,7 @@ const fn is_false(flag: &bool) -> bool {
 
 impl VersionState {
     /// Returns the ID of the current version.
-    pub(crate) const fn id(&self) -> VersionId {
+    pub const fn id(&self) -> VersionId {
         if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
     }
 }
@@ -233,18 +249,22 @@ impl VersionState {
 /// An object record or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRow {
+    /// The causal version of the row.
     #[serde(rename = "v")]
-    pub(crate) version: Version,
+    pub version: Version,
+    /// The bucket.
     #[serde(rename = "k")]
-    pub(crate) bucket: BucketId,
+    pub bucket: BucketId,
+    /// The epoch of the bucket record that the writer knew.
     #[serde(rename = "q")]
-    pub(crate) bucket_epoch: u64,
+    pub bucket_epoch: u64,
+    /// The object, or `None` for a deletion.
     #[serde(rename = "o")]
-    pub(crate) object: Option<StoredObject>,
+    pub object: Option<StoredObject>,
     /// The time at which the version was written, if that is earlier than this record. This is the
     /// case if the version became current again or its locks changed.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) written: Option<HybridTime>,
+    pub written: Option<HybridTime>,
     /// The versioning state, set once the bucket is versioned. A record with this state but no
     /// object is a delete marker, and a record with neither is a tombstone.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
@@ -252,7 +272,7 @@ pub struct ObjectRow {
     /// The pending changes, in a bucket with subscriptions. A deleted key that has any is hidden,
     /// but it is not a tombstone.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) outbox: Option<Box<Outbox>>,
+    pub outbox: Option<Box<Outbox>>,
 }
 
 impl OutboxRow for ObjectRow {
@@ -383,7 +403,7 @@ impl ObjectRow {
     }
 
     /// Returns the time at which the data was written, ignoring later metadata changes.
-    pub(crate) fn written(&self) -> HybridTime {
+    pub fn written(&self) -> HybridTime {
         let settings = self.object.as_ref().map(|object| &object.settings);
         let before = settings.and_then(|settings| settings.written);
         let before = self.written.or(before.map(|time| HybridTime::from_millis(time.0)));
@@ -393,14 +413,14 @@ impl ObjectRow {
     /// Returns the write that stored the data, which is unaffected by header and settings changes.
     /// For a versioned object, it returns this record's own write, because an older version may
     /// have become current again.
-    pub(crate) fn original_write(&self) -> VersionOrder {
+    pub fn original_write(&self) -> VersionOrder {
         let object = self.object.as_ref().filter(|_| self.version_state.is_none());
         object.and_then(|object| object.data_write).unwrap_or_else(|| self.version.first_order())
     }
 
     /// Returns the object's metadata for the frontends, or `None` for a tombstone or a delete
     /// marker.
-    pub(crate) fn to_record(&self, key: &Key) -> Option<ObjectRecord> {
+    pub fn to_record(&self, key: &Key) -> Option<ObjectRecord> {
         let modified = UnixMillis(self.written().millis());
         let version = self.version_state.as_ref().map(VersionState::id);
         Some(ObjectRecord { version, ..self.object.as_ref()?.to_record(key, modified) })

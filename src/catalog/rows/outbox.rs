@@ -63,11 +63,12 @@ pub struct ChangeSummary {
 
 impl ChangeSummary {
     /// Returns the requester that distinguishes an operator's repair from a backfill.
-    pub(crate) fn repairer() -> Requester {
+    pub fn repairer() -> Requester {
         Requester { principal: REPAIR_PRINCIPAL.to_owned(), ..Requester::default() }
     }
 
-    pub(crate) fn is_repair(&self) -> bool {
+    /// Returns whether an operator's repair has queued the change.
+    pub fn is_repair(&self) -> bool {
         self.kind == EventKind::Existing
             && self.requester.as_ref().is_some_and(|it| it.principal == REPAIR_PRINCIPAL)
     }
@@ -92,13 +93,13 @@ impl ChangeSummary {
 
     /// Returns whether this change, which is in a version's row, records that the version was received
     /// but may not be linked. All other new versions are recorded in the object record.
-    pub(crate) const fn is_pending_link(&self) -> bool {
+    pub const fn is_pending_link(&self) -> bool {
         self.kind.is_creation()
             || matches!(self.kind, EventKind::DeleteMarker | EventKind::ExpireMarker)
     }
 
     /// Returns a summary without object metadata.
-    pub(crate) const fn bare(kind: EventKind, version: Option<VersionId>) -> Self {
+    pub const fn bare(kind: EventKind, version: Option<VersionId>) -> Self {
         Self { kind, version, size: 0, etag: String::new(), headers: Vec::new(), requester: None }
     }
 }
@@ -116,23 +117,24 @@ pub struct PendingChange {
 
 /// One entry of an outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub struct Entry {
+    /// The position of the change among those of its key.
     #[serde(rename = "s")]
-    pub(crate) sequencer: u64,
+    pub sequencer: u64,
     /// The time of the change. For an overflow marker, it is the time of the oldest change.
     #[serde(rename = "t")]
-    pub(crate) time: UnixMillis,
+    pub time: UnixMillis,
     /// The subscriptions that have not acknowledged the entry.
     #[serde(rename = "p")]
-    pub(crate) pending: Vec<SubscriptionId>,
+    pub pending: Vec<SubscriptionId>,
     /// The change, or `None` for an overflow marker.
     #[serde(rename = "c")]
-    pub(crate) summary: Option<ChangeSummary>,
+    pub summary: Option<ChangeSummary>,
 }
 
 impl Entry {
     /// Returns the change, or `None` for an overflow marker.
-    pub(crate) fn change(&self) -> Option<PendingChange> {
+    pub fn change(&self) -> Option<PendingChange> {
         let summary = self.summary.clone()?;
         Some(PendingChange { sequencer: self.sequencer, time: self.time, summary })
     }
@@ -140,36 +142,40 @@ impl Entry {
 
 /// A version that a target permanently rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Failure {
+pub struct Failure {
+    /// The subscription.
     #[serde(rename = "p")]
-    pub(crate) subscription: SubscriptionId,
+    pub subscription: SubscriptionId,
+    /// The version that was not delivered.
     #[serde(rename = "v")]
-    pub(crate) version: Option<VersionId>,
+    pub version: Option<VersionId>,
 }
 
 /// The pending changes of one row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Outbox {
+pub struct Outbox {
     /// The latest sequencer. It outlives the entries, so that sequencers never depend on clocks.
     #[serde(rename = "s")]
-    pub(crate) sequencer: u64,
+    pub sequencer: u64,
+    /// The pending changes.
     #[serde(rename = "e", default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) entries: Vec<Entry>,
+    pub entries: Vec<Entry>,
+    /// The changes that a target has rejected.
     #[serde(rename = "f", default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) failures: Vec<Failure>,
+    pub failures: Vec<Failure>,
     /// The stamps of the latest deletion of the unversioned object or of this version, if the
     /// bucket exchanges replicas.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) deleted: Option<Box<Stamps>>,
+    pub deleted: Option<Box<Stamps>>,
     /// The newest `null` version that was deleted or replaced, if the bucket exchanges replicas.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) null_floor: Option<VersionName>,
+    pub null_floor: Option<VersionName>,
     /// The term in which the newest `null` version was written, if the bucket exchanges replicas.
     #[serde(rename = "m", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) null_term: Option<u64>,
+    pub null_term: Option<u64>,
     /// The mark of a version that the source of this backup has deleted. It may precede the version.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) withdrawal: Option<Box<Withdrawal>>,
+    pub withdrawal: Option<Box<Withdrawal>>,
 }
 
 impl Outbox {
@@ -179,7 +185,7 @@ impl Outbox {
     }
 
     /// Returns the form in which the outbox is stored, which is `None` if it was never used.
-    pub(crate) fn stored(self) -> Option<Box<Self>> {
+    pub fn stored(self) -> Option<Box<Self>> {
         (self != Self::default()).then(|| Box::new(self))
     }
 
@@ -189,16 +195,12 @@ impl Outbox {
     }
 
     /// Iterates over the entries that `subscription` has not acknowledged, oldest first.
-    pub(crate) fn pending(&self, subscription: SubscriptionId) -> impl Iterator<Item = &Entry> {
+    pub fn pending(&self, subscription: SubscriptionId) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(move |entry| entry.pending.contains(&subscription))
     }
 
     /// Returns whether a change of `version` may be pending for `subscription`.
-    pub(crate) fn is_pending(
-        &self,
-        subscription: SubscriptionId,
-        version: Option<VersionId>,
-    ) -> bool {
+    pub fn is_pending(&self, subscription: SubscriptionId, version: Option<VersionId>) -> bool {
         // An object that was queued before versioning was enabled is the `null` version.
         let name = |version: Option<VersionId>| version.unwrap_or(VersionId::Null);
         self.pending(subscription)
@@ -207,7 +209,7 @@ impl Outbox {
 
     /// Adds a change for the subscriptions in `pending`. `floor` is a lower bound for its
     /// sequencer: the start time of the request, which exceeds the sequencers of any purged row.
-    pub(crate) fn push(
+    pub fn push(
         &mut self,
         (floor, time): (HybridTime, UnixMillis),
         pending: Vec<SubscriptionId>,
@@ -224,7 +226,7 @@ impl Outbox {
 
     /// Withdraws the unversioned changes of a subscription that needs only the latest state, except
     /// for the oldest one, which preserves the lag.
-    pub(crate) fn coalesce(&mut self, subscription: SubscriptionId) {
+    pub fn coalesce(&mut self, subscription: SubscriptionId) {
         let is_unversioned = |entry: &&mut Entry| {
             entry.pending.contains(&subscription)
                 && entry.summary.as_ref().is_some_and(|summary| summary.version.is_none())
@@ -237,7 +239,7 @@ impl Outbox {
 
     /// Removes `subscription` from the entries up to the sequencer `through`. Returns whether
     /// anything changed.
-    pub(crate) fn acknowledge(&mut self, subscription: SubscriptionId, through: u64) -> bool {
+    pub fn acknowledge(&mut self, subscription: SubscriptionId, through: u64) -> bool {
         let is_pending = self.pending(subscription).any(|entry| entry.sequencer <= through);
         for entry in self.entries.iter_mut().filter(|entry| entry.sequencer <= through) {
             entry.pending.retain(|id| *id != subscription);
@@ -248,7 +250,7 @@ impl Outbox {
 
     /// Records a permanent failure, unless a later change of the same version is pending. An overflow
     /// marker does not count, because it may stand only for other versions.
-    pub(crate) fn record_failure(&mut self, failure: Failure) {
+    pub fn record_failure(&mut self, failure: Failure) {
         let name = |version: Option<VersionId>| version.unwrap_or(VersionId::Null);
         let is_superseded = self.pending(failure.subscription).any(|it| {
             it.summary.as_ref().is_some_and(|it| name(it.version) == name(failure.version))
@@ -277,7 +279,7 @@ impl Outbox {
 }
 
 /// A row that can have an outbox.
-pub(crate) trait OutboxRow: Record {
+pub trait OutboxRow: Record {
     /// Returns a tombstone in the current epoch of `bucket`.
     fn blank(bucket: &BucketRecord) -> Self;
 

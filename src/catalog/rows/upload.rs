@@ -17,7 +17,7 @@ use super::object::{BodyLocation, StoredObject};
 
 /// The state of an upload. It only advances: the later state wins a merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum UploadState {
+pub enum UploadState {
     /// The upload accepts parts.
     #[serde(rename = "o")]
     Open,
@@ -28,6 +28,7 @@ pub(crate) enum UploadState {
     /// state finishes the completion.
     #[serde(rename = "c")]
     Completing {
+        /// The object that results from the completion.
         #[serde(rename = "head")]
         metadata: Box<StoredObject>,
         /// The write that was current under the key when this state was recorded. While that write
@@ -41,8 +42,10 @@ pub(crate) enum UploadState {
     /// response.
     #[serde(rename = "d")]
     Completed {
+        /// The object that results from the completion.
         #[serde(rename = "head")]
         metadata: Box<StoredObject>,
+        /// The object's modification time.
         modified: UnixMillis,
         /// Whether the outcome is unknown, because the key was overwritten before the object's
         /// creation was confirmed.
@@ -71,20 +74,31 @@ impl UploadState {
 
 /// The kind of a row in the uploads table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum UploadKind {
+pub enum UploadKind {
     /// An upload.
     #[serde(rename = "u")]
-    Upload { initiated: UnixMillis, object: NewObject, state: UploadState },
+    Upload {
+        /// The time of its creation.
+        initiated: UnixMillis,
+        /// The attributes of the future object.
+        object: NewObject,
+        /// Its progress.
+        state: UploadState,
+    },
     /// A part of an upload.
     #[serde(rename = "p")]
     Part {
+        /// The size, in bytes.
         size: u64,
+        /// The entity tag.
         etag: String,
+        /// The checksums of the five original algorithms.
         checksums: Vec<Checksum>,
         /// Checksums of all but the five original algorithms. See
         /// `object_checksum::split_by_compatibility`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         later_checksums: Vec<Checksum>,
+        /// The location of the data.
         body: BodyLocation,
         /// The salt of the part's data, if it is encrypted.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -93,6 +107,7 @@ pub(crate) enum UploadKind {
         /// after its creation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         late_generation: Option<u32>,
+        /// The compression of the data.
         #[serde(default, skip_serializing_if = "Compression::is_empty")]
         compression: Compression,
     },
@@ -103,7 +118,7 @@ pub(crate) enum UploadKind {
 
 /// The progress of a conditional completion attempt. It only advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum AttemptProgress {
+pub enum AttemptProgress {
     /// The attempt may create the object at any time.
     #[serde(rename = "u")]
     InProgress,
@@ -114,18 +129,22 @@ pub(crate) enum AttemptProgress {
 
 /// A row of the uploads table: an upload or one of its parts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UploadRow {
+pub struct UploadRow {
+    /// The causal version of the row.
     #[serde(rename = "v")]
-    pub(crate) version: Version,
+    pub version: Version,
+    /// The bucket.
     #[serde(rename = "k")]
-    pub(crate) bucket: BucketId,
+    pub bucket: BucketId,
+    /// The epoch of the bucket record that the writer knew.
     #[serde(rename = "q")]
-    pub(crate) bucket_epoch: u64,
+    pub bucket_epoch: u64,
+    /// The upload or part.
     #[serde(rename = "d")]
-    pub(crate) kind: UploadKind,
+    pub kind: UploadKind,
     /// The conditional completion attempts, which an abort must check.
     #[serde(rename = "c", default, skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) conditional: SortedMap<OperationId, AttemptProgress>,
+    pub conditional: SortedMap<OperationId, AttemptProgress>,
 }
 
 impl Format for UploadRow {
@@ -169,7 +188,7 @@ impl UploadRow {
     }
 
     /// Returns the listing entry if this row is an open upload.
-    pub(crate) fn summary(&self, key: &Key, upload: UploadId) -> Option<UploadSummary> {
+    pub fn summary(&self, key: &Key, upload: UploadId) -> Option<UploadSummary> {
         match &self.kind {
             UploadKind::Upload { initiated, object, state: UploadState::Open } => {
                 Some(UploadSummary {

@@ -51,14 +51,14 @@ impl VersionContents {
     }
 
     /// Returns the time from which the version makes older ones age. A sender cannot backdate it.
-    pub(crate) fn effective(&self) -> UnixMillis {
+    pub fn effective(&self) -> UnixMillis {
         let arrived =
             self.arrival.as_ref().map(|it| it.revived.unwrap_or(it.time)).unwrap_or_default();
         arrived.max(UnixMillis(self.written.millis()))
     }
 
     /// Returns the times that decide in which past states of a backup the version exists.
-    pub(crate) fn lifetime(&self, withdrawal: Option<Withdrawal>) -> Lifetime {
+    pub fn lifetime(&self, withdrawal: Option<Withdrawal>) -> Lifetime {
         let stated = self.written.millis() / 1_000;
         let arrived = self.arrival.as_ref().map_or(stated, |it| it.time.0 / 1_000);
         Lifetime {
@@ -69,7 +69,7 @@ impl VersionContents {
     }
 
     /// Describes the inline data that was omitted, either for a listing or because it is lost.
-    pub(crate) fn omitted_inline(&self) -> Option<InlineInfo> {
+    pub fn omitted_inline(&self) -> Option<InlineInfo> {
         let BodyLocation::Inline { crc, length } = self.object.as_ref()?.body else { return None };
         (self.inline.is_empty() && length > 0).then_some(InlineInfo { length, crc })
     }
@@ -78,22 +78,25 @@ impl VersionContents {
 /// The row of a noncurrent version, or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRow {
+    /// The causal version of the row.
     #[serde(rename = "v")]
-    pub(crate) version: Version,
+    pub version: Version,
+    /// The bucket.
     #[serde(rename = "k")]
-    pub(crate) bucket: BucketId,
+    pub bucket: BucketId,
+    /// The epoch of the bucket record that the writer knew.
     #[serde(rename = "q")]
-    pub(crate) bucket_epoch: u64,
+    pub bucket_epoch: u64,
     /// The write that this row was copied from, as identified in the object record. For a
     /// tombstone, it is the write to which the deletion applied.
     #[serde(rename = "s")]
-    pub(crate) source: VersionOrder,
+    pub source: VersionOrder,
     /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
     pub stored: Option<VersionContents>,
     /// The pending changes of this version, or those that overflowed from the object record.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) outbox: Option<Box<Outbox>>,
+    pub outbox: Option<Box<Outbox>>,
 }
 
 impl OutboxRow for VersionRow {
@@ -114,23 +117,23 @@ impl OutboxRow for VersionRow {
 
 impl VersionRow {
     /// Returns the object, or `None` for a delete marker or a deleted version.
-    pub(crate) fn object(&self) -> Option<&StoredObject> {
+    pub fn object(&self) -> Option<&StoredObject> {
         self.stored.as_ref()?.object.as_ref()
     }
 
     /// Returns the version's mark, if the version is withdrawn.
-    pub(crate) fn withdrawal(&self) -> Option<Withdrawal> {
+    pub fn withdrawal(&self) -> Option<Withdrawal> {
         self.outbox()?.withdrawal.as_deref().copied()
     }
 
     /// Returns the source of `row`. That of a missing row applies to no write.
-    pub(crate) fn source_of(row: Option<&Self>) -> VersionOrder {
+    pub fn source_of(row: Option<&Self>) -> VersionOrder {
         row.map_or_else(|| Version::unminted().order(), |row| row.source)
     }
 
     /// Returns the source of a row that was not copied from the object record. It sorts before every
     /// write, and differs from the source of a row that only restates absence.
-    pub(crate) fn received_source() -> VersionOrder {
+    pub fn received_source() -> VersionOrder {
         let mut version = Version::unminted();
         version.dot.counter = 1;
         version.order()

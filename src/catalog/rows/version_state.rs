@@ -36,12 +36,12 @@ impl VersionState {
     }
 
     /// Returns the name of the version with the ID `null`, if any.
-    pub(crate) fn null(&self) -> Option<VersionName> {
+    pub fn null(&self) -> Option<VersionName> {
         if self.is_null { Some(self.name) } else { self.noncurrent_null }
     }
 
     /// Resolves a version ID to a version name.
-    pub(crate) fn resolve(&self, id: VersionId) -> Option<VersionName> {
+    pub fn resolve(&self, id: VersionId) -> Option<VersionName> {
         match id {
             VersionId::Null => self.null(),
             // The `null` version cannot be addressed by its internal name.
@@ -126,7 +126,7 @@ impl PendingVersion {
 
 /// Returns the summary that the object record stores while the current version is in its own row.
 /// It has all fields that listings show, but no data.
-pub(crate) fn without_data(object: &StoredObject) -> StoredObject {
+pub fn without_data(object: &StoredObject) -> StoredObject {
     let body = BodyLocation::Extents(Vec::new());
     StoredObject { body, compression: <_>::default(), ..object.clone() }
 }

@@ -224,7 +224,8 @@ impl<'a> Uploads<'a> {
 
     /// Continues a completion after its first step. `written` is the row that this request wrote,
     /// or `None` if another request took the first step.
-    pub(crate) async fn continue_completion(
+    #[boxed]
+    pub async fn continue_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -42,7 +42,7 @@ const CHUNK_TIME_STEP: Duration = Duration::from_millis(100);
 const PAGE_UPLOADS: usize = 1000;
 
 /// Returns whether an upload holds the chunks of an imported object.
-pub(crate) fn is_import_upload(upload: UploadId) -> bool {
+pub fn is_import_upload(upload: UploadId) -> bool {
     upload.as_bytes().starts_with(ID_PREFIX)
 }
 

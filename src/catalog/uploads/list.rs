@@ -107,7 +107,7 @@ impl<'a> Uploads<'a> {
 
     /// Works like [`Uploads::list`], but only for `scan_range` if one is given.
     #[boxed('a)]
-    pub(crate) async fn list_in(
+    pub async fn list_in(
         self,
         bucket: &BucketRecord,
         scan_range: Option<&ScanRange>,

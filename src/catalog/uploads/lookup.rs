@@ -209,7 +209,8 @@ impl Uploads<'_> {
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
-    pub(crate) async fn scan_parts(
+    #[boxed]
+    pub async fn scan_parts(
         &self,
         bucket: &BucketRecord,
         key: &Key,

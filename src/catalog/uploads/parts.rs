@@ -69,13 +69,17 @@ impl From<u16> for NewPart {
 }
 
 /// A stored part.
-pub(crate) struct StoredPart {
-    pub(crate) summary: PartSummary,
-    pub(crate) body: BodyLocation,
-    pub(crate) salt: Option<Salt>,
+pub struct StoredPart {
+    /// The attributes that clients see.
+    pub summary: PartSummary,
+    /// The location of the data.
+    pub body: BodyLocation,
+    /// The salt of the part's encryption.
+    pub salt: Option<Salt>,
     pub(crate) late_generation: Option<u32>,
     pub(super) compression: Compression,
-    pub(super) order: VersionOrder,
+    /// The position among the writes of this part number.
+    pub order: VersionOrder,
 }
 
 /// Returns the compressed lengths of an object that consists of `parts`.

@@ -16,19 +16,23 @@ use super::handle::Uploads;
 use super::parts::{StoredPart, joined_compression};
 
 /// The maximum number of chunks of one object.
-pub(crate) const CHUNKS_MAX: u16 = 10_000;
+pub const CHUNKS_MAX: u16 = 10_000;
 
 /// The joined chunks of a staging upload.
-pub(crate) struct StagedBody {
-    pub(crate) location: BodyLocation,
-    pub(crate) class: StorageClass,
-    pub(crate) encryption: Option<Box<Encryption>>,
-    pub(crate) compression: Compression,
+pub struct StagedBody {
+    /// The location of the data.
+    pub location: BodyLocation,
+    /// The storage class.
+    pub class: StorageClass,
+    /// The encryption of the data.
+    pub encryption: Option<Box<Encryption>>,
+    /// The compression of the data.
+    pub compression: Compression,
 }
 
 impl Uploads<'_> {
     /// Creates a staging upload whose ID starts with `prefix`.
-    pub(crate) async fn open_staging(
+    pub async fn open_staging(
         self,
         (bucket, key): (&BucketRecord, &Key),
         prefix: &[u8],
@@ -46,7 +50,7 @@ impl Uploads<'_> {
     }
 
     /// Builds a body from `parts`, without copying data.
-    pub(crate) async fn join_chunks(
+    pub async fn join_chunks(
         self,
         (bucket, key): (&BucketRecord, &Key),
         upload: UploadId,

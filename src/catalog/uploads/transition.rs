@@ -20,7 +20,7 @@ use quorate_registry::BucketRecord;
 use super::handle::Uploads;
 
 /// An upload's row as a request wrote or read it.
-pub(crate) struct ObservedUpload {
+pub struct ObservedUpload {
     pub(super) row: UploadRow,
     pub(super) served: ServiceLevel,
     /// Whether a majority of the replicas is known to have stored exactly this row.

@@ -94,7 +94,7 @@ pub(crate) struct QuotaLedgers(pub(crate) Mutex<BTreeMap<QuotaScope, Arc<QuotaLe
 
 /// The quota reserved for a write in flight. Dropping it without calling [`QuotaReservation::done`]
 /// releases the amount.
-pub(crate) struct QuotaReservation {
+pub struct QuotaReservation {
     pub(crate) ledgers: Vec<Arc<QuotaLedger>>,
     pub(crate) amount: StorageAmount,
     pub(crate) clock: Arc<dyn Clock>,
@@ -103,7 +103,7 @@ pub(crate) struct QuotaReservation {
 impl QuotaReservation {
     /// Marks the write as completed. The ledger adds the write's amount to the usage until a
     /// replica reports a count that includes the write.
-    pub(crate) fn done(self) {
+    pub fn done(self) {
         for ledger in &self.ledgers {
             ledger.estimate.lock().record_completed(self.amount, self.clock.monotonic());
         }

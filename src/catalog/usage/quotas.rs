@@ -82,7 +82,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::QuotaExceeded`] if either quota would be exceeded.
-    pub(crate) async fn reserve_quota(
+    pub async fn reserve_quota(
         &self,
         bucket: &BucketRecord,
         amount_needed: StorageAmount,

@@ -20,16 +20,19 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, probe};
 use quorate_base::types::{Key, UploadId, invariant};
 use quorate_cluster::tables::ReadDetail;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::rows::{VersionUpdate, version_row};
 
 /// The current version as it was read, which is about to move to its own row.
-pub(crate) struct OutgoingVersion<'a> {
-    pub(crate) record: &'a ObjectRow,
-    pub(crate) version_state: &'a VersionState,
+pub struct OutgoingVersion<'a> {
+    /// The object record that holds the version.
+    pub record: &'a ObjectRow,
+    /// The version's name and state in that record.
+    pub version_state: &'a VersionState,
     /// The inline data of the object record.
-    pub(crate) inline: Bytes,
+    pub inline: Bytes,
 }
 
 impl Catalog {
@@ -74,7 +77,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if the lock is not acquired by `deadline`. Nothing is
     /// changed.
-    pub(crate) async fn lock_key(
+    pub async fn lock_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -152,7 +155,8 @@ impl Catalog {
 
     /// Copies the current version to its own row, unless that copy already exists. Returns the
     /// version's name, or `None` if the version was deleted.
-    pub(crate) async fn store_version_row(
+    #[boxed]
+    pub async fn store_version_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,

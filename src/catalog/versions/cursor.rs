@@ -18,7 +18,7 @@ use quorate_registry::BucketRecord;
 const PAGE_ROWS: usize = 64;
 
 /// A position in the table of noncurrent versions.
-pub(crate) struct VersionCursor {
+pub struct VersionCursor {
     query: ScanQuery,
     /// The scan range to which the cursor is restricted, if any.
     scan_range: Option<ScanRange>,
@@ -31,7 +31,7 @@ pub(crate) struct VersionCursor {
 
 impl VersionCursor {
     /// Creates a cursor positioned before the newest version of one key.
-    pub(crate) fn of_key(object: &ObjectName, replication: ReplicationParams) -> Self {
+    pub fn of_key(object: &ObjectName, replication: ReplicationParams) -> Self {
         let prefix = versions_of_key(&object.sort);
         Self::new(vec![object.routing.clone()], prefix, replication, PAGE_ROWS)
     }
@@ -69,7 +69,7 @@ impl VersionCursor {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    pub(crate) async fn next_of(
+    pub async fn next_of(
         &mut self,
         coordinator: &Coordinator,
         key: &[u8],

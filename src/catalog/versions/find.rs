@@ -42,16 +42,17 @@ pub(crate) fn earliest_version_time(upload: UploadId) -> HybridTime {
 
 /// Returns the earliest time that another node's clock may have shown when one node's clock showed
 /// `time`.
-pub(crate) fn minus_clock_skew(time: HybridTime) -> HybridTime {
+pub fn minus_clock_skew(time: HybridTime) -> HybridTime {
     let skew = u64::try_from(CLOCK_SKEW_MAX.as_millis()).unwrap_or(u64::MAX);
     HybridTime::from_millis(time.millis().saturating_sub(skew))
 }
 
 /// The result of a version lookup.
-pub(crate) struct FoundVersion {
-    pub(crate) object: StoredObject,
+pub struct FoundVersion {
+    /// The object, or `None` for a deletion.
+    pub object: StoredObject,
     /// The inline data, if it was requested.
-    pub(crate) inline: Bytes,
+    pub inline: Bytes,
     pub(crate) served: ServiceLevel,
     pub(crate) delivery: DeliveryState,
     /// The source of the data, if the object is still in the origin of an import.
@@ -62,7 +63,7 @@ pub(crate) struct FoundVersion {
 
 impl FoundVersion {
     /// Returns the version's metadata for the frontends.
-    pub(crate) fn to_record(&self, key: &Key) -> ObjectRecord {
+    pub fn to_record(&self, key: &Key) -> ObjectRecord {
         let modified = UnixMillis(self.written.millis());
         ObjectRecord { version: self.id, ..self.object.to_record(key, modified) }
     }
@@ -74,7 +75,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`], [`CatalogError::NoSuchVersion`] or
     /// [`CatalogError::DeleteMarker`].
-    pub(crate) async fn find_version(
+    pub async fn find_version(
         &self,
         bucket: &BucketRecord,
         key: &Key,

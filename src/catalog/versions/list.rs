@@ -60,13 +60,13 @@ pub struct ListedVersion {
     /// The write of the object record that was listed. It is set only for the current version.
     pub(crate) record_write: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
-    pub(crate) name: VersionName,
+    pub name: VersionName,
     /// The mark of a withdrawn version that is not current.
-    pub(crate) withdrawal: Option<Withdrawal>,
+    pub withdrawal: Option<Withdrawal>,
     /// Whether the version is newer than the current one, which only a withdrawn version can be.
-    pub(crate) is_above_current: bool,
+    pub is_above_current: bool,
     /// The time from which the version makes older ones age.
-    pub(crate) effective: UnixMillis,
+    pub effective: UnixMillis,
     pub(crate) lifetime: Lifetime,
 }
 
@@ -257,7 +257,8 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::list_versions`], but only for `scan_range` if one is given.
-    pub(crate) async fn list_versions_in(
+    #[boxed]
+    pub async fn list_versions_in(
         &self,
         bucket: &BucketRecord,
         scan_range: Option<&ScanRange>,

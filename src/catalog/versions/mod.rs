@@ -55,12 +55,13 @@ mod list;
 mod remove;
 mod rows;
 
+pub use add::OutgoingVersion;
 pub use amend::ChangeLock;
+pub use cursor::VersionCursor;
+pub use find::minus_clock_skew;
 pub use list::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 pub use remove::{DeletionRequest, DeletionResult};
+pub use rows::{VersionUpdate, version_row};
 
-pub(super) use add::OutgoingVersion;
 pub(super) use amend::UpdateObjectFn;
-pub(super) use cursor::VersionCursor;
-pub(super) use find::{FoundVersion, earliest_version_time, minus_clock_skew};
-pub(super) use rows::{VersionUpdate, version_row};
+pub(super) use find::{FoundVersion, earliest_version_time};

@@ -21,6 +21,7 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel, VersionOrder};
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::lifecycle::VersionPosition;
 use quorate_registry::settings::{ChangeSource, Purpose};
@@ -255,7 +256,8 @@ impl Catalog {
     /// Returns whether a version survived its tombstone. That happens if its tags or locks were
     /// changed concurrently, because the tombstone applies only to the earlier write. A newer write
     /// may also have moved the surviving version to its own row in the meantime.
-    pub(crate) async fn still_exists(
+    #[boxed]
+    pub async fn still_exists(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -274,7 +276,8 @@ impl Catalog {
 
     /// Marks an object's upload as completed, in case the completing gateway crashed before doing
     /// so.
-    pub(crate) async fn mark_upload_completed(
+    #[boxed]
+    pub async fn mark_upload_completed(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -338,7 +341,8 @@ impl Catalog {
     }
 
     /// Promotes the newest remaining version if the current version has been deleted or withdrawn.
-    pub(crate) async fn finish_current_deletion(
+    #[boxed]
+    pub async fn finish_current_deletion(
         &self,
         bucket: &BucketRecord,
         key: &Key,

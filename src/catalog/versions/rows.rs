@@ -19,11 +19,11 @@ use quorate_registry::BucketRecord;
 
 /// The new contents of a version row.
 #[derive(Clone, Debug)]
-pub(crate) struct VersionUpdate {
+pub struct VersionUpdate {
     /// The new value of [`VersionRow::source`].
-    pub(crate) source: VersionOrder,
+    pub source: VersionOrder,
     /// The new value of [`VersionRow::stored`].
-    pub(crate) stored: Option<VersionContents>,
+    pub stored: Option<VersionContents>,
 }
 
 /// A function that computes the new contents of a version row, or rejects the update.
@@ -49,7 +49,7 @@ struct Recording {
 }
 
 /// Returns the row key of a version of `key`.
-pub(crate) fn version_row(bucket: &BucketRecord, key: &Key, name: VersionName) -> RowKey {
+pub fn version_row(bucket: &BucketRecord, key: &Key, name: VersionName) -> RowKey {
     version_row_of(&object_name(&object_row(bucket, key)), name)
 }
 
@@ -60,7 +60,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns the error of `update`, or an error if too few replicas respond.
-    pub(crate) async fn update_version_row(
+    pub async fn update_version_row(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
@@ -132,7 +132,7 @@ impl Catalog {
     }
 
     /// Reads a version from its row. Returns `None` if the version was deleted or has no row.
-    pub(crate) async fn read_version_row(
+    pub async fn read_version_row(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
@@ -141,7 +141,7 @@ impl Catalog {
     }
 
     /// Reads the whole row of a version, which may be a tombstone.
-    pub(crate) async fn read_row_of_version(
+    pub async fn read_row_of_version(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,

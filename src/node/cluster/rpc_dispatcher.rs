@@ -11,6 +11,7 @@ use quorate_blob::{BLOB_SERVICE, Blobs};
 use quorate_catalog::Catalog;
 use quorate_cluster::membership::{MEMBERSHIP_SERVICE, Membership};
 use quorate_cluster::tables::{Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE};
+use quorate_delivery::ChangeDelivery;
 use quorate_macros::boxed;
 use quorate_network::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
@@ -19,6 +20,7 @@ use quorate_network::net::{
 use quorate_registry::REGISTRY_SERVICE;
 use quorate_sync::events::{WATCH_SERVICE, WatchHub};
 use quorate_topology::{TOPOLOGY_SERVICE, Topology};
+use quorate_values::Values;
 
 use crate::links::service::LINK_SERVICE;
 use crate::start::Node;
@@ -53,6 +55,20 @@ impl RpcDispatcher {
         }
     }
 
+    /// Passes a request of the registry's service to the component that can decode it.
+    async fn serve_catalog(&self, request: Message) -> Result<Message, HandlerError> {
+        if let Some(response) = quorate_maintenance::serve(&self.catalog, &request).await {
+            return response;
+        }
+        if let Some(response) = self.catalog.outboxes().serve(&request).await {
+            return response;
+        }
+        if let Some(response) = self.catalog.kv().serve(&request).await {
+            return response;
+        }
+        self.catalog.serve(request).await
+    }
+
     async fn call_other_service(
         &self,
         context: RequestContext,
@@ -63,7 +79,7 @@ impl RpcDispatcher {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
             TURN_SERVICE => self.coordinator.serve_turn(request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
-            REGISTRY_SERVICE => self.catalog.serve(request).await.map(inline_response),
+            REGISTRY_SERVICE => self.serve_catalog(request).await.map(inline_response),
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
@@ -127,7 +143,7 @@ impl Handler for RpcDispatcher {
                 let (request, caller) = received?;
                 let response = match service {
                     MEMBERSHIP_SERVICE => self.membership.serve(request).await?,
-                    REGISTRY_SERVICE => self.catalog.serve(request).await?,
+                    REGISTRY_SERVICE => self.serve_catalog(request).await?,
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
                     OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
                     QUERY_SERVICE => self.peer_queries.serve(request).await?,

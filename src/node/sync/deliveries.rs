@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest, EntryDelivery};
+use quorate_catalog::DeliveryRequest;
+use quorate_delivery::{BacklogLimit, ChangeDelivery, Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
 use quorate_sync::backup::backup_worker;
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
 use quorate_sync::sites::Placements;
+use quorate_values::EntryDelivery;
 
 use crate::start::Node;
 
@@ -49,7 +51,9 @@ impl Delivery for Deliveries {
 impl Node {
     /// Starts the workers that deliver pending changes through `delivery`. Call this once.
     pub fn start_dispatcher(&self, delivery: Arc<dyn Delivery>) {
-        self.workers.start(self.catalog.dispatcher(delivery, Arc::clone(self.membership.gossip())));
+        self.workers.start(
+            self.catalog.outboxes().dispatcher(delivery, Arc::clone(self.membership.gossip())),
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use quorate_catalog::Catalog;
+use quorate_delivery::ChangeDelivery;
 use quorate_registry::BucketRecord;
 use quorate_registry::backup::{BackupPlan, BackupTest, CopyStage, Gaps};
 
@@ -82,7 +83,8 @@ pub(super) struct Lag {
 
 impl Lag {
     pub(super) fn of(catalog: &Catalog, bucket: &BucketRecord) -> Option<Self> {
-        let (backlogs, target) = (catalog.target_backlogs(), &subscription_of(bucket)?.target);
+        let (backlogs, target) =
+            (catalog.outboxes().target_backlogs(), &subscription_of(bucket)?.target);
         let backlog = backlogs.iter().find(|it| it.target == *target)?;
         let seconds =
             catalog.coordinator().context().clock.wall().0.saturating_sub(backlog.oldest.0) / 1_000;

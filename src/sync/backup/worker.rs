@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker};
 use quorate_base::types::{BucketId, SortedMap};
+use quorate_delivery::ChangeDelivery;
 use quorate_macros::boxed;
 use quorate_registry::backup::{BackupCopy, BackupPlan, CopyStage, SavedManifest};
 use quorate_registry::{BucketRecord, Registry};
@@ -87,7 +88,9 @@ impl BackupWorker {
         let saved = self.save_manifest().await;
         let next = match (&copied, &saved) {
             (Ok(Some(pause)), _) => NextStep::after(*pause),
-            (Ok(None), Ok(true)) if self.replicator.catalog.target_backlogs().is_empty() => {
+            (Ok(None), Ok(true))
+                if self.replicator.catalog.outboxes().target_backlogs().is_empty() =>
+            {
                 NextStep::after(INTERVAL).unless_idle_for(PROBE_INTERVAL)
             }
             _ => NextStep::after(INTERVAL),

@@ -29,11 +29,12 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
 use quorate_base::types::Key;
 use quorate_catalog::{
-    Catalog, CatalogError, ENTRY_COVERAGE_PREFIX, ListVersions, ListedVersion, VersionEntry,
-    VersionId,
+    Catalog, CatalogError, ListVersions, ListedVersion, VersionEntry, VersionId,
 };
+use quorate_delivery::ChangeDelivery;
 use quorate_registry::settings::{Purpose, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, Registry, RegistryError};
+use quorate_values::ENTRY_COVERAGE_PREFIX;
 
 use super::differences::{DIFFERENCES_PREFIX, KnownDifferences};
 use super::entry_coverage::EntryCoverage;
@@ -277,7 +278,7 @@ impl Backfill {
     }
 
     fn is_congested(&self, subscription: &Subscription) -> bool {
-        self.catalog.target_backlogs().iter().any(|backlog| {
+        self.catalog.outboxes().target_backlogs().iter().any(|backlog| {
             backlog.target == subscription.target
                 && backlog.purpose == subscription.purpose()
                 && backlog.pending >= BACKLOG_MAX

@@ -8,7 +8,8 @@ use futures_util::FutureExt as _;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::types::counted;
-use quorate_catalog::{Catalog, CheckDepth};
+use quorate_catalog::Catalog;
+use quorate_delivery::{ChangeDelivery, CheckDepth};
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -166,7 +167,7 @@ impl Replicator {
             return Ok(());
         }
         if BackfillProgress::of(self.catalog.registry(), bucket, subscription).is_some()
-            || !self.catalog.is_drained(bucket, subscription.id).await.unwrap_or(false)
+            || !self.catalog.outboxes().is_drained(bucket, subscription.id).await.unwrap_or(false)
         {
             return Ok(());
         }

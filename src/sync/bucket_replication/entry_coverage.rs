@@ -17,10 +17,11 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::Crc32c;
 use quorate_base::env::deadline_in;
-use quorate_catalog::{Catalog, CatalogError, ENTRY_COVERAGE_PREFIX};
+use quorate_catalog::{Catalog, CatalogError};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{KvMode, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
+use quorate_values::{ENTRY_COVERAGE_PREFIX, Values};
 
 use super::backfill::common_prefix;
 use super::exact::EntryObstacle;

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, CatalogError, KvItem};
+use quorate_catalog::{Catalog, CatalogError};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
+use quorate_values::{KvItem, Values};
 
 pub(super) struct EntryLine {
     pub(super) text: Bytes,

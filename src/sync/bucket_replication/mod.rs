@@ -1,6 +1,6 @@
 //! Bucket replication: asynchronous copies of a bucket's objects on another S3 endpoint.
 //!
-//! The outbox in `catalog/` records each change together with the write, and its dispatcher calls
+//! The outbox in `catalog/` records each change together with the write, and the dispatcher calls
 //! the [`Replicator`] to apply the change at the destination. Another Quorate cluster receives exact
 //! replicas (`exact/`), and any other endpoint receives plain S3 requests (`plain/`). The backfill
 //! queues objects that are older than a rule, and a verification compares both sides.

@@ -11,15 +11,14 @@ use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
 use quorate_base::types::{Key, SortedMap};
-use quorate_catalog::{
-    Catalog, Delivery, DeliveryError, DeliveryRequest, DigestScope, EntryDelivery, ObjectRecord,
-    ReplicationStatus,
-};
+use quorate_catalog::{Catalog, DeliveryRequest, ObjectRecord, ReplicationStatus};
+use quorate_delivery::{Delivery, DeliveryError, DigestScope};
 use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Client;
 use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, RegistryError, Target};
+use quorate_values::EntryDelivery;
 
 use super::differences::KnownDifferences;
 use super::entry_coverage::EntryCoverage;

@@ -9,11 +9,13 @@ use futures_util::future::join_all;
 use quorate_base::consensus::majority;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::counted;
-use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
+use quorate_catalog::{CatalogError, SubscriptionBacklog};
+use quorate_delivery::{BacklogReport, ChangeDelivery};
 use quorate_macros::boxed;
 use quorate_network::client::s3::S3Client;
 use quorate_registry::settings::{KvMode, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
+use quorate_values::Values;
 
 use super::backfill::BackfillProgress;
 use super::differences::KnownDifferences;
@@ -59,7 +61,7 @@ impl Replicator {
     #[boxed]
     pub async fn report(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
         let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
-        let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).await?;
+        let backlogs = self.catalog.outboxes().backlogs(bucket.as_ref().map(|it| it.id)).await?;
         let buckets = bucket.map_or_else(|| self.catalog.registry().buckets(), |it| vec![it]);
         let deadline = deadline_in(&*self.catalog.coordinator().context().clock, PROBE_TIMEOUT);
         let mut all = Vec::new();
@@ -108,7 +110,7 @@ impl Replicator {
         let has_entries = self.catalog.kv().has_entries_for(bucket, subscription).await.ok();
         let entry_condition = entry_condition(entries, has_entries).boxed().await;
         // The census is up to a second old, so only the outbox index can confirm an empty backlog.
-        let is_drained = self.catalog.is_drained(bucket, subscription.id).await;
+        let is_drained = self.catalog.outboxes().is_drained(bucket, subscription.id).await;
         let is_drained = is_drained.unwrap_or(false);
         let is_own = |it: &&SubscriptionBacklog| {
             !is_drained && it.bucket == bucket.id && it.subscription == subscription.id
@@ -297,7 +299,7 @@ async fn entry_condition(
     }
     // A first entry is written to a quorum, so a bucket of objects catches up while a node is down.
     let fewest_holders = if is_used { 1 } else { majority(bucket.n.into()) };
-    match catalog.silent_members_if_drained(bucket, subscription.id).await {
+    match catalog.outboxes().silent_members_if_drained(bucket, subscription.id).await {
         None => Some(Condition::Replicating),
         Some(silent) => (silent >= fewest_holders).then_some(Condition::Unknown),
     }

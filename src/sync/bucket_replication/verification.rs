@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 
 use quorate_base::env::{TaskHandle, log};
 use quorate_base::types::BucketId;
-use quorate_catalog::CheckDepth;
+use quorate_delivery::CheckDepth;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, Subscription};
+use quorate_values::Values;
 
 use super::backfill::common_prefix;
 use super::differences::KnownDifferences;

@@ -20,7 +20,8 @@ use serde_json::json;
 use quorate_base::env::{
     Entropy, NextStep, PerNode, Step, Tasks, Worker, deadline_in, metrics, timeout_at,
 };
-use quorate_catalog::{BacklogLimit, Catalog, Delivery, DeliveryError, DeliveryRequest};
+use quorate_catalog::{Catalog, DeliveryRequest};
+use quorate_delivery::{BacklogLimit, Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Request;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, log};
 use quorate_cluster::tables::Outcome;
+use quorate_delivery::ChangeDelivery;
 use quorate_macros::boxed;
 use quorate_registry::settings::BucketSettings;
 use quorate_registry::{
@@ -269,7 +270,7 @@ impl Sites {
 
     /// Checks that this site has neither objects nor undelivered changes in a bucket.
     async fn require_empty(&self, bucket: &BucketRecord) -> Result<(), SiteError> {
-        let delivered = self.catalog().await_deliveries(bucket).await;
+        let delivered = self.catalog().outboxes().await_deliveries(bucket).await;
         match self.registry().is_bucket_empty(bucket).await {
             Ok(false) if delivered.is_ok() => Err(RegistryError::BucketNotEmpty.into()),
             // An interrupted deletion has its own emptiness check.

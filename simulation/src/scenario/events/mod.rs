@@ -18,10 +18,11 @@ use parking_lot::Mutex;
 use quorate_base::env::{Clock, Entropy, Tasks};
 use quorate_base::types::Key;
 use quorate_catalog::{
-    Catalog, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest, ListVersions,
-    NewObject, ObjectSettings, Requester, VersionEntry, VersionId, WriteCondition, WriteContext,
+    Catalog, CatalogError, DeletionRequest, DeliveryRequest, ListVersions, NewObject,
+    ObjectSettings, Requester, VersionEntry, VersionId, WriteCondition, WriteContext,
 };
 use quorate_cluster::tables::{Level, Outcome};
+use quorate_delivery::{Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_node::Node;
 use quorate_registry::settings::{EventKind, NotificationRule, Purpose, SubscriptionRules};

@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 
 use quorate_base::types::Key;
 use quorate_catalog::CatalogError;
+use quorate_delivery::ChangeDelivery;
 use quorate_network::client::HttpResponse;
 use quorate_sync::bucket_replication::ReplicationReport;
 use quorate_sync::sites::{BucketPlacement, CopyState, FailoverReport};
@@ -201,8 +202,14 @@ impl Run {
             let node = site.node()?;
             let bucket = node.registry().bucket(name).context("the bucket is missing")?;
             for subscription in bucket.settings.subscriptions.iter() {
-                let is_drained = node.catalog.is_drained(&bucket, subscription.id).await?;
-                ensure!(is_drained, "{} has {:?}", site.name, node.catalog.target_backlogs());
+                let is_drained =
+                    node.catalog.outboxes().is_drained(&bucket, subscription.id).await?;
+                ensure!(
+                    is_drained,
+                    "{} has {:?}",
+                    site.name,
+                    node.catalog.outboxes().target_backlogs()
+                );
             }
             ensure!(is_stable, "{name} has {own:?}");
         }

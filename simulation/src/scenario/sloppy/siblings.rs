@@ -15,10 +15,11 @@ use bytes::Bytes;
 use quorate_base::causality::CausalContext;
 use quorate_base::env::{Clock, Entropy};
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, KvRead, KvWriteReceipt};
+use quorate_catalog::CatalogError;
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
+use quorate_values::{KvRead, KvWriteReceipt, Values};
 
 use super::{BUCKET, State};
 use crate::cluster::Cluster;

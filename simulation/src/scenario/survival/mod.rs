@@ -16,6 +16,7 @@ use http::Method;
 use quorate_admin::admin_api::{StorageReport, StorageSummary};
 use quorate_catalog::AutomaticClasses;
 use quorate_cluster::membership::facts;
+use quorate_maintenance::Maintenance;
 
 use super::{Plan, Report, RunOptions};
 use crate::cluster::server::{BUCKET, Mount, ServerOptions, Servers};
@@ -266,11 +267,11 @@ impl Run {
                 self.ledger.write(&self.client, Kind::Object(200_000)).await?;
             }
             self.sleep(600_000).await;
-            if node.catalog.packing_status(&bucket).await.packed != <_>::default() {
+            if node.catalog.packs().packing_status(&bucket).await.packed != <_>::default() {
                 return self.ledger.write(&self.client, Kind::Manifest).await;
             }
         }
-        bail!("nothing is packed: {:?}", node.catalog.packing_status(&bucket).await)
+        bail!("nothing is packed: {:?}", node.catalog.packs().packing_status(&bucket).await)
     }
 
     async fn restart(&self, survivors: &[usize]) -> anyhow::Result<()> {

@@ -8,10 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_base::env::Entropy;
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, DeletionRequest, KvBase, NewObject, WriteCondition};
+use quorate_catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
+use quorate_values::{KvBase, Values};
 
 use super::{BUCKET, State, WRITE_HEADER};
 use crate::cluster::Cluster;

@@ -6,12 +6,13 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, join_all};
 use quorate_base::env::Workers;
-use quorate_catalog::{KvChange, KvState, KvWrite, KvWriteError};
 use quorate_cluster::tables::Level;
+use quorate_delivery::ChangeDelivery;
 use quorate_registry::settings::{KvMode, Placement, ReplicationRule, SubscriptionRules};
 use quorate_store::Family;
 use quorate_sync::bucket_replication::backfill_worker;
 use quorate_sync::bucket_replication::exact::{CompareOptions, DifferenceKind};
+use quorate_values::{KvChange, KvState, KvWrite, KvWriteError, Values};
 
 use crate::strong::harness::{id, key};
 
@@ -114,7 +115,7 @@ pub(super) async fn assert_everywhere(sites: &Arc<Sites>, count: usize, expected
         );
         assert_eq!(entry(sites, site).state().await.tag, entry(sites, 0).state().await.tag);
         for subscription in bucket.settings.subscriptions.iter() {
-            assert!(sites.catalog().is_drained(&bucket, subscription.id).await.unwrap());
+            assert!(sites.catalog().outboxes().is_drained(&bucket, subscription.id).await.unwrap());
         }
     }
     assert_eq!(sites.compare((0, 1), &CompareOptions::default()).await.differences, []);

@@ -2,6 +2,7 @@
 
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{KvMode, ReplicationRule};
+use quorate_values::Values;
 
 use crate::strong::harness::id;
 

@@ -12,11 +12,11 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    Catalog, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
-    EntryDelivery, ListVersions, ListedVersion, NewObject, ObjectSettings, VersionEntry, VersionId,
-    WriteCondition,
+    Catalog, CatalogError, DeletionRequest, DeliveryRequest, ListVersions, ListedVersion,
+    NewObject, ObjectSettings, VersionEntry, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_delivery::{Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_registry::settings::{BucketSettings, KvMode, Purpose, SubscriptionRules, Tags};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
@@ -28,6 +28,7 @@ use quorate_sync::bucket_replication::exact::{
     ReplicaSender, RequestToken, SenderAccess, Sent, SentEntry, compare, receive, send_change,
     send_entry,
 };
+use quorate_values::EntryDelivery;
 
 use crate::strong::harness::{TextBody, id, key};
 

@@ -5,6 +5,7 @@ use crate::backend::LocalNode;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::counted;
 use quorate_catalog::{Catalog, TargetBacklog};
+use quorate_delivery::ChangeDelivery;
 use quorate_registry::settings::{NotificationRule, Purpose, Subscription, SubscriptionRules};
 use quorate_registry::{BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, Registry};
 use quorate_sync::backup::backup_status;
@@ -25,7 +26,7 @@ impl dyn LocalNode {
     /// Returns the findings about the backlogs of all targets and sites, and about damaged targets.
     pub(super) fn target_findings(&self) -> Vec<Finding> {
         let (now, mut findings) = (self.clock.wall(), Vec::new());
-        for backlog in self.catalog.target_backlogs().iter() {
+        for backlog in self.catalog.outboxes().target_backlogs().iter() {
             if backlog.purpose == Purpose::Notification {
                 let default = (DEFAULT_BACKLOG_LIMIT, OverflowPolicy::default());
                 let target = self.registry.target(&backlog.target);

@@ -1,6 +1,8 @@
 //! The DeleteBucket operation.
 
 use http::StatusCode;
+use quorate_delivery::ChangeDelivery;
+use quorate_values::Values;
 
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
@@ -18,7 +20,7 @@ impl DeleteBucket {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        call.catalog().await_deliveries(call.bucket()?).await?;
+        call.catalog().outboxes().await_deliveries(call.bucket()?).await?;
         call.catalog().kv().delete_bucket(call.bucket()?).await.map_err(|(error, reason)| {
             reason
                 .map_or_else(|| error.into(), |reason| S3Error::with(Code::BucketNotEmpty, reason))

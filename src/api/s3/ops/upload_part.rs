@@ -9,7 +9,8 @@ use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::types::{Key, UploadId};
-use quorate_catalog::{ChecksumAlgorithm, NewPart, is_staging_upload};
+use quorate_catalog::{ChecksumAlgorithm, NewPart};
+use quorate_delivery::is_staging_upload;
 
 use super::put_object::check_size;
 

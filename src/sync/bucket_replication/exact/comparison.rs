@@ -19,14 +19,16 @@ use futures_util::future::{try_join, try_join_all};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, SortSmall};
-use quorate_catalog::{
-    Catalog, CatalogError, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
-    VersionCoordinate, VersionDigest, VersionId, VersionStatus,
+use quorate_catalog::{Catalog, CatalogError, VersionId};
+use quorate_delivery::{
+    ChangeDelivery, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
+    VersionCoordinate, VersionDigest, VersionStatus,
 };
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::backup::TargetRole;
 use quorate_registry::settings::{Purpose, Subscription, SubscriptionRules};
+use quorate_values::Values;
 
 use super::entries::{EntryObstacle, probe_entries};
 use super::messages::{Reply, Request};
@@ -249,10 +251,10 @@ impl Comparer<'_> {
         let (catalog, bucket) = (self.catalog, self.bucket);
         let request = match (side, self.subject) {
             (Side::Local, Subject::Objects) => {
-                return Ok(catalog.scan_digests(bucket, query).await?);
+                return Ok(catalog.exact_replication().scan_digests(bucket, query).await?);
             }
             (Side::Local, Subject::Entries) => {
-                return Ok(catalog.scan_entry_digests(bucket, query).await?);
+                return Ok(catalog.exact_replication().scan_entry_digests(bucket, query).await?);
             }
             (Side::Remote, Subject::Objects) => Request::Digest(query.clone()),
             (Side::Remote, Subject::Entries) => Request::DigestEntries(query.clone()),
@@ -342,7 +344,11 @@ impl Comparer<'_> {
         if self.scope.rules.is_none() {
             return Ok(false);
         }
-        let read = self.catalog.is_expiry_marker(self.bucket, &ours.coordinate, &theirs.coordinate);
+        let read = self.catalog.exact_replication().is_expiry_marker(
+            self.bucket,
+            &ours.coordinate,
+            &theirs.coordinate,
+        );
         Ok(Box::pin(read).await?)
     }
 
@@ -352,9 +358,17 @@ impl Comparer<'_> {
     ) -> Result<Vec<VersionStatus>, ExactError> {
         let (bucket, ids) = (self.bucket, [self.subscription.id]);
         if self.subject == Subject::Entries {
-            return Ok(self.catalog.entry_statuses(bucket, &self.scope, versions, &ids).await?);
+            return Ok(self
+                .catalog
+                .exact_replication()
+                .entry_statuses(bucket, &self.scope, versions, &ids)
+                .await?);
         }
-        Ok(self.catalog.version_statuses(bucket, &self.scope, versions, &ids).await?)
+        Ok(self
+            .catalog
+            .exact_replication()
+            .version_statuses(bucket, &self.scope, versions, &ids)
+            .await?)
     }
 
     async fn remote_statuses(
@@ -414,7 +428,13 @@ impl Comparer<'_> {
         if !self.is_backup() {
             let reads: Vec<_> = newer
                 .iter()
-                .map(|it| Box::pin(self.catalog.would_hide_current(self.bucket, it, rules)))
+                .map(|it| {
+                    Box::pin(self.catalog.exact_replication().would_hide_current(
+                        self.bucket,
+                        it,
+                        rules,
+                    ))
+                })
                 .collect();
             let are_newer = try_join_all(reads).await?;
             newer = selected(&newer, are_newer.into_iter());
@@ -502,7 +522,10 @@ impl Comparer<'_> {
             };
             if withdrawable.contains(&suspect) {
                 let id = self.subscription.id;
-                self.catalog.queue_withdrawal(self.bucket, &suspect, id).await?;
+                self.catalog
+                    .exact_replication()
+                    .queue_withdrawal(self.bucket, &suspect, id)
+                    .await?;
             }
             let is_replicated = kind == DifferenceKind::Extra
                 || (kind == DifferenceKind::Different

@@ -3,11 +3,11 @@
 use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
-use quorate_catalog::{
-    Catalog, DigestScope, EntryDelivery, LostEntry, OutgoingEntry, ReplicaOutcome,
-};
+use quorate_catalog::Catalog;
+use quorate_delivery::{DigestScope, ReplicaOutcome};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
+use quorate_values::{EntryDelivery, LostEntry, OutgoingEntry};
 
 use super::messages::{Reply, Request};
 use super::peer::{ExactError, ExactPeer};

@@ -15,9 +15,8 @@ use futures_util::{StreamExt as _, stream};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_catalog::{
-    Catalog, CatalogError, NewEncryption, NewObject, ReplicaError, WriteCondition,
-};
+use quorate_catalog::{Catalog, CatalogError, NewEncryption, NewObject, WriteCondition};
+use quorate_delivery::ReplicaError;
 use quorate_macros::boxed;
 use quorate_network::signature::dates;
 use quorate_registry::backup::{COPY_PREFIX, INVENTORY_BUCKET};

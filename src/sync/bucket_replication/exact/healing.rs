@@ -17,9 +17,10 @@ use crate::bucket_replication::backfill::common_prefix;
 use crate::bucket_replication::replicator::is_readable_by_owner;
 use quorate_base::env::{PerNode, log, metrics};
 use quorate_base::types::BucketId;
-use quorate_catalog::{
-    Catalog, CatalogError, CheckDepth, DamagedBody, DataCursor, DataQuery, DigestScope,
-    FETCHED_BYTES, ObjectRecord, ReplicaError, ReplicaRights, ReplicaSender,
+use quorate_catalog::{Catalog, CatalogError, ObjectRecord};
+use quorate_delivery::{
+    ChangeDelivery, CheckDepth, DamagedBody, DataCursor, DataQuery, DigestScope, FETCHED_BYTES,
+    ReplicaError, ReplicaRights, ReplicaSender,
 };
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, ReplicationRule, Subscription};
@@ -267,7 +268,14 @@ impl Search<'_> {
                 stream::iter(attempts).buffered(CONCURRENT_BODIES).boxed().collect().await;
             for (body, result) in page.damaged.iter().zip(results) {
                 let may_skip = self.options.skips_absent && result == Ok(false);
-                if !may_skip || self.catalog.has_record_of(self.bucket, body).boxed().await? {
+                if !may_skip
+                    || self
+                        .catalog
+                        .exact_replication()
+                        .has_record_of(self.bucket, body)
+                        .boxed()
+                        .await?
+                {
                     self.record(body, result, report);
                 }
             }

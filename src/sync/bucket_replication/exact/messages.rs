@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{HybridTime, VersionVector};
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{Key, UploadId};
-use quorate_catalog::{
+use quorate_delivery::{
     DamagedBody, DataPage, DataQuery, DigestPage, DigestQuery, DigestScope, ReplicaChange,
     ReplicaOutcome, StagedReplica, VersionCoordinate, VersionDigest, VersionStatus,
 };

@@ -43,7 +43,7 @@ pub use frame::{RequestKind, RequestToken};
 pub use healing::{DamagedVersion, DataReport, DataSide};
 pub(crate) use healing::{DataOptions, OLDER_RELEASE, check_data};
 pub use peer::{ExactError, ExactPeer, ExactRequest, ExactTransport, PeerInfo, RESPONSE_BYTES_MAX};
-pub use quorate_catalog::{ReplicaRights, ReplicaSender};
+pub use quorate_delivery::{ReplicaRights, ReplicaSender};
 pub use receiver::{EntryAccess, ExactResponse, SenderAccess, receive};
 pub(crate) use removals::{RemovalNotice, SiteKnowledge, exchange_notices, has_notices};
 pub use s3_transport::{QUERY_PARAMETER, SUPPORT_HEADER};

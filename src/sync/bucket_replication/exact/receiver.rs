@@ -8,14 +8,15 @@ use prometheus::IntCounterVec;
 use quorate_base::codec::Crc32c;
 use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::Key;
-use quorate_catalog::{
-    BodySource, ByteStream, Catalog, CatalogError, ENTRY_BYTES_MAX, EntryOutcome, ObjectRecord,
-    ReadCheck, ReceivedEntry, ReplicaData, ReplicaError, ReplicaOutcome, ReplicaReceiver,
+use quorate_catalog::{BodySource, ByteStream, Catalog, CatalogError, ObjectRecord};
+use quorate_delivery::{
+    ChangeDelivery, ReadCheck, ReplicaData, ReplicaError, ReplicaOutcome, ReplicaReceiver,
     ReplicaSender,
 };
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::ChangeSource;
+use quorate_values::{ENTRY_BYTES_MAX, EntryOutcome, ReceivedEntry, Values};
 
 use crate::bucket_replication::incarnation::Incarnation;
 
@@ -161,7 +162,7 @@ async fn handle(
         body.next().await.map_err(CatalogError::from)?;
         body.verify().map_err(CatalogError::from)?;
     }
-    let mut receiver = catalog.replica_receiver(bucket, sender)?;
+    let mut receiver = catalog.exact_replication().replica_receiver(bucket, sender)?;
     receiver.retains_versions = retains_versions;
     Ok(match request {
         Request::Hello => Reply::Done,

@@ -13,7 +13,8 @@ use quorate_macros::boxed;
 use crate::bucket_replication::metrics::WITHDRAWALS;
 use quorate_base::causality::HybridTime;
 use quorate_base::types::UploadId;
-use quorate_catalog::{Catalog, DeliveryRequest, OutgoingReplica, ReplicaOutcome};
+use quorate_catalog::{Catalog, DeliveryRequest};
+use quorate_delivery::{ChangeDelivery, OutgoingReplica, ReplicaOutcome};
 use quorate_registry::settings::Purpose;
 
 use super::messages::{DataLocation, Reply, Request};
@@ -105,7 +106,7 @@ impl Sender<'_> {
     /// Obtains a ticket, and then reads the state to send. The order matters.
     async fn read(&self) -> Result<(HybridTime, Option<OutgoingReplica>), ExactError> {
         let ticket = self.peer.ticket(self.catalog, self.request.bucket).await?;
-        Ok((ticket, self.catalog.read_replica(self.request).await?))
+        Ok((ticket, self.catalog.exact_replication().read_replica(self.request).await?))
     }
 
     async fn apply(

@@ -7,12 +7,14 @@ use http::Method;
 
 use quorate_base::codec::Md5;
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, EntryDelivery, KvListed, KvScan};
+use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
+use quorate_delivery::ChangeDelivery;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ArchiveArea, ListQuery, S3Client, S3Request};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::Subscription;
+use quorate_values::{EntryDelivery, KvListed, KvScan, Values};
 
 use crate::bucket_replication::ListingCursor;
 use crate::bucket_replication::entry_line::EntryLine;
@@ -109,7 +111,7 @@ impl EntryComparison<'_> {
     ) -> Result<(), PlainError> {
         let Self { catalog, bucket, subscription, .. } = *self;
         let before = EntryLine::read(catalog, bucket, key).await?;
-        let is_pending = !catalog.is_drained(bucket, subscription.id).await?;
+        let is_pending = !catalog.outboxes().is_drained(bucket, subscription.id).await?;
         let is_archived = client.head_object(key.as_str(), None).await?.is_some();
         if before.has_values == is_archived {
             return Ok(());

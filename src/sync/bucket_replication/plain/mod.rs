@@ -37,8 +37,9 @@ use futures_util::FutureExt as _;
 use http::HeaderMap;
 
 use quorate_catalog::{
-    Catalog, CatalogError, DeliveryError, DeliveryRequest, ObjectReader, ObjectRecord, VersionId,
+    Catalog, CatalogError, DeliveryRequest, ObjectReader, ObjectRecord, VersionId,
 };
+use quorate_delivery::DeliveryError;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client};
 use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
 

@@ -16,6 +16,7 @@ use quorate_catalog::{
     MasterKeyRef, NewEncryption, NewObject, ObjectReader, ObjectRecord, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_delivery::ChangeDelivery;
 use quorate_macros::boxed;
 use quorate_registry::settings::Tags;
 use quorate_registry::{BucketRecord, CreateBucket, InvalidBucketName, OwnerId, RegistryError};
@@ -225,11 +226,19 @@ impl Placements {
         let saved =
             saved_key(bucket.as_str(), (change.time.0, change.sequencer), ConflictKind::Put, key);
         let (store, saved) = self.saved_location(saved).await?;
-        let replica = self.catalog.read_replica(request).await?.ok_or(CatalogError::NoSuchKey)?;
+        let replica = self
+            .catalog
+            .exact_replication()
+            .read_replica(request)
+            .await?
+            .ok_or(CatalogError::NoSuchKey)?;
         let length = replica.change.data_length();
         let mut body = SavedBody::new(replica.read(0..length), length);
-        let stored =
-            self.catalog.save_ciphertext((&store, saved), replica.change.clone(), &mut body);
+        let stored = self.catalog.exact_replication().save_ciphertext(
+            (&store, saved),
+            replica.change.clone(),
+            &mut body,
+        );
         stored.await.map_err(|error| PlacementError::unavailable(error.to_string()))?;
         log::warn!(%bucket, key, "conflicting write was set aside");
         Ok(())

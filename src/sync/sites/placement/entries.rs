@@ -3,9 +3,10 @@
 use futures_util::{StreamExt as _, stream};
 
 use quorate_base::env::UnixMillis;
-use quorate_catalog::{DeliveryError, EntryDelivery, LostEntry};
+use quorate_delivery::DeliveryError;
 use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
+use quorate_values::{EntryDelivery, LostEntry};
 
 use crate::bucket_replication::exact::{SentEntry, send_entry};
 

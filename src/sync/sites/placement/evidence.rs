@@ -16,7 +16,8 @@ use crate::bucket_replication::exact::{
 use crate::sites::{SiteError, Sites};
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::counted;
-use quorate_catalog::{CatalogError, CheckDepth, DataCursor, DataQuery, DigestScope};
+use quorate_catalog::CatalogError;
+use quorate_delivery::{ChangeDelivery, CheckDepth, DataCursor, DataQuery, DigestScope};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{PlacementChange, Purpose, Subscription};
 
@@ -204,7 +205,8 @@ impl Placements {
             {
                 let scope = DigestScope { prefix: String::new(), rules: None };
                 let query = DataQuery { scope, depth: CheckDepth::Index, cursor };
-                let page = self.catalog.find_damaged_bodies(&bucket, &query).await?;
+                let page =
+                    self.catalog.exact_replication().find_damaged_bodies(&bucket, &query).await?;
                 (is_damaged, next) = (!page.damaged.is_empty(), page.next);
             }
             if is_damaged || (next.is_some() && self.catalog.damaged_versions(bucket.id) > 0) {

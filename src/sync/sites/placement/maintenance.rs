@@ -14,7 +14,8 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, UnixMillis, Worker, log};
 use quorate_base::types::{BucketId, ExponentialBackoff};
-use quorate_catalog::{CheckDepth, PurgeCursor};
+use quorate_catalog::PurgeCursor;
+use quorate_delivery::{ChangeDelivery, CheckDepth};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, PlacementChange, PlacementMode, Purpose};
 
@@ -119,7 +120,8 @@ impl Placements {
                 let is_backfilling =
                     subscription.purpose() == Purpose::Site && subscription.covers_since.0 != 0;
                 if is_awaited(subscription.purpose(), &subscription.target)
-                    && (is_backfilling || !self.catalog.is_drained(bucket, subscription.id).await?)
+                    && (is_backfilling
+                        || !self.catalog.outboxes().is_drained(bucket, subscription.id).await?)
                 {
                     return Ok(false);
                 }
@@ -273,10 +275,10 @@ impl Maintenance {
         let (catalog, now) = (&self.placements.catalog, self.placements.now());
         let scanned = *self.scanned.entry((bucket.id, site.to_owned())).or_insert(now);
         // A busy bucket is never drained, but its oldest pending change advances.
-        let oldest = catalog.pending_keys(bucket, subscription.id, 1).await?;
+        let oldest = catalog.outboxes().pending_keys(bucket, subscription.id, 1).await?;
         Ok(match oldest.first() {
             Some(key) => key.oldest > scanned,
-            None => catalog.is_drained(bucket, subscription.id).await?,
+            None => catalog.outboxes().is_drained(bucket, subscription.id).await?,
         })
     }
 

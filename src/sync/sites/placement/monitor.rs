@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, UnixMillis, Worker, metrics};
 use quorate_base::types::SortedMap;
+use quorate_delivery::ChangeDelivery;
 use quorate_registry::EntryDigest;
 use quorate_registry::settings::{Placement, Purpose};
 
@@ -235,7 +236,7 @@ impl Placements {
         }
         let time = self.now();
         let (counted, deliveries) =
-            Box::pin(join(self.catalog.backlogs(None), self.local_deliveries())).await;
+            Box::pin(join(self.catalog.outboxes().backlogs(None), self.local_deliveries())).await;
         let counted = counted?;
         let mut backlogs: BTreeMap<String, BTreeMap<String, Backlog>> = BTreeMap::new();
         for backlog in counted.backlogs {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{CatalogError, ListUploads};
+use quorate_delivery::ChangeDelivery;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Freeze, Purpose};
 
@@ -146,8 +147,9 @@ impl Placements {
         let uploads = self.catalog.uploads().list(&bucket, &first).await?.uploads;
         let (subscriptions, mut undelivered) = (&bucket.settings.subscriptions, BTreeMap::new());
         for subscription in subscriptions.of(Purpose::Site) {
-            if !self.catalog.is_drained(&bucket, subscription.id).await? {
-                let keys = self.catalog.pending_keys(&bucket, subscription.id, 1).await?;
+            if !self.catalog.outboxes().is_drained(&bucket, subscription.id).await? {
+                let keys =
+                    self.catalog.outboxes().pending_keys(&bucket, subscription.id, 1).await?;
                 let age = keys.first().map(|key| self.age_of(key.oldest)).unwrap_or_default();
                 undelivered.insert(subscription.target.clone(), age);
             }

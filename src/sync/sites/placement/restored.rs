@@ -6,7 +6,8 @@
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, CatalogError, DeliveryError, DeliveryRequest, VersionId};
+use quorate_catalog::{Catalog, CatalogError, DeliveryRequest, VersionId};
+use quorate_delivery::DeliveryError;
 use quorate_macros::boxed;
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};

@@ -13,7 +13,7 @@ use crate::bucket_replication::exact::{
     CompareOptions, DataOptions, DataReport, DifferenceKind, OLDER_RELEASE, compare,
 };
 use quorate_base::env::UnixMillis;
-use quorate_catalog::CheckDepth;
+use quorate_delivery::CheckDepth;
 use quorate_registry::settings::{Placement, PlacementChange, Purpose};
 
 use super::evidence::CheckQuery;

@@ -9,13 +9,14 @@ use futures_util::StreamExt;
 use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate_base::types::{Key, NodeId};
 use quorate_catalog::{
-    CatalogError, DeletionRequest, KvBase, KvRead, ListVersions, NewObject, ObjectRecord,
-    VersionEntry, VersionId, WriteCondition,
+    CatalogError, DeletionRequest, ListVersions, NewObject, ObjectRecord, VersionEntry, VersionId,
+    WriteCondition,
 };
 use quorate_cluster::tables::Level;
 use quorate_jepsen::checker::register::{Action, Content};
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
+use quorate_values::{KvBase, KvRead, Values};
 
 use super::versions::ListedVersion;
 use super::{BUCKET, State};

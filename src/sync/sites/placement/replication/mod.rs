@@ -23,12 +23,12 @@ use crate::sites::Sites;
 use crate::sites::channel::REJECTED_HEADER;
 use quorate_base::env::log;
 use quorate_base::types::{BucketId, Key};
-use quorate_catalog::{
-    BodyError, CatalogError, Delivery, DeliveryError, DeliveryRequest, EntryDelivery,
-};
+use quorate_catalog::{BodyError, CatalogError, DeliveryRequest};
+use quorate_delivery::{ChangeDelivery, Delivery, DeliveryError};
 use quorate_network::client::outbound::{read_body, stream_body};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::Purpose;
+use quorate_values::EntryDelivery;
 
 use super::proxy::rejection;
 use super::{POLL_INTERVAL, PlacementError, Placements};
@@ -142,7 +142,7 @@ impl Placements {
         let subscription = bucket.settings.subscriptions.find(Purpose::Site, site);
         let (Some(subscription), started) = (subscription, self.now()) else { return Ok(()) };
         let Some(key) = key else {
-            let oldest = || self.catalog.pending_keys(bucket, subscription.id, 1);
+            let oldest = || self.catalog.outboxes().pending_keys(bucket, subscription.id, 1);
             while oldest().await?.first().is_some_and(|key| key.oldest <= started) {
                 self.clock().sleep(POLL_INTERVAL).await;
             }

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, deadline_in};
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, Delivery, DeliveryError, DeliveryRequest};
+use quorate_catalog::{CatalogError, DeliveryRequest};
+use quorate_delivery::{Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
 

@@ -1,0 +1,33 @@
+//! The re-encoder for which a membership change waits.
+
+use crate::handles::Maintenance;
+use quorate_base::reconfiguration::{Protection, Reencoder};
+use quorate_base::ring::Layout;
+use quorate_base::types::ReencodingProgress;
+use quorate_catalog::Catalog;
+use quorate_registry::settings::StorageClass;
+
+/// The view that membership plans have of the re-encoding of a catalog.
+pub struct PlanReencoder(pub Catalog);
+
+impl Reencoder for PlanReencoder {
+    fn progress(&self, layout: &Layout) -> ReencodingProgress {
+        self.0.reencoding().reencoding_progress(layout)
+    }
+
+    fn promised_disks(&self) -> usize {
+        self.0.promised_disks()
+    }
+
+    fn protected_disks(&self) -> usize {
+        self.0.reencoding().protected_disks()
+    }
+
+    fn standard_protection(&self, layout: &Layout, replicas: usize) -> Option<Protection> {
+        Some(self.0.protection(layout, StorageClass::Standard, replicas))
+    }
+
+    fn notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
+        self.0.reencoding().reencoding_notes(layout, target)
+    }
+}
