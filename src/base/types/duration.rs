@@ -16,7 +16,8 @@ pub enum ParseDurationError {
     Ambiguous(String),
     /// The text is malformed, negative or too large, or has a unit without a fixed length.
     #[error(
-        "'{0}' is not a valid duration: expected a value such as 250ms, 5s, 1.5h, 1h30m or 7 days"
+        "'{0}' is not a valid duration: expected a value such as 250ms, 5s, 1.5h, 1h30m or 7 days, \
+         with the largest unit first and no fraction of a day"
     )]
     Invalid(String),
 }

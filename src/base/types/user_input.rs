@@ -14,8 +14,8 @@ pub struct TextDecodeError {
     pub line: usize,
 }
 
-/// Decodes a text file as UTF-8, or as the encoding that its byte order mark names. Every line of
-/// the result ends with LF or CRLF.
+/// Decodes a text file as UTF-8, or as the encoding that its byte order mark names. In a file
+/// without LF, each CR ends a line. Otherwise CR stays, because it can be part of a secret.
 ///
 /// # Errors
 /// Returns [`TextDecodeError`] if the file has malformed or NUL characters.
@@ -24,8 +24,7 @@ pub fn decode_text(bytes: impl AsRef<[u8]>) -> Result<String, TextDecodeError> {
     if let Some(offset) = text.find(|c| c == '\0' || (is_malformed && c == '\u{fffd}')) {
         return Err(TextDecodeError { line: 1 + text[..offset].matches('\n').count() });
     }
-    // CRLF stays, because it can be part of a secret.
-    Ok(text.split("\r\n").map(|part| part.replace('\r', "\n")).collect::<Vec<_>>().join("\r\n"))
+    Ok(if text.contains('\n') { text.into_owned() } else { text.replace('\r', "\n") })
 }
 
 /// Decodes a file whose format detects damage by itself. Malformed characters become U+FFFD.
@@ -107,6 +106,7 @@ mod tests {
             assert_eq!(decode_text(bytes).unwrap(), "größe 1\r\n");
         }
         assert_eq!(decode_text(b"a = 1\rb = 2\r").unwrap(), "a = 1\nb = 2\n");
+        assert_eq!(decode_text(b"ab\rcd\n").unwrap(), "ab\rcd\n");
         assert_eq!(decode_text(le("\u{feff}größe 1")).unwrap(), "größe 1");
         assert_eq!(decode_text(be("\u{feff}größe 1")).unwrap(), "größe 1");
         assert_eq!(decode_text(b"").unwrap(), "");

@@ -17,9 +17,9 @@ const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 const SECONDS_MAX: u64 = 253_402_300_799;
 const BASIC: &str = "%Y%m%dT%H%M%SZ";
 
-/// Converts `time` to a date and time in UTC. A time after the year 9999 becomes the epoch.
+/// Converts `time` to a date and time in UTC. A time after the year 9999 becomes its last moment.
 pub fn utc(time: UnixMillis) -> DateTime {
-    EPOCH.checked_add(Duration::from_millis(time.0)).unwrap_or(EPOCH)
+    EPOCH.saturating_add(Duration::from_millis(time.0))
 }
 
 /// Formats `time` as an HTTP date: `Wed, 21 Oct 2015 07:28:00 GMT`.
