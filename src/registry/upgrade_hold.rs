@@ -91,9 +91,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] with the remedy.
     pub fn require(&self, feature: Feature, usage: &str) -> Result<(), RegistryError> {
-        if feature.revision() > PREVIOUS_REVISION {
-            self.require_no_hold(feature.revision(), usage)?;
-        }
+        self.require_no_hold(feature.revision(), usage)?;
         let Some(older) = self.coordinator.member_without(feature)? else { return Ok(()) };
         let reason =
             format!("node {older} runs a release that does not support {usage}; upgrade it first");
@@ -107,7 +105,8 @@ impl Registry {
         revision: u32,
         feature: &str,
     ) -> Result<(), RegistryError> {
-        if self.upgrade_hold()?.limit.is_none_or(|limit| limit >= revision) {
+        // A hold that an older release stored counts as a hold at the previous release.
+        if self.upgrade_hold()?.limit.is_none_or(|limit| limit.max(PREVIOUS_REVISION) >= revision) {
             return Ok(());
         }
         let reason = format!(

@@ -524,16 +524,31 @@ impl Topology {
         };
         let nodes: BTreeSet<NodeId> = nodes.filter(|node| !is_exempt(node)).collect();
         for node in nodes {
-            if !peers.iter().any(|peer| peer.node == node && peer.facts.contains_key(facts::ZONE)) {
+            let has_started =
+                |it: &&PeerState| it.node == node && it.facts.contains_key(facts::ZONE);
+            let Some(peer) = peers.iter().find(has_started) else {
                 let name = self.name(node);
                 let reason = format!("{name} is down; start it, or remove it in the same plan");
                 return Err(TopologyError::Unavailable { outcome: Outcome::None, reason });
-            }
+            };
             if layout.member(node).is_none() {
                 self.check_release(&node.to_string())?;
+                self.check_formats(peer)?;
             }
         }
         Ok(())
+    }
+
+    /// Fails if all members allow formats that `joining` cannot read, which may already be stored.
+    fn check_formats(&self, joining: &PeerState) -> Result<(), TopologyError> {
+        let next_revision = facts::revision(&joining.facts).saturating_add(1);
+        match self.coordinator.member_below(next_revision)? {
+            Some(_) => Ok(()),
+            None => Err(TopologyError::Refused(format!(
+                "{} runs a release that cannot read this cluster's data; upgrade it first",
+                self.name(joining.node)
+            ))),
+        }
     }
 
     /// Fails if the node or server with this name or ID runs an older release.

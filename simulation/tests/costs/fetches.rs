@@ -72,6 +72,25 @@ fn fragments_of_a_failed_disk_are_restored_at_the_full_fetch_rate() {
 }
 
 #[test]
+fn node_whose_peers_cannot_decode_does_so_itself_within_its_fetch_rate() {
+    with_fragments((3, 1), (24, 3 * CHUNK), Some(2 * CHUNK), async |harness, objects| {
+        let (network, nodes) = (harness.cluster.world().network(), harness.cluster.founders());
+        let links = [(0, 2), (2, 0), (0, 3), (3, 0), (2, 3), (3, 2)];
+        let links = links.map(|(from, to)| (nodes[from], nodes[to]));
+        links.iter().for_each(|(from, to)| network.cut(*from, *to));
+
+        let (lost, took) = restore_disk(harness).await;
+
+        let at_full_rate = Duration::from_millis(lost * 1_000 / (2 * CHUNK));
+        println!("{lost} bytes took {took:?}, {at_full_rate:?}");
+        assert!(took > at_full_rate, "{lost} bytes took {took:?}");
+        links.iter().for_each(|(from, to)| network.heal(*from, *to));
+        harness.sleep(10).await;
+        check_restored(harness, objects, 1).await;
+    });
+}
+
+#[test]
 fn fragments_are_restored_if_peers_fail_while_they_decode() {
     with_fragments((2, 1), (8, 19 * CHUNK + 5), None, async |harness, objects| {
         let (world, nodes) = (harness.cluster.world(), harness.cluster.founders());

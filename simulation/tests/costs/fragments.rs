@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 use futures_util::future::join_all;
+use futures_util::{FutureExt, TryStreamExt};
 use quorate_base::types::ByteCount;
 use quorate_catalog::{NewObject, ObjectReader, WriteCondition};
 use quorate_cluster::tables::Level;
@@ -107,6 +107,19 @@ fn downloads_that_saturate_all_disks_read_little_more_than_their_size() {
         let cost = served(join_all(objects.iter().map(|it| it.download(0..BYTES, async {})))).await;
 
         assert!(cost.file_bytes_read < 6 * BYTES * 105 / 100, "{cost:?}");
+    });
+}
+
+#[test]
+fn each_window_has_its_own_streams_while_many_downloads_keep_theirs_open() {
+    with_objects(1, async |harness, objects| {
+        let mut stalled: Vec<_> = (0..256).map(|_| objects[0].reader.read(0..BYTES)).collect();
+        stalled.iter_mut().for_each(|body| drop(body.try_next().now_or_never()));
+        harness.sleep(2).await;
+
+        let cost = served(objects[0].download(0..BYTES, async {})).await;
+
+        assert!(cost.streams >= 5 * 5, "{cost:?}");
     });
 }
 

@@ -70,6 +70,23 @@ fn older_node_is_neither_staged_nor_committed() {
 }
 
 #[test]
+fn node_of_the_previous_release_cannot_join_once_new_formats_have_started() {
+    with_cluster(3, None, async |harness| {
+        let topology = harness.node(1).topology.clone();
+        let request = StageRequest { wishes: vec![StagedChange::Add { node: id(4).to_string() }] };
+        harness.start(4).await;
+        harness.sleep(5).await;
+        topology.stage(&request).await.unwrap();
+
+        (1..=3).for_each(|it| announce(&harness.node(it), facts::CURRENT_REVISION + 1));
+        harness.sleep(5).await;
+
+        let refusal = topology.commit(DangerPolicy::Accepted).await.unwrap_err().to_string();
+        assert!(refusal.contains("cannot read this cluster's data"), "{refusal}");
+    });
+}
+
+#[test]
 fn older_directory_opens_only_once_no_older_member_runs() {
     simulate(Box::pin(async {
         let world = World::new(Seed(1), WorldOptions::default());
