@@ -70,9 +70,9 @@ impl TestCluster {
         let has_passed = |partition| {
             // The watermark of a partition without unchecked extents rises only on request.
             nodes.iter().for_each(|it| it.coordinator.replica().request_purge(partition));
-            nodes
-                .iter()
-                .any(|it| it.coordinator.replica().local_status().floors.of(partition).purged > now)
+            nodes.iter().any(|it| {
+                it.coordinator.replica().local_status().watermarks.of(partition).purged > now
+            })
         };
         let deadline = world.time().elapsed() + Duration::from_secs(6 * 3_600);
         while nodes[0]

@@ -55,7 +55,7 @@ impl Topology {
         if self.membership.has_arrived_late() {
             // A fence makes a node reject writes that started too long ago. This node joined after
             // the other members raised their fences, so it must raise its own fence.
-            status.floors.record_rejoin().await?;
+            status.watermarks.record_rejoin().await?;
             self.membership.forget_arrival();
         }
         self.commit_earlier_writes(layout).await?;
@@ -120,7 +120,7 @@ impl Topology {
             return Ok(true);
         }
         if since.is_some() {
-            status.floors.forget_purged(partition).await?;
+            status.watermarks.forget_purged(partition).await?;
         }
         if !self.repair.merge_owners(layout, partition, replication_factors).await? {
             return Ok(false);

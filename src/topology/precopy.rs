@@ -237,7 +237,7 @@ impl Topology {
             return waiting_for_bytes();
         }
         let status = Arc::clone(self.coordinator.replica().local_status());
-        status.floors.forget_purged(partition).await?;
+        status.watermarks.forget_purged(partition).await?;
         let Some(exchange) = self.repair.meet(partition, from).await? else {
             return Ok(PrecopyResult::Incomplete("some rows could not be copied yet".to_owned()));
         };

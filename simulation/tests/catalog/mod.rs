@@ -1246,7 +1246,7 @@ fn overwritten_object_is_freed_on_time_after_the_clocks_were_ahead() {
         (1..=3).for_each(|number| harness.force_jump(number, 3 * 3_600_000));
         // A fence keeps the HLC ahead after the correction. No row belongs to its partition.
         for node in [1, 2, 3].map(|number| harness.node(number)) {
-            let fences = &node.coordinator.replica().local_status().floors;
+            let fences = &node.coordinator.replica().local_status().watermarks;
             fences.raise_fence(Partition(9_999), node.coordinator.context().now()).await.unwrap();
         }
         put(&harness.node(1), &bucket, "stamped", 10).await.unwrap();

@@ -151,15 +151,19 @@ fn new_partitions_inherit_the_watermarks_even_if_a_node_skips_layouts() {
         for partition in first.all_partitions() {
             // Each partition has its own times, so that a wrong parent is detected.
             let fence = HybridTime(now.0 - 1 - u64::from(partition.0));
-            status().floors.raise_fence(partition, fence).await.unwrap();
-            status().floors.raise_purged(partition, HybridTime(fence.0 - 100)).await.unwrap();
+            status().watermarks.raise_fence(partition, fence).await.unwrap();
+            status().watermarks.raise_purged(partition, HybridTime(fence.0 - 100)).await.unwrap();
         }
-        let expected: Vec<_> = first.all_partitions().map(|it| status().floors.of(it)).collect();
+        let expected: Vec<_> =
+            first.all_partitions().map(|it| status().watermarks.of(it)).collect();
         let last = harness.split_at_every_key(&doubled(&first).unwrap()).await;
         let last = doubled(&last).unwrap();
         let assert_inherited = || {
             for partition in last.all_partitions() {
-                assert_eq!(status().floors.of(partition), expected[partition.home().0 as usize]);
+                assert_eq!(
+                    status().watermarks.of(partition),
+                    expected[partition.home().0 as usize]
+                );
             }
         };
 

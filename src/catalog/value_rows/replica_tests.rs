@@ -59,11 +59,11 @@ impl TestReplica {
         let replica = Replica::new(ReplicaParts {
             rows,
             tables: Catalog::tables(),
-            site: context,
+            context,
             guards: vec![Arc::clone(&status) as Arc<dyn Guard>],
-            companions: BTreeMap::new(),
+            write_hooks: BTreeMap::new(),
             watchers: BTreeMap::new(),
-            standings: Arc::clone(&status),
+            local_status: Arc::clone(&status),
         });
         let routing = Bytes::from_static(&[7; 18]);
         let row = RowKey { table: TableId::Kv, routing, sort: Bytes::from_static(b"key") };
@@ -107,7 +107,7 @@ impl TestReplica {
 #[tokio::test]
 async fn write_from_a_stale_replica_does_not_resurrect_purged_values() {
     let node = TestReplica::new().await;
-    node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+    node.status.watermarks.raise_purged(PARTITION, WATERMARK).await.unwrap();
     let purged = written(10, None, "deleted and purged since");
 
     node.receive(CLIENT, &written(100, Some(&purged), "new")).await.unwrap();
@@ -120,7 +120,7 @@ async fn undeleted_old_value_remains_as_a_sibling() {
     let node = TestReplica::new().await;
     let old = written(10, None, "old");
     node.receive(WritePurpose::Repair, &old).await.unwrap();
-    node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+    node.status.watermarks.raise_purged(PARTITION, WATERMARK).await.unwrap();
 
     node.receive(CLIENT, &written(100, Some(&old), "new")).await.unwrap();
 
@@ -132,7 +132,7 @@ async fn corrupt_value_is_not_served_and_is_repaired_at_any_age() {
     let node = TestReplica::new().await;
     let old = written(10, None, "old");
     node.receive(WritePurpose::Repair, &old).await.unwrap();
-    node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+    node.status.watermarks.raise_purged(PARTITION, WATERMARK).await.unwrap();
     node.corrupt_value().await;
 
     let read_values = node.read_values().await;
@@ -146,7 +146,7 @@ async fn corrupt_value_is_not_served_and_is_repaired_at_any_age() {
 #[tokio::test]
 async fn repair_of_a_corrupt_row_rejects_purged_values() {
     let node = TestReplica::new().await;
-    node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+    node.status.watermarks.raise_purged(PARTITION, WATERMARK).await.unwrap();
     let rewritten = written(100, None, "anew");
     node.receive(WritePurpose::Repair, &rewritten).await.unwrap();
     node.corrupt_value().await;

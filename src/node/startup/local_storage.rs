@@ -54,7 +54,7 @@ impl LocalStorage {
         let replica = Replica::new(ReplicaParts {
             rows,
             tables: Catalog::tables().with::<LayoutRow>(),
-            site: Arc::clone(context),
+            context: Arc::clone(context),
             guards: vec![
                 Arc::clone(&registry) as Arc<dyn Guard>,
                 Arc::clone(&local_status) as Arc<dyn Guard>,
@@ -63,9 +63,9 @@ impl LocalStorage {
                 // accepted.
                 Arc::clone(&hint_ledger) as Arc<dyn Guard>,
             ],
-            companions: write_hooks,
+            write_hooks,
             watchers: registry.watchers(),
-            standings: local_status,
+            local_status,
         });
         Ok(Self { replica, segments, registry, object_hook, extents, hint_ledger })
     }

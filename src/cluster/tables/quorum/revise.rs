@@ -65,7 +65,7 @@ impl QuorumCoordinator {
         if !plan.is_owner(me) {
             return Err(ReplicationError::Moved);
         }
-        if begun <= self.replica.local_status().floors.of(plan.partition).fence {
+        if begun <= self.replica.local_status().watermarks.of(plan.partition).fence {
             let reason = "the revision started before the partition's write fence";
             return Err(ReplicationError::TooLate(reason.to_owned()));
         }

@@ -79,7 +79,7 @@ impl LocalStatus {
         recomputed: &[(Partition, LayoutVersion)],
     ) -> Result<(), StoreError> {
         // Marks are added under the same lock.
-        let _guard = self.floors.lock_updates().await;
+        let _guard = self.watermarks.lock_updates().await;
         let stale = &self.stale_leaves;
         let mut cleared = recomputed.to_vec();
         cleared.retain(|(partition, version)| stale.marks.lock().get(partition) == Some(version));
@@ -102,12 +102,12 @@ impl LocalStatus {
         if changes.changed.is_empty() {
             return Ok(None);
         }
-        let guard = self.floors.lock_updates().await;
+        let guard = self.watermarks.lock_updates().await;
         let (stale, version, mut batch) = (&self.stale_leaves, next.version(), Batch::new());
         // The state in memory may precede the commit, because nothing uses a new partition before
         // its layout is active.
         for &descent in &changes.created {
-            self.floors.inherit(descent, &mut batch)?;
+            self.watermarks.inherit(descent, &mut batch)?;
             self.catch_up.inherit(descent, &mut batch);
             self.rebuilt.inherit(descent, &mut batch);
         }

@@ -61,16 +61,16 @@ pub struct ReplicaParts {
     /// The schemas of the replicated tables.
     pub tables: Tables,
     /// The node context.
-    pub site: Arc<NodeContext>,
+    pub context: Arc<NodeContext>,
     /// The guards, which run in this order before every write.
     pub guards: Vec<Arc<dyn Guard>>,
     /// The write hook of each table.
-    pub companions: BTreeMap<TableId, Arc<dyn WriteHook>>,
+    pub write_hooks: BTreeMap<TableId, Arc<dyn WriteHook>>,
     /// The watcher of each table, which is called for every decided change once it is locally
     /// durable.
     pub watchers: BTreeMap<TableId, Watcher>,
     /// The quorum and voting status of this node's partitions.
-    pub standings: Arc<LocalStatus>,
+    pub local_status: Arc<LocalStatus>,
 }
 
 /// The local replica of all partitions stored on this node.
@@ -144,15 +144,8 @@ impl Replica {
     /// Creates the local replica.
     #[must_use]
     pub fn new(parts: ReplicaParts) -> Arc<Self> {
-        let ReplicaParts {
-            rows,
-            tables,
-            site: context,
-            guards,
-            companions: write_hooks,
-            watchers,
-            standings: local_status,
-        } = parts;
+        let ReplicaParts { rows, tables, context, guards, write_hooks, watchers, local_status } =
+            parts;
         let (damage, contested_rows) = (RowDamage::load(&rows), RepairQueue::default());
         Arc::new(Self {
             pacer: Pacer::new(Arc::clone(&context.clock)),

@@ -42,7 +42,7 @@ pub struct PartitionStatus {
 /// The status of all local partitions.
 pub struct LocalStatus {
     /// The fences and purge watermarks.
-    pub floors: Watermarks,
+    pub watermarks: Watermarks,
     /// The voter configuration in which this node votes.
     pub voter_state: VoterState,
     /// The rebuild progress after a loss of the data directory.
@@ -67,12 +67,12 @@ impl LocalStatus {
         layout: &Arc<LayoutHolder>,
     ) -> Result<Arc<Self>, ReplicationError> {
         let catch_up = CatchUpState::open(rows.clone(), context.node, Arc::clone(layout))?;
-        let floors = Watermarks::open(rows.clone(), Arc::clone(context))?;
+        let watermarks = Watermarks::open(rows.clone(), Arc::clone(context))?;
         let rebuilt = RebuildTracker::open(rows.clone(), directory)?;
         let memory = match directory {
             DataDirectoryState::Whole => VoteMemory::Whole,
             DataDirectoryState::Rebuilding => {
-                floors.record_rejoin().await?;
+                watermarks.record_rejoin().await?;
                 VoteMemory::Lost
             }
         };
@@ -85,7 +85,7 @@ impl LocalStatus {
         let stale_leaves = StaleLeaves::open(rows.clone())?;
         let (holder, layout) = (layout, Arc::clone(layout));
         let status =
-            Arc::new(Self { floors, voter_state, rebuilt, catch_up, stale_leaves, layout });
+            Arc::new(Self { watermarks, voter_state, rebuilt, catch_up, stale_leaves, layout });
         holder.prepare_with(Arc::<Self>::downgrade(&status));
         Ok(status)
     }
@@ -113,7 +113,7 @@ impl LocalStatus {
         };
         let (electorate, memory) = self.voter_state.vote();
         let memory = if is_joining { VoteMemory::Lost } else { memory };
-        let watermark = self.floors.of(partition);
+        let watermark = self.watermarks.of(partition);
         let vote_state = PartitionVoteState {
             electorate,
             memory,
@@ -154,7 +154,7 @@ impl LocalStatus {
 
 impl Guard for LocalStatus {
     fn judge(&self, incoming: &IncomingWrite<'_>) -> Result<Verdict, ReplicationError> {
-        self.floors.judge(incoming)
+        self.watermarks.judge(incoming)
     }
 }
 
@@ -196,7 +196,7 @@ mod tests {
             .unwrap();
         let watermark = HybridTime::from_millis(9);
 
-        status.floors.raise_purged(Partition(0), watermark).await.unwrap();
+        status.watermarks.raise_purged(Partition(0), watermark).await.unwrap();
 
         assert_eq!(status.vote_state(TableId::Objects, Partition(0)).purged, watermark);
         assert_eq!(status.vote_state(TableId::Buckets, Partition(0)).purged, HybridTime(0));

@@ -174,7 +174,7 @@ impl Repair {
             .register_until(partition, plus_drift(fence))
             .await
             .map_err(unavailable)?;
-        self.local_status().floors.raise_fence(partition, fence).await?;
+        self.local_status().watermarks.raise_fence(partition, fence).await?;
         self.hints.oldest(partition).await
     }
 

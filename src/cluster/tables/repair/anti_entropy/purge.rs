@@ -80,7 +80,7 @@ impl Repair {
         watermarks: PurgeWatermarks,
     ) -> Result<u64, ReplicationError> {
         let before = self.purge_watermarks(partition);
-        self.local_status().floors.raise_watermarks(partition, watermarks).await?;
+        self.local_status().watermarks.raise_watermarks(partition, watermarks).await?;
         self.coordinator.replica().activity.record_purge(partition);
         self.context().activity().note();
         probe::crash_point("purge watermark raised, nothing erased yet");

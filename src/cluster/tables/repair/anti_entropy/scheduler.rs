@@ -246,7 +246,7 @@ impl Repair {
         partitions: &[Partition],
         fence: HybridTime,
     ) -> Result<(), ReplicationError> {
-        let watermarks = &self.local_status().floors;
+        let watermarks = &self.local_status().watermarks;
         let raised = partitions.iter().map(|partition| watermarks.raise_fence(*partition, fence));
         futures_util::future::try_join_all(raised).await.map(drop)
     }

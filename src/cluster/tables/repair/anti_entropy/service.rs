@@ -238,7 +238,7 @@ impl Repair {
 
     /// Returns the local purge watermarks of all tables of a partition.
     pub(super) fn purge_watermarks(&self, partition: Partition) -> PurgeWatermarks {
-        self.local_status().floors.of(partition).watermarks()
+        self.local_status().watermarks.of(partition).watermarks()
     }
 
     /// Returns the local purge watermark of a partition's object records.
