@@ -254,7 +254,7 @@ impl ChangeRecorder {
         self.add_to_version(outbox, (kind, Relay::default()), (Some(version), before), new)
     }
 
-    /// Works like [`ChangeRecorder::for_version`] for a change of another cluster.
+    /// Works like `for_version` for a change of another cluster.
     pub fn for_received_version(
         &self,
         (current, new): (Option<&VersionRow>, &VersionRow),

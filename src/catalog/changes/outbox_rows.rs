@@ -62,7 +62,7 @@ pub(crate) fn row_to_change<'a, R: OutboxRow>(
 }
 
 impl Catalog {
-    /// Works like [`Catalog::update_object_row`] in a bucket with subscriptions.
+    /// Updates an object record in a Paxos round, in a bucket with subscriptions.
     pub async fn update_subscribed_row(
         &self,
         bucket: &BucketRecord,

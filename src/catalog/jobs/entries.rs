@@ -52,7 +52,7 @@ fn body_key(form: RowForm, row: &RowKey) -> Bytes {
     [BODIES, &form.to_bytes(), &row.routing, &[row.table.number()], &row.sort].concat().into()
 }
 
-/// Returns the row that a key under [`BODIES`], [`OPEN_UPLOADS`] or [`CHECKED_EXTENTS`] names.
+/// Returns the row that a key under `BODIES`, `OPEN_UPLOADS` or [`CHECKED_EXTENTS`] names.
 pub fn row_of_entry(key: &[u8]) -> Option<RowKey> {
     if let Some(rest) = key.strip_prefix(CHECKED_EXTENTS) {
         return RowKey::parse(TableId::Extents, &Bytes::copy_from_slice(rest.get(16..)?));

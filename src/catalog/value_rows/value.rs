@@ -51,7 +51,7 @@ pub struct Attributes {
     /// The time from which the value is absent.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<UnixMillis>,
-    /// The [lifetimes](super::lifetimes) whose expiry time this update of a counter or a set
+    /// The lifetimes whose expiry time this update of a counter or a set
     /// determines. The value belongs to the first one. An empty list stands for the lifetime zero.
     #[serde(rename = "l", default, skip_serializing_if = "Vec::is_empty")]
     pub lifetimes: Vec<u64>,
