@@ -7,8 +7,7 @@ use anyhow::Context;
 use axum::body::Body;
 use http::{Request, Response};
 
-use quorate_admin::admin_api::AdminToken;
-use quorate_admin::backend::{AdminBackend, TrafficHistory};
+use quorate_admin::backend::{AdminBackend, AdminToken, TrafficHistory};
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
 use quorate_macros::boxed;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_admin::admin_api::{AdminError, ErrorKind, find_account};
+use quorate_admin::admin_api::{AdminError, ErrorKind};
+use quorate_admin::backend::find_account;
 use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;

@@ -66,6 +66,43 @@ def test_the_read_only_token_works_exactly_where_it_is_documented(node: Node, tm
     assert "read-only token does not allow" in node.cli("key", "list", "--token", READ_ONLY, check=False).stderr
 
 
+def call(node: Node, method: str, path: str, body: str = "") -> urllib3.BaseHTTPResponse:
+    headers = {"Authorization": f"Bearer {node.cluster.token}", "Content-Type": "application/json"}
+    return urllib3.request(method, node.admin_url + path, body=body or None, headers=headers)
+
+
+def test_metrics_and_health_need_no_token(node: Node) -> None:
+    for path in ("/metrics", "/health/live", "/health/ready", "/health/cluster"):
+        assert urllib3.request("GET", node.admin_url + path).status == 200, path
+
+
+def test_a_created_key_has_its_secret_and_exactly_four_fields(node: Node) -> None:
+    request = {"name": "app", "access_key_id": "QKEXAMPLE0123456789A", "secret_access_key": "s" * 40}
+
+    response = call(node, "POST", "/v1/keys", json.dumps(request))
+
+    assert response.status == 201
+    assert response.json() == {**request, "owner_id": response.json()["owner_id"]}
+
+
+def test_invalid_requests_are_rejected_with_a_reason(node: Node) -> None:
+    for method, path, body, status, word in (
+        ("POST", "/v1/keys", '{"name":"app","access_key_id":"QKX"}', 400, "must be set together"),
+        ("POST", "/v1/buckets", '{"name":"b-1","levle":"quorum"}', 400, "levle"),
+        ("POST", "/v1/buckets", "{", 400, "JSON"),
+        ("GET", "/v1/locate?bucket=b", "", 400, "key"),
+        ("GET", "/v1/object/history?key=k", "", 400, "bucket"),
+        ("PATCH", "/v1/buckets/b", '{"level":"best"}', 400, "best"),
+        ("GET", "/v1/buckets/gone", "", 404, "'gone' does not exist"),
+        ("POST", "/v1/layout/stage", '{"wishes":[]}', 400, "wishes"),
+        ("POST", "/v1/layout/commit", '{"farce":1}', 400, "farce"),
+        ("GET", "/v1/moon", "", 404, "/v1/moon"),
+        ("PUT", "/v1/status", "", 404, "PUT /v1/status"),
+    ):
+        response = call(node, method, path, body)
+        assert response.status == status and word in response.json()["message"], (path, response.data)
+
+
 def test_the_https_listener_is_live_while_the_node_is_starting(tmp_path: pathlib.Path) -> None:
     # The startup cannot finish, because it reads a CA file that is a pipe without a writer.
     os.mkfifo(tmp_path / "ca")

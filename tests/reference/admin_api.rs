@@ -245,7 +245,7 @@ fn schemas_keep_their_published_names() {
 #[test]
 fn only_the_monitoring_endpoints_are_routed_without_a_declaration() {
     let mut routes = Routes::default();
-    Source::load().visit("quorate_admin::admin_api", &mut routes);
+    Source::load().visit("quorate_admin::backend", &mut routes);
     let documented = BTreeSet::from(MONITORING.map(|(path, ..)| format!("get {path}")));
 
     let differing: Vec<_> = documented.symmetric_difference(&routes.0).collect();

@@ -80,7 +80,7 @@ impl AdminError {
 }
 
 /// Returns the error for a request that is malformed or has an invalid value.
-pub(super) fn invalid(reason: &str) -> AdminError {
+pub(crate) fn invalid(reason: &str) -> AdminError {
     AdminError::new(ErrorKind::Invalid, reason)
 }
 

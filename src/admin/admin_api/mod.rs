@@ -1,4 +1,4 @@
-//! The admin API: JSON over HTTP with a bearer token, plus the metrics and health check endpoints.
+//! The endpoints and JSON types of the admin API, which `backend` serves.
 //!
 //! # Invariants
 //! 1. Every request under `/v1` requires the admin token, which is compared in constant time. The
@@ -15,15 +15,12 @@ mod api;
 mod bucket_owner;
 mod charts;
 mod compression;
-mod control;
 mod disks;
-mod dispatch;
 mod encryption;
 mod endpoint;
 pub mod endpoints;
 mod error;
 mod export;
-mod handlers;
 mod iam_import;
 mod iam_plan;
 mod identity;
@@ -36,11 +33,10 @@ mod nodes;
 mod object_health;
 mod ranges;
 mod rate_limits;
-mod read_only;
+pub(crate) mod read_only;
 mod rebuild;
 mod redaction;
 mod repair;
-mod router;
 mod secret;
 mod server;
 mod settings;
@@ -52,9 +48,6 @@ mod time;
 mod upgrade;
 mod workers;
 
-#[cfg(test)]
-mod tests;
-
 pub use api::{
     BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo, ExtentReplica,
     GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
@@ -63,17 +56,15 @@ pub use api::{
 pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, TrafficReport, TrafficSample};
 pub use compression::{CompressionReport, SetCompressionRequest};
-pub use control::ClusterControl;
 pub use disks::{ClassUsage, DiskChange, DiskInfo, DisksReport, MediumUsage, UsageReport};
-pub use dispatch::{Call, Decode, Routes};
 pub use encryption::{
     EncryptionChange, EncryptionKeyInfo, EncryptionReport, KeyUsage, KeyUsageQuery, KeyUsageReport,
     RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 pub use endpoint::{Body, Endpoint, Input, InputKind, Operation, OptionalBody, Query};
+pub(crate) use error::invalid;
 pub use error::{AdminError, ApiResult, ErrorKind};
 pub use export::{ExportRequest, RestoreReport, RestoreRequest};
-pub use handlers::find_account;
 pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
     ImportedUser, RejectedEntity,
@@ -108,14 +99,13 @@ pub use quorate_access::audit::trace;
 pub use ranges::{
     BucketOverview, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival, Tolerance,
 };
-pub use rate_limits::{BucketSummary, KeyReport, RateLimitControl};
+pub use rate_limits::{BucketSummary, KeyReport};
 pub use rebuild::{RebuildApproval, RebuildState};
 pub use redaction::{HIDDEN, redact_urls};
 pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,
     UnverifiedPartition,
 };
-pub use router::{AdminToken, misrouted_endpoints, routes, routes_with};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
 pub use server::{ServerDisk, ServerDiskChange, ServerDiskState, ServerReport};
 pub use settings::{
@@ -128,7 +118,7 @@ pub use storage::{
     BucketSurvival, PartSurvival, ServerProtection, StorageDisk, StorageReport, StorageServer,
     StorageSummary, ToleratedFailures,
 };
-pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};
+pub use targets::{TargetInfo, TargetRequest, TargetTest, TargetUse};
 pub use time::{ConfirmTimeRequest, TimeReport};
 pub use upgrade::{FinalizeRequest, MemberRelease, UpgradeReport, UpgradeStage};
 pub use workers::{

@@ -17,7 +17,7 @@ use super::error::{AdminError, ErrorKind};
 use super::redaction::redact_urls;
 
 /// The operations that the read-only token may call.
-pub(super) const ALLOWED: &[&Operation] = &[
+pub(crate) const ALLOWED: &[&Operation] = &[
     endpoints::STATUS.operation,
     endpoints::STORAGE.operation,
     endpoints::RING.operation,
@@ -46,7 +46,7 @@ pub(super) const ALLOWED: &[&Operation] = &[
 ];
 
 /// Serves or rejects a request that carries the read-only token.
-pub(super) async fn serve(request: Request, next: Next) -> Response {
+pub(crate) async fn serve(request: Request, next: Next) -> Response {
     audit::monitor();
     let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
     let is_scrape = request.method() == http::Method::GET && route == Some("/metrics/buckets");

@@ -1,17 +1,11 @@
 //! API types for targets. No response contains a secret.
 
-use std::sync::Arc;
-
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::types::Cut;
 use quorate_registry::settings::Purpose;
-use quorate_registry::{OverflowPolicy, PayloadFormat, Registry, Target, TargetError, TargetKind};
+use quorate_registry::{OverflowPolicy, PayloadFormat, Registry, Target, TargetKind};
 use quorate_sync::bucket_replication::describe_rejections;
-
-use super::error::AdminError;
-use super::identity::DeleteQuery;
 
 /// The settings of a new target, or the changes to an existing one. An omitted field keeps its
 /// default or current value, and an empty string removes an optional setting. A new secret access key,
@@ -170,25 +164,6 @@ pub struct TargetTest {
     pub duration_ms: u64,
     /// The cause of the failure; `null` if the test passed.
     pub error: Option<String>,
-}
-
-/// The operations on targets that need more than the registry. The node implements this trait.
-#[async_trait]
-pub trait TargetControl: Send + Sync {
-    /// Returns the reports on these targets.
-    async fn describe_targets(
-        &self,
-        targets: &[Arc<Target>],
-    ) -> Result<Vec<TargetInfo>, AdminError>;
-
-    /// Tests a target from this node.
-    async fn test_target(&self, target: &Arc<Target>) -> Result<TargetTest, AdminError>;
-
-    /// Removes a target. With `query.force`, it also removes the rules that use the target.
-    async fn remove_target(&self, name: &str, query: DeleteQuery) -> Result<(), AdminError>;
-
-    /// Converts an error of the registry.
-    fn target_error(&self, error: TargetError) -> AdminError;
 }
 
 impl TargetInfo {

@@ -1,28 +1,17 @@
-//! The implementation of `ClusterControl`, through which the admin API operates a running node.
-//!
-//! Bucket and credential commands are implemented here. The other commands are delegated to the
-//! sibling modules.
+//! The admin API's handle to a running node, and the commands for buckets and credentials.
 
 use std::sync::Arc;
 
-use quorate_macros::boxed;
 use quorate_maintenance::Maintenance;
 use quorate_sync::sites::{Placements, Sites};
 use quorate_values::Values;
 
 use super::local_node::{LocalNode, ProcessControl};
 use crate::admin_api::{
-    AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
-    CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
-    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
-    IamImportRequest, InitReport, InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport,
-    LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, RepairReport, RepairRequest, Replica,
-    ReplicaContent, RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, Role,
-    SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    AdminError, BucketInfo, BytesReport, CreateBucketRequest, ErrorKind, GrantInfo, GrantRequest,
+    HistoryQuery, HistoryReport, KeyCreated, KeyInfo, LocateQuery, Location, OPERATOR_OWNER_ID,
+    Replica, ReplicaContent, Role, SetBucketRequest, SetKeyRequest,
 };
-use crate::admin_api::{BucketRedundancy, PartitionMap, RateLimitControl};
-use crate::admin_api::{LossAction, LossReport, ObjectList, ObjectListQuery};
-use crate::admin_api::{MaintenanceRequest, SecretChange, SecretReport};
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::PartitionCount;
 use quorate_base::types::{Key, NodeId, Zone};
@@ -30,12 +19,10 @@ use quorate_catalog::ReplicaContents;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::Level;
 use quorate_registry::Registry;
-use quorate_registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
+use quorate_registry::settings::{BucketSettings, Rights, SettingsChange};
 use quorate_registry::{
     BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError,
 };
-use quorate_sync::bucket_replication::Replicator;
-use quorate_topology::{HealingReport, LayoutInfo, PlanPreview, StageRequest, Transfers};
 
 use super::history::format_timestamp;
 use super::owners::with_secret;
@@ -168,107 +155,9 @@ fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
 
-#[boxed]
-impl ClusterControl for AdminBackend {
-    async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError> {
-        self.init_cluster(request).await
-    }
-
-    async fn status(&self) -> Result<ClusterStatus, AdminError> {
-        Ok(self.node.status(self.default_level).await)
-    }
-
-    fn unready(&self) -> Option<String> {
-        self.process.unready_reason()
-    }
-
-    async fn ring(&self) -> Result<RingReport, AdminError> {
-        self.node.current_layout().map(|layout| self.node.ring_report(&layout))
-    }
-
-    async fn partitions(&self) -> Result<PartitionMap, AdminError> {
-        Ok(self.node.partition_map(&*self.node.current_layout()?).await)
-    }
-
-    async fn stage_doubling(&self) -> Result<LayoutInfo, AdminError> {
-        self.node.current_layout()?;
-        self.node.topology.stage_doubling().await.map_err(|error| self.topology_error(error))
-    }
-
-    fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
-        self.node.bucket_redundancy(name)
-    }
-
-    fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
-        Some(self)
-    }
-
-    fn importer(&self) -> Option<Arc<quorate_sync::bucket_import::Importer>> {
-        self.node.importer().cloned()
-    }
-
-    fn replicator(&self) -> Option<&Arc<Replicator>> {
-        self.node.replicator()
-    }
-
-    fn targets(&self) -> Option<&dyn crate::admin_api::TargetControl> {
-        Some(self)
-    }
-
-    fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
-        self.node.registry.bucket(name)?.settings.logging.clone()
-    }
-
-    fn bucket_website(&self, name: &str) -> Option<Website> {
-        self.node.registry.bucket(name)?.settings.website.clone()
-    }
-
-    fn traffic(&self) -> TrafficReport {
-        self.traffic.report(self.node.clock.wall())
-    }
-
-    async fn layout(&self) -> Result<LayoutInfo, AdminError> {
-        Ok(self.node.topology.info(&*self.node.current_layout()?))
-    }
-
-    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutInfo, AdminError> {
-        self.change_members(change).await
-    }
-
-    async fn plan(&self, more: Option<StageRequest>) -> Result<PlanPreview, AdminError> {
-        self.preview_members(more).await
-    }
-
-    async fn transfers(&self) -> Result<Transfers, AdminError> {
-        let mut transfers = self.node.topology.transfers(&*self.node.current_layout()?).await;
-        self.withhold_power_off_advice(&mut transfers).await;
-        Ok(transfers)
-    }
-
-    async fn hints(&self) -> Result<HintsReport, AdminError> {
-        Ok(self.node.hints_report().await)
-    }
-
-    async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError> {
-        self.node.change_disks(change).await
-    }
-
-    async fn nodes(
-        &self,
-        change: Option<(&str, MaintenanceRequest)>,
-    ) -> Result<HealingReport, AdminError> {
-        self.list_members(change).await
-    }
-
-    fn approve_rebuild(&self, name: &str) -> Result<crate::admin_api::RebuildApproval, AdminError> {
-        self.record_rebuild_approval(name)
-    }
-
-    fn workers(&self) -> WorkersReport {
-        self.node.workers_report()
-    }
-
-    async fn locate(&self, query: LocateQuery) -> Result<Location, AdminError> {
+impl AdminBackend {
+    /// Returns the replicas of a key and the version that each one stores.
+    pub(super) async fn locate(&self, query: LocateQuery) -> Result<Location, AdminError> {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
@@ -295,11 +184,11 @@ impl ClusterControl for AdminBackend {
         })
     }
 
-    async fn repair(&self, request: Option<RepairRequest>) -> Result<RepairReport, AdminError> {
-        self.node.repair_report(request).await
-    }
-
-    async fn create_bucket(&self, request: CreateBucketRequest) -> Result<BucketInfo, AdminError> {
+    /// Creates a bucket.
+    pub(super) async fn create_bucket(
+        &self,
+        request: CreateBucketRequest,
+    ) -> Result<BucketInfo, AdminError> {
         let name: BucketName =
             request.name.parse().map_err(|error: quorate_registry::InvalidBucketName| {
                 AdminError::new(ErrorKind::Invalid, error.to_string())
@@ -324,12 +213,8 @@ impl ClusterControl for AdminBackend {
         created.map(|bucket| self.bucket_info(&bucket)).map_err(|error| self.registry_error(error))
     }
 
-    async fn buckets(&self) -> Result<Vec<BucketInfo>, AdminError> {
-        let buckets = self.node.registry.buckets();
-        Ok(buckets.iter().map(|bucket| self.bucket_info(bucket)).collect())
-    }
-
-    async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
+    /// Returns the bucket with this name.
+    pub(super) async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
         let bucket = self.bucket_record(name)?;
         let usage = self.node.catalog.usage_of(&bucket).await;
         let (current_usage, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
@@ -343,7 +228,8 @@ impl ClusterControl for AdminBackend {
         })
     }
 
-    async fn set_bucket(
+    /// Changes a bucket's consistency level, default storage class or quota.
+    pub(super) async fn set_bucket(
         &self,
         name: &str,
         request: SetBucketRequest,
@@ -366,7 +252,8 @@ impl ClusterControl for AdminBackend {
         Ok(self.bucket_info(&bucket))
     }
 
-    async fn change_grant(
+    /// Changes a credential's permissions on a bucket that it does not own.
+    pub(super) async fn change_grant(
         &self,
         name: &str,
         request: GrantRequest,
@@ -388,7 +275,8 @@ impl ClusterControl for AdminBackend {
         Ok(self.bucket_info(&bucket))
     }
 
-    async fn history(&self, query: HistoryQuery) -> Result<HistoryReport, AdminError> {
+    /// Returns the current write of a key and the writes that lost a conflict.
+    pub(super) async fn history(&self, query: HistoryQuery) -> Result<HistoryReport, AdminError> {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
@@ -401,7 +289,8 @@ impl ClusterControl for AdminBackend {
         Ok(self.history_report(query, history))
     }
 
-    async fn bytes(&self, query: HistoryQuery) -> Result<BytesReport, AdminError> {
+    /// Returns the encoding and location of an object's data.
+    pub(super) async fn bytes(&self, query: HistoryQuery) -> Result<BytesReport, AdminError> {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
@@ -409,15 +298,8 @@ impl ClusterControl for AdminBackend {
         Ok(self.bytes_report(query, placement.map_err(|error| self.catalog_error(error))?))
     }
 
-    async fn objects_at_risk(&self, query: ObjectListQuery) -> Result<ObjectList, AdminError> {
-        self.list_objects_at_risk(query).await
-    }
-
-    async fn losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
-        self.handle_losses(action).await
-    }
-
-    async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {
+    /// Deletes an empty bucket.
+    pub(super) async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {
         let bucket = self.bucket_record(name)?;
         self.node.catalog.kv().delete_bucket(&bucket).await.map_err(|(error, reason)| {
             reason.map_or_else(
@@ -427,95 +309,36 @@ impl ClusterControl for AdminBackend {
         })
     }
 
-    async fn bucket_values(&self, name: &str) -> Option<quorate_registry::settings::StorageAmount> {
-        Some(self.node.catalog.value_usage_of(&self.node.registry.bucket(name)?).await)
-    }
-
-    async fn encryption(
-        &self,
-        change: Option<EncryptionChange>,
-    ) -> Result<EncryptionReport, AdminError> {
-        if change.is_none() {
-            self.node.check_secret()?;
-        }
-        self.change_encryption(change).await
-    }
-
-    async fn secret(&self, change: Option<SecretChange>) -> Result<SecretReport, AdminError> {
-        self.change_secret(change).await
-    }
-
-    async fn rewrap(&self, request: RewrapRequest) -> Result<RewrapReport, AdminError> {
-        self.rewrap_keys(request).await
-    }
-
-    async fn key_usage(&self, query: KeyUsageQuery) -> Result<KeyUsageReport, AdminError> {
-        self.count_key_usage(query).await
-    }
-
-    async fn retire(&self, request: RetireRequest) -> Result<RetireReport, AdminError> {
-        self.retire_generation(request).await
-    }
-
-    fn placements(&self) -> Option<&Arc<Placements>> {
-        Some(&self.placements)
-    }
-
-    fn sites(&self) -> Option<Sites> {
-        Some(self.sites.clone())
-    }
-
-    fn s3_endpoints(&self) -> Vec<String> {
-        self.node.s3_endpoints()
-    }
-
-    fn cipher_of_secret(&self, cluster_secret: &str) -> Option<quorate_registry::SecretBox> {
-        super::sites::cipher_of_secret(cluster_secret)
-    }
-
-    fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
+    /// Returns the registry that stores the identities of all accounts, and the current time.
+    pub(super) fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
         self.node.check_secret()?;
         Ok((self.node.registry.clone(), self.node.clock.wall()))
     }
 
-    async fn import_iam(&self, request: IamImportRequest) -> Result<IamImportReport, AdminError> {
-        super::iam_import::run(self, request).await
-    }
-
-    async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError> {
-        let given = match (request.access_key_id, request.secret_access_key) {
-            (Some(id), Some(secret)) => Some((id, secret)),
-            (None, None) => None,
-            _ => {
-                let message =
-                    "specify both the access key id and the secret access key, or neither";
-                return Err(AdminError::new(ErrorKind::Invalid, message));
-            }
-        };
-        let created = self.node.registry.create_credential(&request.name, given).await;
-        let credential = created.map_err(|error| self.registry_error(error))?;
-        Ok(with_secret(&credential))
-    }
-
-    async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
+    /// Replaces a credential's secret access key and invalidates the old one. The credential keeps
+    /// its buckets and grants.
+    pub(super) async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
         let rotated = self.node.registry.rotate_secret(&*self.credential(access_key_id)?).await;
         let credential = rotated.map_err(|error| self.registry_error(error))?;
         Ok(with_secret(&credential))
     }
 
-    async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
+    /// Returns all credentials, sorted by name.
+    pub(super) fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
         self.node.check_secret()?;
         let (credentials, owner_resources) =
             (self.node.registry.credentials(), self.owner_resources());
         Ok(credentials.iter().map(|credential| owner_resources.key_info(credential)).collect())
     }
 
-    async fn key(&self, access_key_id: &str) -> Result<KeyInfo, AdminError> {
+    /// Returns the credential with this access key ID.
+    pub(super) fn key(&self, access_key_id: &str) -> Result<KeyInfo, AdminError> {
         self.credential(access_key_id)
             .map(|credential| self.owner_resources().key_info(&credential))
     }
 
-    async fn set_key(
+    /// Changes the combined quota of all buckets that a credential owns.
+    pub(super) async fn set_key(
         &self,
         access_key_id: &str,
         request: SetKeyRequest,
@@ -523,10 +346,11 @@ impl ClusterControl for AdminBackend {
         let credential = self.credential(access_key_id)?;
         let changed = self.change_account_quota(&credential, &request).await;
         changed.map_err(|error| self.registry_error(error))?;
-        self.key(access_key_id).await
+        self.key(access_key_id)
     }
 
-    async fn delete_key(&self, access_key_id: &str) -> Result<(), AdminError> {
+    /// Deletes a credential, but not its buckets.
+    pub(super) async fn delete_key(&self, access_key_id: &str) -> Result<(), AdminError> {
         let deleted = self.node.registry.delete_credential(access_key_id).await;
         deleted.map_err(|error| match error {
             RegistryError::NoSuchCredential => no_credential(access_key_id),

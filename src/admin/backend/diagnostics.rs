@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::admin_api::{AdminError, ApiResult, ClusterControl, ErrorKind, NodeDiagnostics};
+use crate::admin_api::{AdminError, ApiResult, ErrorKind, NodeDiagnostics};
 use quorate_base::env::{deadline_in, metrics, timeout_at};
 
 use super::control::AdminBackend;
@@ -26,10 +26,12 @@ impl AdminBackend {
 
     pub(super) async fn local_diagnostics(&self) -> NodeDiagnostics {
         let clock = &*self.node.clock;
-        let disks = timeout_at(clock, deadline_in(clock, DISKS_TIMEOUT), self.disks(None)).await;
+        let disks =
+            timeout_at(clock, deadline_in(clock, DISKS_TIMEOUT), self.node.change_disks(None))
+                .await;
         NodeDiagnostics {
             metrics: metrics::exposition(),
-            workers: self.workers(),
+            workers: self.node.workers_report(),
             disks: disks.and_then(Result::ok),
         }
     }

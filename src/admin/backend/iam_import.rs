@@ -2,8 +2,8 @@
 //! compare-and-swap.
 
 use crate::admin_api::{
-    AdminError, ClusterControl, ErrorKind, IamImportReport, IamImportRequest, ImportedGroup,
-    ImportedKey, ImportedKind, ImportedUser, RejectedEntity,
+    AdminError, ErrorKind, IamImportReport, IamImportRequest, ImportedGroup, ImportedKey,
+    ImportedKind, ImportedUser, RejectedEntity,
 };
 use crate::minio_admin::changes::{self, Status};
 use crate::minio_admin::{ApiError, parse_policy};

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::admin_api::{AdminError, BucketInfo, RateLimitControl, SetBucketRequest, SetKeyRequest};
-use quorate_macros::boxed;
+use crate::admin_api::{AdminError, BucketInfo, SetBucketRequest, SetKeyRequest};
 use quorate_registry::settings::{Quota, RateLimits, RateLimitsChange, SettingsChange};
 use quorate_registry::{BucketRecord, Credential, EntryKey, OwnerId, RegistryError};
 
@@ -42,20 +41,20 @@ impl AdminBackend {
         let quota = updated_quota(current, request.max_bytes, request.max_objects);
         registry.set_quota(access_key_id, quota).await
     }
-}
 
-#[boxed]
-impl RateLimitControl for AdminBackend {
-    fn account_limits(&self, owner_id: &str) -> RateLimits {
+    /// Returns the rate limits of the account with this owner ID.
+    pub(super) fn account_limits(&self, owner_id: &str) -> RateLimits {
         self.node.registry.rate_limits_of(&OwnerId(owner_id.to_owned()))
     }
 
-    fn bucket_limits(&self, name: &str) -> RateLimits {
+    /// Returns the rate limits of the bucket with this name.
+    pub(super) fn bucket_limits(&self, name: &str) -> RateLimits {
         let bucket = self.node.registry.bucket(name);
         bucket.map(|bucket| bucket.settings.rate_limits).unwrap_or_default()
     }
 
-    async fn change_account_limits(
+    /// Changes the rate limits of the account with this owner ID.
+    pub(super) async fn change_account_limits(
         &self,
         owner_id: &str,
         change: RateLimitsChange,
@@ -65,7 +64,8 @@ impl RateLimitControl for AdminBackend {
         changed.map_err(|error| self.registry_error(error))
     }
 
-    async fn change_bucket_limits(
+    /// Changes the rate limits of the bucket with this name, and returns the bucket.
+    pub(super) async fn change_bucket_limits(
         &self,
         name: &str,
         change: RateLimitsChange,

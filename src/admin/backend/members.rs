@@ -99,16 +99,6 @@ impl AdminBackend {
         })
     }
 
-    /// Changes a member's maintenance period, if `change` is given, and lists the members.
-    pub(super) async fn list_members(
-        &self,
-        change: Option<(&str, MaintenanceRequest)>,
-    ) -> Result<HealingReport, AdminError> {
-        let (layout, topology) = (self.node.current_layout()?, &self.node.topology);
-        let Some((name, request)) = change else { return Ok(topology.healing_report(&layout)) };
-        self.set_maintenance(MemberSelector::Name(name), request).await
-    }
-
     pub(super) async fn set_maintenance(
         &self,
         members: MemberSelector<'_>,

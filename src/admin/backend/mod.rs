@@ -1,7 +1,6 @@
 //! The backend of the admin API, and the health checks behind `quorate status`.
 //!
-//! `admin_api` defines the endpoints, the JSON types and the `ClusterControl` trait. `control`
-//! implements that trait, and `routes` serves the endpoints that the trait does not cover. Most
+//! `router` checks the token, and `handlers` serves the endpoints that `admin_api` declares. Most
 //! commands have a file of their own. `local_node` declares what the backend needs from a running
 //! node, and `published` declares the gossip values from which `health` derives its findings.
 
@@ -10,8 +9,10 @@ mod compression;
 mod control;
 mod diagnostics;
 mod disks;
+mod dispatch;
 mod encryption;
 mod errors;
+mod handlers;
 mod health;
 mod hints;
 mod history;
@@ -21,7 +22,6 @@ mod levels;
 mod limits;
 mod local_node;
 mod members;
-mod migration;
 mod object_health;
 mod owners;
 mod partitions;
@@ -30,11 +30,12 @@ pub mod published;
 mod rebuild_approval;
 mod rebuild_state;
 mod repair;
-mod routes;
+mod router;
+#[cfg(test)]
+mod router_tests;
 mod secret_rotation;
 mod server_protection;
 mod settings;
-mod setup;
 mod sites;
 mod status;
 mod stop_check;
@@ -49,6 +50,7 @@ mod workers;
 
 pub use control::AdminBackend;
 pub use disks::normalized_path;
+pub use handlers::find_account;
 pub use health::availability::{
     NodeAbility, PartitionShortfall, QuorumAvailability, QuorumRequirements, RangeQuorum,
     availability,
@@ -61,6 +63,7 @@ pub use iam_import::{import_identities, rejected_identities};
 pub use init::any_peer_has_layout;
 pub use local_node::{LocalNode, NodeParts, ProcessControl};
 pub use peer_queries::{QUERY_SERVICE, QueryServer};
+pub use router::AdminToken;
 pub use sites::{STORED_SECRETS, cipher_of_secret};
 pub use stop_check::StopCache;
 pub use stop_evidence::{QueryError, SelfCheck};

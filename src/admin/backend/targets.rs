@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::admin_api::{
-    AdminError, DeleteQuery, ErrorKind, TargetControl, TargetInfo, TargetTest, TargetUse,
-};
+use crate::admin_api::{AdminError, DeleteQuery, ErrorKind, TargetInfo, TargetTest, TargetUse};
 use quorate_base::types::counted;
 use quorate_delivery::{BacklogReport, ChangeDelivery};
-use quorate_macros::boxed;
 use quorate_registry::backup::backup_label;
 use quorate_registry::settings::{BucketSettings, Purpose};
 use quorate_registry::{BucketRecord, RegistryError, Target, TargetError};
@@ -94,9 +91,9 @@ fn still_in_use(name: &str, uses: &[TargetUse]) -> AdminError {
     ))
 }
 
-#[boxed]
-impl TargetControl for AdminBackend {
-    async fn describe_targets(
+impl AdminBackend {
+    /// Returns the reports on these targets.
+    pub(super) async fn describe_targets(
         &self,
         targets: &[Arc<Target>],
     ) -> Result<Vec<TargetInfo>, AdminError> {
@@ -115,7 +112,8 @@ impl TargetControl for AdminBackend {
         Ok(targets.iter().map(describe).collect())
     }
 
-    async fn test_target(&self, target: &Arc<Target>) -> Result<TargetTest, AdminError> {
+    /// Tests a target from this node.
+    pub(super) async fn test_target(&self, target: &Arc<Target>) -> Result<TargetTest, AdminError> {
         let not_started = || AdminError::new(ErrorKind::Unavailable, "the node is still starting");
         let notifier = self.node.notifier().ok_or_else(not_started)?;
         let replicator = self.node.replicator().ok_or_else(not_started)?;
@@ -134,7 +132,12 @@ impl TargetControl for AdminBackend {
         })
     }
 
-    async fn remove_target(&self, name: &str, query: DeleteQuery) -> Result<(), AdminError> {
+    /// Removes a target. With `query.force`, it also removes the rules that use the target.
+    pub(super) async fn remove_target(
+        &self,
+        name: &str,
+        query: DeleteQuery,
+    ) -> Result<(), AdminError> {
         let buckets = self.node.registry.buckets_using_target(name);
         let plan = self.node.registry.backup_plan();
         if plan.is_some_and(|plan| plan.copies.keys().any(|it| backup_label(it) == name)) {
@@ -161,7 +164,8 @@ impl TargetControl for AdminBackend {
         removed.map_err(|error| self.target_error(error))
     }
 
-    fn target_error(&self, error: TargetError) -> AdminError {
+    /// Converts an error of the registry.
+    pub(super) fn target_error(&self, error: TargetError) -> AdminError {
         let (kind, next) = match &error {
             TargetError::NoSuchTarget(_) => (ErrorKind::NotFound, "quorate target list".to_owned()),
             TargetError::Exists(name) => {

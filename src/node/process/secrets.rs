@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use prometheus::IntGauge;
 
-use quorate_admin::admin_api::AdminToken;
+use quorate_admin::backend::AdminToken;
 use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::NodeId;
 use quorate_network::net::{ClusterSecret, NetError, PeerIdentity};

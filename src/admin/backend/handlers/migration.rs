@@ -6,14 +6,15 @@ use quorate_access::audit;
 use quorate_sync::bucket_import::migration::{ChangesPage, Losses, MigrationStatus};
 use quorate_sync::bucket_import::{ImportError, Importer};
 
-use super::control::AdminBackend;
 use crate::admin_api::{
     AdminError, ApiResult, ChangesQuery, ErrorKind, HealthLevel, LatestMigration, MigrationPlan,
-    Routes, StartMigrationRequest, endpoints,
+    StartMigrationRequest, endpoints,
 };
+use crate::backend::AdminBackend;
+use crate::backend::dispatch::Routes;
 
-pub(super) fn routes(routes: Routes<AdminBackend>) -> Routes<AdminBackend> {
-    routes
+pub(super) fn routes() -> Routes {
+    Routes::default()
         .serve(endpoints::GET_MIGRATION, async |call| call.control.migration_status())
         .serve(endpoints::START_MIGRATION, async |call| {
             call.control.start_migration(call.input?).await

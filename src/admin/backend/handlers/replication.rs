@@ -7,13 +7,12 @@ use quorate_sync::bucket_replication::{
     VerifyReplicasRequest,
 };
 
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+use crate::admin_api::{AdminError, ApiResult, ErrorKind, endpoints};
+use crate::backend::AdminBackend;
+use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::REPLICATION, status)
         .serve(endpoints::BUCKET_REPLICATION, bucket_status)
         .serve(endpoints::REPLICATION_VERIFICATION, verification)
@@ -21,10 +20,10 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::RESYNC_REPLICATION, resync)
 }
 
-pub(super) fn replicator(control: &dyn ClusterControl) -> Result<&Arc<Replicator>, AdminError> {
+pub(super) fn replicator(control: &AdminBackend) -> Result<&Arc<Replicator>, AdminError> {
     let unsupported =
         || AdminError::new(ErrorKind::NotFound, "this node does not support bucket replication");
-    control.replicator().ok_or_else(unsupported)
+    control.node.replicator().ok_or_else(unsupported)
 }
 
 fn respond<T>(result: Result<T, ReplicatorError>) -> ApiResult<T> {
@@ -40,45 +39,38 @@ fn respond<T>(result: Result<T, ReplicatorError>) -> ApiResult<T> {
     })
 }
 
-async fn report(
-    control: &dyn ClusterControl,
-    bucket: Option<&str>,
-) -> ApiResult<ReplicationReport> {
-    let replicator = replicator(control)?;
-    respond(match control.placements() {
-        Some(placements) => placements.replication_report(replicator, bucket).await,
-        None => replicator.report(bucket).await,
-    })
+async fn report(control: &AdminBackend, bucket: Option<&str>) -> ApiResult<ReplicationReport> {
+    respond(control.placements.replication_report(replicator(control)?, bucket).await)
 }
 
 async fn status(Call { control, .. }: Call) -> ApiResult<ReplicationReport> {
-    report(&*control, None).await
+    report(&control, None).await
 }
 
 async fn bucket_status(
     Call { control, path: [name], .. }: Call<1>,
 ) -> ApiResult<ReplicationReport> {
-    report(&*control, Some(&name)).await
+    report(&control, Some(&name)).await
 }
 
 async fn verify(
     Call { control, path: [name], input }: Call<1, VerifyReplicasRequest>,
 ) -> ApiResult<ReplicaVerification> {
-    if let Some(message) = control.placements().and_then(|it| it.describe_missing_copy(&name)) {
+    if let Some(message) = control.placements.describe_missing_copy(&name) {
         return Err(AdminError::new(ErrorKind::Conflict, message));
     }
-    respond(replicator(&*control)?.verify_replicas(&name, input?))
+    respond(replicator(&control)?.verify_replicas(&name, input?))
 }
 
 async fn verification(
     Call { control, path: [name], .. }: Call<1>,
 ) -> ApiResult<ReplicaVerification> {
-    respond(replicator(&*control)?.latest_verification(&name))
+    respond(replicator(&control)?.latest_verification(&name))
 }
 
 async fn resync(
     Call { control, path: [name], input }: Call<1, ResyncRequest>,
 ) -> ApiResult<ReplicationReport> {
     let request = input?;
-    respond(replicator(&*control)?.start_resync(&name, &request).await)
+    respond(replicator(&control)?.start_resync(&name, &request).await)
 }

@@ -1,17 +1,13 @@
 //! The routes that show and change the sites of buckets.
 
-use std::sync::Arc;
-
 use quorate_sync::sites::{
     BucketPlacement, ConflictAction, ConflictReport, CopiesReport, FailoverReport, FailoverRequest,
-    PlacementError, Placements, SetPlacementRequest, SwitchKind, SwitchReport, SwitchRequest,
+    PlacementError, SetPlacementRequest, SwitchKind, SwitchReport, SwitchRequest,
     VerifyCopiesRequest,
 };
 
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+use crate::admin_api::{AdminError, ApiResult, ErrorKind, endpoints};
+use crate::backend::dispatch::{Call, Routes};
 
 impl From<PlacementError> for AdminError {
     fn from(error: PlacementError) -> Self {
@@ -25,7 +21,7 @@ impl From<PlacementError> for AdminError {
 }
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::LIST_PLACEMENTS, list)
         .serve(endpoints::GET_PLACEMENT, show)
         .serve(endpoints::SET_PLACEMENT, configure)
@@ -38,57 +34,52 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::DELETE_CONFLICTS, delete_conflicts)
 }
 
-fn placements(control: &Arc<dyn ClusterControl>) -> Result<&Arc<Placements>, AdminError> {
-    let unsupported = || AdminError::new(ErrorKind::NotFound, "this node does not support sites");
-    control.placements().ok_or_else(unsupported)
-}
-
 async fn list(Call { control, .. }: Call) -> ApiResult<Vec<BucketPlacement>> {
-    Ok(placements(&control)?.list_placements().await)
+    Ok(control.placements.list_placements().await)
 }
 
 async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketPlacement> {
-    Ok(placements(&control)?.show_placement(&name).await?)
+    Ok(control.placements.show_placement(&name).await?)
 }
 
 async fn configure(
     Call { control, path: [name], input }: Call<1, SetPlacementRequest>,
 ) -> ApiResult<BucketPlacement> {
-    Ok(placements(&control)?.configure_placement(&name, input?).await?)
+    Ok(control.placements.configure_placement(&name, input?).await?)
 }
 
 async fn switch(
     Call { control, path: [name], input }: Call<1, SwitchRequest>,
 ) -> ApiResult<SwitchReport> {
-    Ok(placements(&control)?.switch_home(&name, SwitchKind::Switch, input?).await?)
+    Ok(control.placements.switch_home(&name, SwitchKind::Switch, input?).await?)
 }
 
 async fn cancel_switch(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketPlacement> {
-    Ok(placements(&control)?.abort_switch(&name).await?)
+    Ok(control.placements.abort_switch(&name).await?)
 }
 
 async fn move_bucket(
     Call { control, path: [name], input }: Call<1, SwitchRequest>,
 ) -> ApiResult<SwitchReport> {
-    Ok(placements(&control)?.switch_home(&name, SwitchKind::Move, input?).await?)
+    Ok(control.placements.switch_home(&name, SwitchKind::Move, input?).await?)
 }
 
 async fn verify(
     Call { control, path: [name], input }: Call<1, VerifyCopiesRequest>,
 ) -> ApiResult<CopiesReport> {
-    Ok(placements(&control)?.verify_copies(&name, input?).await?)
+    Ok(control.placements.verify_copies(&name, input?).await?)
 }
 
 async fn fail_over(
     Call { control, input, .. }: Call<0, FailoverRequest>,
 ) -> ApiResult<FailoverReport> {
-    Ok(placements(&control)?.fail_over(input?).await?)
+    Ok(control.placements.fail_over(input?).await?)
 }
 
 async fn conflicts(Call { control, .. }: Call) -> ApiResult<ConflictReport> {
-    Ok(placements(&control)?.conflicts(ConflictAction::List).await?)
+    Ok(control.placements.conflicts(ConflictAction::List).await?)
 }
 
 async fn delete_conflicts(Call { control, .. }: Call) -> ApiResult<ConflictReport> {
-    Ok(placements(&control)?.conflicts(ConflictAction::Delete).await?)
+    Ok(control.placements.conflicts(ConflictAction::Delete).await?)
 }

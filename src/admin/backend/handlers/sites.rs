@@ -1,18 +1,16 @@
 //! The handlers for the site list: adding, changing, removing and promoting sites.
 
 use quorate_registry::RegistryError;
-use quorate_sync::sites::{AddSite, Removal, SiteAddress, SiteError, Sites, SitesReport};
+use quorate_sync::sites::{AddSite, Removal, SiteAddress, SiteError, SitesReport};
 
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::sites::{
-    PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation,
+use crate::admin_api::{
+    AdminError, ApiResult, ErrorKind, PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest,
+    SiteInvitation, endpoints,
 };
+use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::LIST_SITES, list)
         .serve(endpoints::ADD_SITE, add)
         .serve(endpoints::SET_SITE, update)
@@ -50,21 +48,16 @@ impl From<SiteError> for AdminError {
     }
 }
 
-pub(super) fn sites_of(control: &dyn ClusterControl) -> Result<Sites, AdminError> {
-    let unsupported = || AdminError::new(ErrorKind::NotFound, "this node does not support sites");
-    control.sites().ok_or_else(unsupported)
-}
-
 async fn list(Call { control, .. }: Call) -> ApiResult<SitesReport> {
-    let sites = sites_of(&*control)?;
+    let sites = &control.sites;
     sites.poll().await;
     Ok(sites.report())
 }
 
 async fn add(Call { control, input, .. }: Call<0, AddSite>) -> ApiResult<SitesReport> {
-    let (sites, mut request) = (sites_of(&*control)?, input?);
+    let (sites, mut request) = (&control.sites, input?);
     if let Some(local) = request.local.as_mut().filter(|local| local.endpoints.is_empty()) {
-        local.endpoints = control.s3_endpoints();
+        local.endpoints = control.node.s3_endpoints();
     }
     sites.add(request).await?;
     sites.poll().await;
@@ -74,7 +67,7 @@ async fn add(Call { control, input, .. }: Call<0, AddSite>) -> ApiResult<SitesRe
 async fn update(
     Call { control, path: [name], input }: Call<1, SetSiteRequest>,
 ) -> ApiResult<SitesReport> {
-    let (sites, SetSiteRequest { endpoints, ca }) = (sites_of(&*control)?, input?);
+    let (sites, SetSiteRequest { endpoints, ca }) = (&control.sites, input?);
     let current = || sites.list()?.site(&name)?.ca.clone();
     let ca = ca.or_else(current).filter(|pem| !pem.is_empty());
     Box::pin(sites.update(SiteAddress { name, endpoints, ca })).await?;
@@ -88,14 +81,14 @@ async fn remove(Call { control, path: [name], input }: Call<1, RemoveSiteQuery>)
         RemoveSiteQuery { force: true, .. } => Removal::DropCopies,
         _ => Removal::Safe,
     };
-    sites_of(&*control)?.remove(&name, removal).await?;
+    control.sites.remove(&name, removal).await?;
     Ok(())
 }
 
 async fn promote(
     Call { control, path: [name], input }: Call<1, PromoteSiteRequest>,
 ) -> ApiResult<SitesReport> {
-    let sites = sites_of(&*control)?;
+    let sites = &control.sites;
     let result = match input?.force {
         true => Box::pin(sites.force_promote(&name)).await,
         false => Box::pin(sites.promote(&name)).await,
@@ -113,23 +106,23 @@ async fn promote(
 }
 
 async fn invite(Call { control, .. }: Call) -> ApiResult<SiteInvitation> {
-    let (invitation, expires) = sites_of(&*control)?.invite().await?;
+    let (invitation, expires) = control.sites.invite().await?;
     Ok(SiteInvitation { invitation, expires_unix_ms: expires.0 })
 }
 
 async fn acknowledge(Call { control, .. }: Call) -> ApiResult<()> {
-    sites_of(&*control)?.acknowledge_lost_changes().await?;
+    control.sites.acknowledge_lost_changes().await?;
     Ok(())
 }
 
 async fn disable_key(Call { control, path: [id], .. }: Call<1>) -> ApiResult<SitesReport> {
-    let sites = sites_of(&*control)?;
+    let sites = &control.sites;
     sites.registry().disable_key_here(&id).await.map_err(|error| registry_error(&error))?;
     Ok(sites.report())
 }
 
 async fn enable_key(Call { control, path: [id], .. }: Call<1>) -> ApiResult<()> {
-    match sites_of(&*control)?.registry().enable_key_here(&id).await {
+    match control.sites.registry().enable_key_here(&id).await {
         Ok(()) => Ok(()),
         Err(RegistryError::NoSuchCredential) => {
             let message = format!("the access key {id} is not disabled at this site");

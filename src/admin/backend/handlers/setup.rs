@@ -1,11 +1,12 @@
 //! The backend of `quorate apply`.
 
-use crate::admin_api::{AdminError, Routes, SetupExport, endpoints};
+use crate::admin_api::{AdminError, SetupExport, endpoints};
 use quorate_access::audit;
 use quorate_macros::boxed;
 use quorate_registry::EntryKey;
 
-use super::control::AdminBackend;
+use crate::backend::AdminBackend;
+use crate::backend::dispatch::Routes;
 
 /// Maximum size of a request body, in bytes. It leaves room for the escapes of JSON.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -19,8 +20,8 @@ async fn require_quorum(backend: &AdminBackend) -> Result<(), AdminError> {
     read.map(drop).map_err(|error| backend.registry_error(error))
 }
 
-pub(super) fn routes() -> Routes<AdminBackend> {
-    Routes::<AdminBackend>::default()
+pub(super) fn routes() -> Routes {
+    Routes::default()
         .serve(endpoints::EXPORT_SETUP, async |call| {
             call.control.node.check_secret()?;
             require_quorum(&call.control).await?;

@@ -3,14 +3,13 @@
 use quorate_access::audit;
 use quorate_registry::{BucketRecord, OwnerId, Registry, RegistryError};
 
-use crate::admin_api::api::OPERATOR_OWNER_ID;
-use crate::admin_api::bucket_owner::{OwnerReport, SetOwnerRequest};
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+use crate::admin_api::{
+    AdminError, ApiResult, ErrorKind, OPERATOR_OWNER_ID, OwnerReport, SetOwnerRequest, endpoints,
+};
+use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
-    Routes::new().serve(endpoints::SET_BUCKET_OWNER, set_owner)
+    Routes::default().serve(endpoints::SET_BUCKET_OWNER, set_owner)
 }
 
 /// Describes the settings of a transferred bucket that still depend on the previous owner.
@@ -41,7 +40,7 @@ async fn set_owner(
 ) -> ApiResult<OwnerReport> {
     let SetOwnerRequest { access_key_id } = input?;
     audit::object(&name, "");
-    let key = control.key(&access_key_id).await?;
+    let key = control.key(&access_key_id)?;
     audit::parameter("owner", &key.owner_id);
     let (registry, _) = control.identity_registry()?;
     let missing = || {

@@ -3,10 +3,11 @@
 use quorate_registry::{ExportError, ExportFile};
 
 use super::sites::registry_error;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::export::{ExportRequest, RestoreReport, RestoreRequest};
+use crate::admin_api::{
+    AdminError, ApiResult, ErrorKind, ExportRequest, RestoreReport, RestoreRequest, endpoints,
+};
+use crate::backend::cipher_of_secret;
+use crate::backend::dispatch::{Call, Routes};
 
 /// The maximum size of an import request, in bytes.
 const BODY_BYTES_MAX: usize = 256 << 20;
@@ -14,7 +15,7 @@ const BODY_BYTES_MAX: usize = 256 << 20;
 const CONFLICTS_LISTED: usize = 10;
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::EXPORT_CLUSTER, export)
         .serve(endpoints::IMPORT_CLUSTER, import)
         .body_limit(BODY_BYTES_MAX)
@@ -38,13 +39,13 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     if let Some(reason) = registry.unready() {
         return Err(AdminError::new(ErrorKind::Unavailable, reason).next("quorate status"));
     }
-    let other_secret = passphrase.as_deref().and_then(|it| control.cipher_of_secret(it));
+    let other_secret = passphrase.as_deref().and_then(cipher_of_secret);
     let entries = registry.open_export(&file, passphrase.as_deref(), other_secret.as_ref()).await;
     let entries = entries.map_err(export_error)?;
     // A dry run revives nothing, so it also works while the principal is unreachable.
-    let plan = match control.sites().filter(|_| !dry_run) {
-        Some(sites) => sites.plan_import(entries, on_conflict).await?,
-        None => registry.plan_restore(entries, on_conflict),
+    let plan = match dry_run {
+        false => control.sites.plan_import(entries, on_conflict).await?,
+        true => registry.plan_restore(entries, on_conflict),
     };
     let conflicts: Vec<&str> = plan.conflicts().collect();
     if !dry_run && !conflicts.is_empty() {

@@ -11,13 +11,11 @@ use quorate_registry::identities::{
 use quorate_registry::settings::policy::{IdentityPolicy, TrustPolicy};
 
 use super::view::{Resource, View, find_policy, find_provider};
-use crate::admin_api::identity::{
-    AccessKeyCreated, AccessKeyInfo, GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, UserInfo,
-};
-use crate::admin_api::identity::{
-    CreateAccessKeyRequest, CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest,
-    CreateRoleRequest, CreateUserRequest, PolicyChanges, SetAccessKeyRequest, SetGroupRequest,
-    SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
+use crate::admin_api::{
+    AccessKeyCreated, AccessKeyInfo, CreateAccessKeyRequest, CreateGroupRequest,
+    CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest, CreateUserRequest, GroupInfo,
+    PolicyChanges, PolicyInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest, SetGroupRequest,
+    SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest, UserInfo,
 };
 
 /// The path of a resource whose request specifies none.

@@ -4,31 +4,42 @@ use quorate_access::audit;
 use quorate_blob::Availability;
 use quorate_registry::settings::KvMode;
 
-use crate::admin_api::api::{BucketInfo, CreateBucketRequest, GrantRequest, SetBucketRequest};
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::object_health::{ObjectList, ObjectListQuery};
-use crate::admin_api::ranges::BucketOverview;
-use crate::admin_api::rate_limits::BucketSummary;
+use crate::admin_api::{
+    AdminError, ApiResult, BucketInfo, BucketOverview, BucketSummary, CreateBucketRequest,
+    ErrorKind, ObjectList, ObjectListQuery, SetBucketRequest, endpoints,
+};
+use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::LOCATE, async |call| call.control.locate(call.input?).await)
         .serve(endpoints::LIST_BUCKETS, buckets)
         .serve(endpoints::CREATE_BUCKET, create_bucket)
         .serve(endpoints::GET_BUCKET, bucket)
         .serve(endpoints::SET_BUCKET, set_bucket)
-        .serve(endpoints::DELETE_BUCKET, delete_bucket)
-        .serve(endpoints::CHANGE_GRANT, change_grant)
+        .serve(endpoints::DELETE_BUCKET, async |call| {
+            call.control.delete_bucket(&call.path[0]).await
+        })
+        .serve(endpoints::CHANGE_GRANT, async |call| {
+            call.control.change_grant(&call.path[0], call.input?).await
+        })
         .serve(endpoints::OBJECT_BYTES, async |call| call.control.bytes(call.input?).await)
         .serve(endpoints::OBJECT_HISTORY, async |call| call.control.history(call.input?).await)
         .serve(endpoints::OBJECTS_AT_RISK, objects_at_risk)
+        .serve(endpoints::GET_COMPRESSION, async |call| {
+            call.control.compression_report(&call.path[0]).await
+        })
+        .serve(endpoints::SET_COMPRESSION, async |call| {
+            call.control.change_compression(&call.path[0], call.input?).await
+        })
+        .serve(endpoints::BUCKET_SURVIVAL, async |call| {
+            call.control.node.bucket_survival(&call.path[0])
+        })
 }
 
 async fn buckets(Call { control, .. }: Call) -> ApiResult<Vec<BucketSummary>> {
-    let buckets = control.buckets().await?;
-    Ok(buckets.into_iter().map(|bucket| BucketSummary::new(&*control, bucket)).collect())
+    let buckets = control.node.registry.buckets();
+    Ok(buckets.iter().map(|it| BucketSummary::new(&control, control.bucket_info(it))).collect())
 }
 
 async fn create_bucket(
@@ -49,14 +60,15 @@ async fn create_bucket(
 
 async fn bucket(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketOverview> {
     let bucket = control.bucket(&name).await?;
-    let BucketSummary { bucket, rate_limits } = BucketSummary::new(&*control, bucket);
+    let BucketSummary { bucket, rate_limits } = BucketSummary::new(&control, bucket);
+    let record = control.bucket_record(&name)?;
     Ok(BucketOverview {
         bucket,
-        redundancy: control.bucket_redundancy(&name),
+        redundancy: control.node.bucket_redundancy(&name),
         rate_limits,
-        logging: control.bucket_logging(&name),
-        website: control.bucket_website(&name),
-        values: control.bucket_values(&name).await,
+        logging: record.settings.logging.clone(),
+        website: record.settings.website.clone(),
+        values: Some(control.node.catalog.value_usage_of(&record).await),
     })
 }
 
@@ -64,17 +76,7 @@ async fn set_bucket(
     Call { control, path: [name], input }: Call<1, SetBucketRequest>,
 ) -> ApiResult<BucketSummary> {
     let bucket = control.set_bucket(&name, input?).await?;
-    Ok(BucketSummary::new(&*control, bucket))
-}
-
-async fn delete_bucket(Call { control, path: [name], .. }: Call<1>) -> ApiResult<()> {
-    control.delete_bucket(&name).await
-}
-
-async fn change_grant(
-    Call { control, path: [name], input }: Call<1, GrantRequest>,
-) -> ApiResult<BucketInfo> {
-    control.change_grant(&name, input?).await
+    Ok(BucketSummary::new(&control, bucket))
 }
 
 async fn objects_at_risk(
@@ -85,5 +87,5 @@ async fn objects_at_risk(
         let message = "state must be degraded, unreadable or lost";
         return Err(AdminError::new(ErrorKind::Invalid, message));
     }
-    control.objects_at_risk(query).await
+    control.list_objects_at_risk(query).await
 }

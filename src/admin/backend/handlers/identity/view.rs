@@ -11,7 +11,7 @@ use quorate_registry::identities::{
     builtin_policies,
 };
 
-use crate::admin_api::identity::{
+use crate::admin_api::{
     AccessKeyInfo, AccessKeyStatus, GroupInfo, InlinePolicy, PoliciesInfo, PolicyInfo,
     PolicyVersionInfo, ProviderInfo, RoleInfo, UserInfo,
 };

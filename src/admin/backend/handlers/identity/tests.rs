@@ -6,7 +6,7 @@ use quorate_registry::identities::Account;
 use super::changes::version_number;
 use super::deletion::conflict_message;
 use super::view::mentions;
-use crate::admin_api::identity::{CreateAccessKeyRequest, SetUserRequest};
+use crate::admin_api::{CreateAccessKeyRequest, SetUserRequest};
 
 #[test]
 fn a_policy_mentions_only_complete_arns() {

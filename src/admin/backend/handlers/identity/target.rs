@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::error::{AdminError, ErrorKind};
-use crate::admin_api::identity::DEFAULT_ACCOUNT;
+use crate::admin_api::{AdminError, DEFAULT_ACCOUNT, ErrorKind};
+use crate::backend::AdminBackend;
 use quorate_base::env::UnixMillis;
 use quorate_registry::identities::{Account, AccountEdit, IamError};
 use quorate_registry::{OwnerId, Registry, RegistryError};
@@ -77,7 +76,7 @@ pub(super) fn admin_error(error: IamError) -> AdminError {
 
 impl Target {
     /// Resolves the path parameters, which are the account and an optional name.
-    pub(super) fn new(control: &dyn ClusterControl, path: &[String]) -> Result<Self, AdminError> {
+    pub(super) fn new(control: &AdminBackend, path: &[String]) -> Result<Self, AdminError> {
         let (registry, now) = control.identity_registry()?;
         let owner = find_account(&registry, path.first().map_or("", String::as_str))?;
         Ok(Self { registry, owner, now, name: path.get(1).cloned().unwrap_or_default() })

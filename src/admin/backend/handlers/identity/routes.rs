@@ -9,20 +9,18 @@ use super::changes::{Change, Creation, describe};
 use super::deletion::{Deletable, conflict_message, needs_force};
 use super::target::{Target, admin_error};
 use super::view::Resource;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::ApiResult;
-use crate::admin_api::identity::{
-    AccessKeyCreated, AccessKeyInfo, AccountInfo, CreateAccessKeyRequest, CreateGroupRequest,
-    CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest, CreateUserRequest, DeleteQuery,
-    GroupInfo, PolicyInfo, ProviderInfo, RevokeSessionsRequest, RoleInfo, SessionsRevoked,
-    SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest,
-    SetUserRequest, UserInfo,
+use crate::admin_api::{
+    AccessKeyCreated, AccessKeyInfo, AccountInfo, ApiResult, CreateAccessKeyRequest,
+    CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest,
+    CreateUserRequest, DeleteQuery, GroupInfo, PolicyInfo, ProviderInfo, RevokeSessionsRequest,
+    RoleInfo, SessionsRevoked, SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest,
+    SetProviderRequest, SetRoleRequest, SetUserRequest, UserInfo, endpoints,
 };
+use crate::backend::dispatch::{Call, Routes};
 
 /// Builds the routes below `/v1/accounts`.
-pub(in crate::admin_api) fn routes() -> Routes {
-    Routes::new()
+pub(in crate::backend) fn routes() -> Routes {
+    Routes::default()
         .serve(endpoints::LIST_ACCOUNTS, accounts)
         .serve(endpoints::REVOKE_SESSIONS, revoke_in_account)
         .serve(endpoints::LIST_USERS, list::<UserInfo>)
@@ -79,15 +77,15 @@ async fn accounts(Call { control, .. }: Call) -> ApiResult<Vec<AccountInfo>> {
 }
 
 async fn list<R: Resource>(Call { control, path, .. }: Call<1>) -> ApiResult<Vec<R>> {
-    Target::new(&*control, &path)?.list()
+    Target::new(&control, &path)?.list()
 }
 
 async fn show<R: Resource>(Call { control, path, .. }: Call<2>) -> ApiResult<R> {
-    Target::new(&*control, &path)?.get()
+    Target::new(&control, &path)?.get()
 }
 
 async fn create<C: Creation>(Call { control, path, input }: Call<1, C>) -> ApiResult<C::Created> {
-    let target = Target::new(&*control, &path)?;
+    let target = Target::new(&control, &path)?;
     let request = input?;
     audit::resource(request.subject());
     target.change(|edit| request.apply(edit)).await.map_err(admin_error)
@@ -100,7 +98,7 @@ async fn create_key(call: Call<1, CreateAccessKeyRequest>) -> ApiResult<AccessKe
 }
 
 async fn change<C: Change>(Call { control, path, input }: Call<2, C>) -> ApiResult<C::Changed> {
-    let target = Target::new(&*control, &path)?;
+    let target = Target::new(&control, &path)?;
     let request = input?;
     target.get::<C::Changed>()?;
     let changed = target.change(|edit| {
@@ -113,7 +111,7 @@ async fn change<C: Change>(Call { control, path, input }: Call<2, C>) -> ApiResu
 async fn delete<R: Deletable>(
     Call { control, path, input }: Call<2, DeleteQuery>,
 ) -> ApiResult<()> {
-    let target = Target::new(&*control, &path)?;
+    let target = Target::new(&control, &path)?;
     let query = input?;
     target.get::<R>()?;
     let deleted = target.change(|edit| {
@@ -141,17 +139,17 @@ async fn revoke<R: Resource>(target: Target, kind: IdentityKind) -> ApiResult<R>
 }
 
 async fn revoke_user(Call { control, path, .. }: Call<2>) -> ApiResult<UserInfo> {
-    revoke(Target::new(&*control, &path)?, IdentityKind::User).await
+    revoke(Target::new(&control, &path)?, IdentityKind::User).await
 }
 
 async fn revoke_role(Call { control, path, .. }: Call<2>) -> ApiResult<RoleInfo> {
-    revoke(Target::new(&*control, &path)?, IdentityKind::Role).await
+    revoke(Target::new(&control, &path)?, IdentityKind::Role).await
 }
 
 async fn revoke_in_account(
     Call { control, path, input }: Call<1, RevokeSessionsRequest>,
 ) -> ApiResult<SessionsRevoked> {
-    let target = Target::new(&*control, &path)?;
+    let target = Target::new(&control, &path)?;
     let RevokeSessionsRequest { person, all } = input?;
     let revoked = match (&person, all) {
         (Some(name), false) => {

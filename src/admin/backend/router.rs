@@ -11,12 +11,11 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use ring::digest::{SHA256, digest};
 
 use quorate_access::audit::{self, Api};
-use quorate_base::env::metrics;
+use quorate_base::env::{Activity, metrics};
 
-use super::control::ClusterControl;
-use super::dispatch::Routes;
-use super::error::{AdminError, ErrorKind};
-use super::{endpoints, handlers, read_only};
+use super::control::AdminBackend;
+use super::handlers;
+use crate::admin_api::{AdminError, ClusterStatus, ErrorKind, read_only};
 
 /// The accepted bearer tokens. They are stored and compared as SHA-256 hashes, so the duration of a
 /// comparison reveals nothing about a token.
@@ -65,55 +64,48 @@ fn hash(token: &[u8]) -> [u8; 32] {
     bytes
 }
 
-type Control = State<Arc<dyn ClusterControl>>;
+type Control = State<Arc<AdminBackend>>;
 
-/// Builds the router of the admin API, whose handlers call `control`.
-pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
-    assemble(control, Router::new(), token)
+impl AdminBackend {
+    /// Builds the router of the admin API.
+    pub fn router(self: Arc<Self>, token: AdminToken) -> Router {
+        let activity = Arc::clone(self.node.coordinator.context().activity());
+        let authenticated =
+            handlers::routes().router.route("/metrics/buckets", get(export_bucket_metrics));
+        Router::new()
+            .route("/metrics", get(export_metrics))
+            .route("/health/live", get(|| async { "live\n" }))
+            .route("/health/ready", get(ready))
+            .route("/health/cluster", get(cluster_health))
+            // Health checks for MinIO sometimes name the console's port.
+            .route("/minio/health/live", get(|| async { "live\n" }))
+            .route("/minio/health/ready", get(ready))
+            .route_layer(from_fn(omit_from_audit_log))
+            .merge(protect(authenticated, token))
+            .with_state(self)
+            .layer(from_fn_with_state(activity, note_change))
+    }
 }
 
-/// Builds the router of the admin API with the additional handlers in `own`, which receive the
-/// concrete type of `control`.
-pub fn routes_with<C: ClusterControl>(
-    control: Arc<C>,
-    own: Routes<C>,
-    token: AdminToken,
-) -> Router {
-    let own = own.router.with_state(Arc::clone(&control));
-    assemble(control, own, token)
-}
-
-/// Returns the names of the endpoints that do not have exactly one handler in this crate and `own`.
-#[must_use]
-pub fn misrouted_endpoints<C>(own: Routes<C>) -> Vec<&'static str> {
-    let served = [handlers::routes().served, own.served].concat();
-    let declared = endpoints::ALL.iter().map(|operation| operation.name);
-    declared.filter(|name| served.iter().filter(|it| *it == name).count() != 1).collect()
-}
-
-fn assemble(
-    control: Arc<dyn ClusterControl>,
-    own: Router<Arc<dyn ClusterControl>>,
-    token: AdminToken,
-) -> Router {
-    let authenticated = handlers::routes()
-        .router
-        .merge(own)
-        .route("/metrics/buckets", get(export_bucket_metrics))
+/// Requires a token for `routes` and for every unknown path.
+pub(super) fn protect<S>(routes: Router<S>, token: AdminToken) -> Router<S>
+where
+    S: Clone + Send + Sync + 'static,
+{
+    routes
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
-        .layer(from_fn_with_state(token, require_token));
-    Router::new()
-        .route("/metrics", get(export_metrics))
-        .route("/health/live", get(|| async { "live\n" }))
-        .route("/health/ready", get(ready))
-        .route("/health/cluster", get(cluster_health))
-        // Health checks for MinIO sometimes name the console's port.
-        .route("/minio/health/live", get(|| async { "live\n" }))
-        .route("/minio/health/ready", get(ready))
-        .route_layer(from_fn(omit_from_audit_log))
-        .merge(authenticated)
-        .with_state(control)
+        .layer(from_fn_with_state(token, require_token))
+}
+
+/// Makes a command count as activity, unless it only reads, like a scrape or a health probe.
+async fn note_change(
+    State(activity): State<Arc<Activity>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let _request = (!request.method().is_safe()).then(|| activity.request());
+    next.run(request).await
 }
 
 async fn omit_from_audit_log(request: Request, next: Next) -> Response {
@@ -162,17 +154,17 @@ fn exposition(text: String) -> Response {
 }
 
 async fn ready(State(control): Control) -> Response {
-    match control.unready() {
+    match control.process.unready_reason() {
         None => "ready\n".into_response(),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
 
 async fn cluster_health(State(control): Control) -> Response {
-    let status = match control.status().await {
-        Ok(status) => status,
-        Err(error) => return (StatusCode::SERVICE_UNAVAILABLE, error.message).into_response(),
-    };
+    health_response(&control.node.status(control.default_level).await)
+}
+
+pub(super) fn health_response(status: &ClusterStatus) -> Response {
     let code = if status.is_served() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let line = format!("{} {}\n", status.health.level.name(), status.health.summary);
     let headers = [

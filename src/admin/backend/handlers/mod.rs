@@ -1,4 +1,4 @@
-//! The handlers of the endpoints that reach the node through `ClusterControl`.
+//! The handlers of the admin endpoints.
 
 mod backup;
 mod bucket_owner;
@@ -10,9 +10,11 @@ mod iam_import;
 mod identity;
 mod imports;
 mod membership;
+mod migration;
 mod placements;
 mod rate_limits;
 mod replication;
+mod setup;
 mod sites;
 mod targets;
 
@@ -21,7 +23,7 @@ use super::dispatch::Routes;
 pub use identity::find_account;
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .merge(backup::routes())
         .merge(bucket_owner::routes())
         .merge(buckets::routes())
@@ -32,9 +34,11 @@ pub(super) fn routes() -> Routes {
         .merge(identity::routes())
         .merge(imports::routes())
         .merge(membership::routes())
+        .merge(migration::routes())
         .merge(placements::routes())
         .merge(rate_limits::routes())
         .merge(replication::routes())
+        .merge(setup::routes())
         .merge(sites::routes())
         .merge(targets::routes())
 }

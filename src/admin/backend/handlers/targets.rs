@@ -11,12 +11,11 @@ use quorate_registry::{
 };
 
 use super::identity::find_account;
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::identity::DeleteQuery;
-use crate::admin_api::targets::{TargetControl, TargetInfo, TargetRequest, TargetTest};
+use crate::admin_api::{
+    AdminError, ApiResult, DeleteQuery, ErrorKind, TargetInfo, TargetRequest, TargetTest, endpoints,
+};
+use crate::backend::AdminBackend;
+use crate::backend::dispatch::{Call, Routes};
 
 /// The region for which requests to an S3 target are signed by default.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -164,7 +163,7 @@ impl TargetRequest {
 }
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::LIST_TARGETS, list)
         .serve(endpoints::ADD_TARGET, add)
         .serve(endpoints::GET_TARGET, show)
@@ -173,14 +172,9 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::TEST_TARGET, test)
 }
 
-fn operations(control: &dyn ClusterControl) -> Result<&dyn TargetControl, AdminError> {
-    let unsupported = || AdminError::new(ErrorKind::NotFound, "this node does not support targets");
-    control.targets().ok_or_else(unsupported)
-}
-
 /// Returns the request, with each account in its allow list replaced by the account's number.
 fn parse(
-    control: &dyn ClusterControl,
+    control: &AdminBackend,
     input: ApiResult<TargetRequest>,
 ) -> Result<TargetRequest, AdminError> {
     let mut request = input?;
@@ -194,25 +188,25 @@ fn parse(
     Ok(request)
 }
 
-fn find(control: &dyn ClusterControl, name: &str) -> Result<Arc<Target>, AdminError> {
-    let (operations, (registry, _)) = (operations(control)?, control.identity_registry()?);
-    let missing = || operations.target_error(TargetError::NoSuchTarget(name.to_owned()));
+fn find(control: &AdminBackend, name: &str) -> Result<Arc<Target>, AdminError> {
+    let (registry, _) = control.identity_registry()?;
+    let missing = || control.target_error(TargetError::NoSuchTarget(name.to_owned()));
     registry.target(name).ok_or_else(missing)
 }
 
-async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetInfo> {
-    let report = operations(control)?.describe_targets(std::slice::from_ref(&target)).await?.pop();
+async fn describe(control: &AdminBackend, target: Arc<Target>) -> ApiResult<TargetInfo> {
+    let report = control.describe_targets(std::slice::from_ref(&target)).await?.pop();
     report.ok_or_else(|| AdminError::new(ErrorKind::Internal, "the report is empty"))
 }
 
 async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetInfo>> {
     let targets = control.identity_registry()?.0.targets();
-    operations(&*control)?.describe_targets(&targets).await
+    control.describe_targets(&targets).await
 }
 
 async fn add(Call { control, input, .. }: Call<0, TargetRequest>) -> ApiResult<TargetInfo> {
-    let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
-    let failed = |error| operations.target_error(error);
+    let request = parse(&control, input)?;
+    let failed = |error| control.target_error(error);
     let (Some(name), Some(url)) = (&request.name, request.parsed_url().map_err(failed)?) else {
         return Err(AdminError::new(ErrorKind::Invalid, "a new target needs a name and a URL"));
     };
@@ -220,29 +214,27 @@ async fn add(Call { control, input, .. }: Call<0, TargetRequest>) -> ApiResult<T
     request.apply(&mut target).map_err(failed)?;
     let (registry, _) = control.identity_registry()?;
     let target = registry.add_target(target).await.map_err(failed)?;
-    describe(&*control, Arc::new(target)).await
+    describe(&control, Arc::new(target)).await
 }
 
 async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetInfo> {
-    describe(&*control, find(&*control, &name)?).await
+    describe(&control, find(&control, &name)?).await
 }
 
 async fn change(
     Call { control, path: [name], input }: Call<1, TargetRequest>,
 ) -> ApiResult<TargetInfo> {
-    let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
+    let request = parse(&control, input)?;
     let (registry, _) = control.identity_registry()?;
     let changed = Box::pin(registry.update_target(&name, |target| request.apply(target))).await;
-    describe(&*control, Arc::new(changed.map_err(|error| operations.target_error(error))?)).await
+    describe(&control, Arc::new(changed.map_err(|error| control.target_error(error))?)).await
 }
 
 async fn test(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetTest> {
-    let target = control.identity_registry()?.0.connected_target(find(&*control, &name)?);
-    operations(&*control)?.test_target(&target).await
+    let target = control.identity_registry()?.0.connected_target(find(&control, &name)?);
+    control.test_target(&target).await
 }
 
 async fn remove(Call { control, path: [name], input }: Call<1, DeleteQuery>) -> ApiResult<()> {
-    let query = input?;
-    operations(&*control)?.remove_target(&name, query).await?;
-    Ok(())
+    control.remove_target(&name, input?).await
 }

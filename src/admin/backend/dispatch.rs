@@ -16,56 +16,47 @@ use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::control::ClusterControl;
-use super::endpoint::{Body, Endpoint, Input, Operation, OptionalBody, Query};
-use super::error::{ApiResult, invalid};
+use super::control::AdminBackend;
+use crate::admin_api::{ApiResult, Body, Endpoint, Input, Operation, OptionalBody, Query, invalid};
 
 /// The argument of a handler: a request with `N` path parameters and the input `T`.
-pub struct Call<const N: usize = 0, T = (), C: ?Sized = dyn ClusterControl> {
+pub(super) struct Call<const N: usize = 0, T = ()> {
     /// The node that serves the request.
-    pub control: Arc<C>,
+    pub(super) control: Arc<AdminBackend>,
     /// The decoded path parameters, from left to right.
-    pub path: [String; N],
+    pub(super) path: [String; N],
     /// The query or body. It is a result so that a handler can report a missing resource first.
-    pub input: ApiResult<T>,
+    pub(super) input: ApiResult<T>,
 }
 
-/// A set of handlers that operate on a `C`.
-pub struct Routes<C: ?Sized = dyn ClusterControl> {
-    pub(super) router: Router<Arc<C>>,
+/// A set of handlers.
+#[derive(Default)]
+pub(super) struct Routes {
+    pub(super) router: Router<Arc<AdminBackend>>,
     /// The names of the endpoints in `router`.
     pub(super) served: Vec<&'static str>,
 }
 
 type Parameters = Result<Path<Vec<String>>, PathRejection>;
-type Handler<C> =
-    dyn Fn(Arc<C>, Vec<String>, Request) -> BoxFuture<'static, Response> + Send + Sync;
+type Handler =
+    dyn Fn(Arc<AdminBackend>, Vec<String>, Request) -> BoxFuture<'static, Response> + Send + Sync;
 
 impl Routes {
-    /// Creates an empty set. Unlike `default`, it fixes `C`, so a closure needs no type annotation.
-    pub(super) fn new() -> Self {
-        Self::default()
-    }
-}
-
-impl<C: ?Sized + Send + Sync + 'static> Default for Routes<C> {
-    fn default() -> Self {
-        Self { router: Router::new(), served: Vec::new() }
-    }
-}
-
-impl<C: ?Sized + Send + Sync + 'static> Routes<C> {
     /// Adds the handler of `endpoint`.
     #[must_use]
-    pub fn serve<const N: usize, I, R, H, F>(self, endpoint: Endpoint<N, I, R>, handler: H) -> Self
+    pub(super) fn serve<const N: usize, I, R, H, F>(
+        self,
+        endpoint: Endpoint<N, I, R>,
+        handler: H,
+    ) -> Self
     where
         I: Decode,
         R: Serialize,
-        H: FnOnce(Call<N, I::Value, C>) -> F + Copy + Send + Sync + 'static,
+        H: FnOnce(Call<N, I::Value>) -> F + Copy + Send + Sync + 'static,
         F: Future<Output = ApiResult<R>> + Send,
     {
         let status = endpoint.operation.status;
-        let boxed: Arc<Handler<C>> = Arc::new(move |control, path, request| {
+        let boxed: Arc<Handler> = Arc::new(move |control, path, request| {
             Box::pin(async move {
                 let input = match I::decode(request).await {
                     Ok(input) => input,
@@ -77,10 +68,12 @@ impl<C: ?Sized + Send + Sync + 'static> Routes<C> {
         self.serve_boxed(endpoint.operation, boxed)
     }
 
-    fn serve_boxed(mut self, operation: &'static Operation, handler: Arc<Handler<C>>) -> Self {
+    fn serve_boxed(mut self, operation: &'static Operation, handler: Arc<Handler>) -> Self {
         // A declaration can only name a standard method, and each of those has a filter.
         let Ok(method) = MethodFilter::try_from(operation.method.clone()) else { return self };
-        let run = move |State(control): State<Arc<C>>, path: Parameters, request: Request| async move {
+        let run = move |State(control): State<Arc<AdminBackend>>,
+                        path: Parameters,
+                        request: Request| async move {
             match path {
                 Ok(Path(path)) => handler(control, path, request).await,
                 // For compatibility, only the identity endpoints report an invalid path as JSON.
@@ -96,13 +89,13 @@ impl<C: ?Sized + Send + Sync + 'static> Routes<C> {
 
     /// Sets the maximum size of a request body for the handlers that were added so far.
     #[must_use]
-    pub fn body_limit(self, bytes: usize) -> Self {
+    pub(super) fn body_limit(self, bytes: usize) -> Self {
         Self { router: self.router.layer(DefaultBodyLimit::max(bytes)), ..self }
     }
 
     /// Adds the handlers of `other`.
     #[must_use]
-    pub fn merge(mut self, other: Self) -> Self {
+    pub(super) fn merge(mut self, other: Self) -> Self {
         self.served.extend(other.served);
         Self { router: self.router.merge(other.router), ..self }
     }
@@ -126,7 +119,7 @@ fn respond<R: Serialize>(status: StatusCode, result: ApiResult<R>) -> Response {
 type Decoded<T> = Result<ApiResult<T>, BytesRejection>;
 
 /// An input that the server can read from a request.
-pub trait Decode: Input {
+pub(super) trait Decode: Input {
     /// Reads the input. The outer error ends the request, and the handler receives the inner one.
     fn decode(request: Request) -> impl Future<Output = Decoded<Self::Value>> + Send;
 }

@@ -7,12 +7,11 @@ use quorate_sync::backup::{
 
 use super::replication::replicator;
 use super::sites::registry_error;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+use crate::admin_api::{AdminError, ApiResult, ErrorKind, endpoints};
+use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::GET_BACKUP, status)
         .serve(endpoints::SET_BACKUP, set_up)
         .serve(endpoints::STOP_BACKUP, stop)
@@ -29,7 +28,7 @@ fn backup_error(error: BackupError) -> AdminError {
 }
 
 async fn status(Call { control, .. }: Call) -> ApiResult<BackupStatus> {
-    let catalog = replicator(&*control)?.catalog();
+    let catalog = replicator(&control)?.catalog();
     let versioned = catalog.registry().buckets().into_iter().filter(|it| it.is_versioned());
     Ok(BackupStatus {
         versioned: versioned.map(|it| it.name.to_string()).collect(),
@@ -38,19 +37,19 @@ async fn status(Call { control, .. }: Call) -> ApiResult<BackupStatus> {
 }
 
 async fn set_up(Call { control, input, .. }: Call<0, SetBackupRequest>) -> ApiResult<BackupStatus> {
-    let (catalog, request) = (replicator(&*control)?.catalog(), input?);
+    let (catalog, request) = (replicator(&control)?.catalog(), input?);
     backup::set_up(catalog, &request).await.map_err(backup_error)?;
     Ok(backup_status(catalog))
 }
 
 async fn stop(Call { control, .. }: Call) -> ApiResult<()> {
-    backup::stop(replicator(&*control)?).await.map_err(backup_error)
+    backup::stop(replicator(&control)?).await.map_err(backup_error)
 }
 
 async fn record_test(
     Call { control, input, .. }: Call<0, RecordTestRequest>,
 ) -> ApiResult<BackupStatus> {
-    let (catalog, test) = (replicator(&*control)?.catalog(), input?);
+    let (catalog, test) = (replicator(&control)?.catalog(), input?);
     backup::record_test(catalog, test).await.map_err(backup_error)?;
     Ok(backup_status(catalog))
 }

@@ -9,17 +9,15 @@ use quorate_sync::bucket_import::{
     CancelReport, ImportError, ImportOptions, ImportStatus, Importer,
 };
 
-use crate::admin_api::api::CreateBucketRequest;
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::dispatch::{Call, Routes};
-use crate::admin_api::endpoints;
-use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::imports::{
-    BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest,
+use crate::admin_api::{
+    AdminError, ApiResult, BucketImportReport, CancelImportRequest, CreateBucketRequest, ErrorKind,
+    StartImportReport, StartImportRequest, endpoints,
 };
+use crate::backend::AdminBackend;
+use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
+    Routes::default()
         .serve(endpoints::LIST_IMPORTS, list)
         .serve(endpoints::GET_IMPORT, status)
         .serve(endpoints::START_IMPORT, start)
@@ -41,12 +39,12 @@ impl From<ImportError> for AdminError {
     }
 }
 
-fn importer(control: &dyn ClusterControl) -> Result<Arc<Importer>, AdminError> {
+fn importer(control: &AdminBackend) -> Result<Arc<Importer>, AdminError> {
     let unsupported = || AdminError::new(ErrorKind::NotFound, "this node cannot import buckets");
-    control.importer().ok_or_else(unsupported)
+    control.node.importer().cloned().ok_or_else(unsupported)
 }
 
-fn bucket(control: &dyn ClusterControl, name: &str) -> Result<Arc<BucketRecord>, AdminError> {
+fn bucket(control: &AdminBackend, name: &str) -> Result<Arc<BucketRecord>, AdminError> {
     audit::object(name, "");
     control.identity_registry()?.0.bucket(name).ok_or_else(|| {
         AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"))
@@ -69,13 +67,13 @@ fn report(importer: &Importer, status: ImportStatus) -> BucketImportReport {
 }
 
 async fn list(Call { control, .. }: Call) -> ApiResult<Vec<BucketImportReport>> {
-    let importer = importer(&*control)?;
+    let importer = importer(&control)?;
     Ok(importer.statuses().into_iter().map(|it| report(&importer, it)).collect())
 }
 
 async fn status(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketImportReport> {
-    let importer = importer(&*control)?;
-    let status = importer.status(&*bucket(&*control, &name)?);
+    let importer = importer(&control)?;
+    let status = importer.status(&*bucket(&control, &name)?);
     status.map(|it| report(&importer, it)).ok_or_else(|| {
         AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' has not been imported"))
             .next(format!("quorate bucket import {name} --from TARGET"))
@@ -87,7 +85,7 @@ async fn start(
 ) -> ApiResult<StartImportReport> {
     let StartImportRequest { from, owner, bandwidth, manual_finish, again } = input?;
     audit::parameter("from", &from);
-    let (importer, (registry, _)) = (importer(&*control)?, control.identity_registry()?);
+    let (importer, (registry, _)) = (importer(&control)?, control.identity_registry()?);
     let earlier = registry.bucket(&name).and_then(|bucket| importer.status(&bucket));
     let warnings = match earlier.filter(|status| status.target == from) {
         // The options of a running import can be changed while its origin is down.
@@ -108,7 +106,7 @@ async fn start(
         let (name, level, kv) = (name.clone(), Some(Level::Strong), None);
         control.create_bucket(CreateBucketRequest { name, level, n: None, owner, kv }).await?;
     }
-    let bucket = bucket(&*control, &name)?;
+    let bucket = bucket(&control, &name)?;
     let actual = registry.credential_of(&bucket.owner).map(|it| it.access_key_id.clone());
     if owner.is_some() && owner != actual {
         let message = format!("bucket '{name}' exists and has another owner; omit the owner");
@@ -120,7 +118,7 @@ async fn start(
 }
 
 async fn finish(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketImportReport> {
-    let (importer, bucket) = (importer(&*control)?, bucket(&*control, &name)?);
+    let (importer, bucket) = (importer(&control)?, bucket(&control, &name)?);
     let status = importer.finish(&bucket).await?;
     Ok(report(&importer, status))
 }
@@ -129,7 +127,7 @@ async fn cancel(
     Call { control, path: [name], input }: Call<1, CancelImportRequest>,
 ) -> ApiResult<CancelReport> {
     let CancelImportRequest { force } = input?;
-    let (importer, bucket) = (importer(&*control)?, bucket(&*control, &name)?);
+    let (importer, bucket) = (importer(&control)?, bucket(&control, &name)?);
     audit::parameter("force", &force.to_string());
     let loss = importer.loss(&bucket).await?;
     let cancelled = force || (loss.complete && loss.objects == 0);

@@ -1,14 +1,13 @@
 //! Deletion of identities, and the search for the resources that depend on them.
 
-use crate::admin_api::control::ClusterControl;
-use crate::admin_api::error::{AdminError, ErrorKind};
+use crate::admin_api::{
+    AccessKeyInfo, AdminError, ErrorKind, GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, UserInfo,
+};
+use crate::backend::AdminBackend;
 use quorate_registry::Registry;
 use quorate_registry::identities::{Account, AccountEdit, IamError, IdentityKind};
 
 use super::view::{Resource, find_policy, find_provider, label, mentions, trusting_roles};
-use crate::admin_api::identity::{
-    AccessKeyInfo, GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, UserInfo,
-};
 
 /// The number of dependents that an error message names.
 const LISTED_MAX: usize = 20;
@@ -147,8 +146,8 @@ impl Deletable for AccessKeyInfo {
 
 /// Rejects the deletion of a credential whose account has identities, because they would be deleted
 /// with the credential. The root account is exempt, because it keeps its identities.
-pub(in crate::admin_api) fn check_credential_deletion(
-    control: &dyn ClusterControl,
+pub(in crate::backend) fn check_credential_deletion(
+    control: &AdminBackend,
     access_key_id: &str,
 ) -> Result<(), AdminError> {
     // In these cases, the deletion itself either fails or affects no identities.
