@@ -37,7 +37,6 @@ pub struct InitReport {
     pub nodes: Vec<String>,
     /// The nodes that did not confirm the layout during this request, each with the reason. A node
     /// that lacks the layout fetches it later.
-    #[serde(default)]
     pub missed: Vec<String>,
 }
 
@@ -152,11 +151,9 @@ pub struct BucketInfo {
     /// The consistency level.
     pub level: Level,
     /// The mode of the key-value API in this bucket.
-    #[serde(default)]
     pub kv: KvMode,
     /// The bucket epoch, a counter that increases when a change to the bucket requires replicas to
     /// reject writes from before that change.
-    #[serde(default)]
     pub epoch: u64,
     /// The replication factor.
     pub n: u8,
@@ -175,33 +172,24 @@ pub struct BucketInfo {
     /// The number of index shards, which spread the bucket's keys across partitions.
     pub index_shards: u16,
     /// The default storage class, used for objects that are written without a class.
-    #[serde(default)]
     pub class: StorageClass,
     /// The encoding of large objects in the default storage class: `copies` for replication, or an
     /// erasure code such as `4+2`.
-    #[serde(default)]
     pub kept_as: String,
     /// The bucket's quota.
-    #[serde(default)]
     pub quota: Quota,
     /// The bucket's current usage, including its key-value entries; `null` in bucket lists.
-    #[serde(default)]
     pub holds: Option<StorageAmount>,
     /// The open multipart uploads; `null` in bucket lists. Their bytes count towards quotas, in
     /// addition to the stored data in `holds`.
-    #[serde(default)]
     pub open_uploads: Option<OpenUploads>,
     /// The data that remains to be re-encoded; `null` in bucket lists.
-    #[serde(default)]
     pub to_reencode: Option<StorageAmount>,
     /// The small objects that are packed or wait to be packed; `null` in bucket lists.
-    #[serde(default)]
     pub packing: Option<PackingStatus>,
     /// The permissions granted to credentials other than the bucket owner's.
-    #[serde(default)]
     pub grants: Vec<GrantInfo>,
     /// Whether the bucket policy or ACL allows public access.
-    #[serde(default)]
     pub public: bool,
 }
 
@@ -225,7 +213,6 @@ pub struct WriteInfo {
     pub lost_to: Option<String>,
     /// The version vector of the current write. Each entry has an actor (a writer) and its counter.
     /// An actor is written as `node.boot.stint`: the node, its boot count and the actor epoch.
-    #[serde(default)]
     pub vector: Vec<String>,
 }
 
@@ -285,7 +272,6 @@ pub struct BytesReport {
     pub extents_count: usize,
     /// The offset in bytes at which the object's data begins in its extent, if that extent is a
     /// pack that several objects share; `null` otherwise.
-    #[serde(default)]
     pub pack_offset: Option<u64>,
     /// The first 64 extents.
     pub extents: Vec<ExtentInfo>,

@@ -33,7 +33,6 @@ pub struct DisksReport {
     /// The node's disks and any configured directories that contain no disk, sorted by directory.
     pub disks: Vec<DiskInfo>,
     /// The usage of each medium on this node.
-    #[serde(default)]
     pub media: Vec<MediumUsage>,
 }
 
@@ -60,13 +59,10 @@ pub struct DiskInfo {
     /// counted.
     pub extents_left: Option<u64>,
     /// The configured kind of the disk.
-    #[serde(default)]
     pub medium: Medium,
     /// Whether reads from the disk persistently take too long, which suggests a hardware fault.
-    #[serde(default)]
     pub slow: bool,
     /// The mean duration of recent reads in milliseconds; `null` if there were none.
-    #[serde(default)]
     pub read_millis: Option<u64>,
 }
 

@@ -388,7 +388,6 @@ pub struct StoredHints {
     /// The age of the oldest deliverable hint in seconds, measured from the start of its write.
     pub oldest_seconds: Option<u64>,
     /// The number of hinted rows that are corrupt and cannot be read.
-    #[serde(default)]
     pub damaged: u64,
 }
 

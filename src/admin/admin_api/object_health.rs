@@ -133,7 +133,6 @@ pub struct LossReport {
     /// Whether every object was examined. If not, more objects may be lost.
     pub complete: bool,
     /// The buckets that lost a majority of some replicas, or in which a corrupt write was discarded.
-    #[serde(default)]
     pub possible: Vec<PossibleLoss>,
 }
 

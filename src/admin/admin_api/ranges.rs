@@ -19,10 +19,8 @@ pub struct PartitionMap {
     pub partitions: Vec<PartitionInfo>,
     /// The partition number of each entry of `partitions`. It equals the entry's index until the
     /// ring doubles.
-    #[serde(default)]
     pub numbers: Vec<u32>,
     /// The ranges of all split index shards.
-    #[serde(default)]
     pub ranges: Vec<RangeInfo>,
 }
 
@@ -99,18 +97,13 @@ pub struct BucketOverview {
     #[serde(flatten)]
     pub bucket: BucketInfo,
     /// The bucket's current redundancy; `null` if the responding node has no layout.
-    #[serde(default)]
     pub redundancy: Option<BucketRedundancy>,
     /// The bucket's rate limits.
-    #[serde(default)]
     pub rate_limits: RateLimits,
     /// The destination of the bucket's server access logs; `null` if logging is disabled.
-    #[serde(default)]
     pub logging: Option<AccessLogging>,
     /// The bucket's static website configuration; `null` if the bucket is not a website.
-    #[serde(default)]
     pub website: Option<Website>,
     /// The part of `holds` that belongs to the key-value API. Each key counts as one object.
-    #[serde(default)]
     pub values: Option<StorageAmount>,
 }

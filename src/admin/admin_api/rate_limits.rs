@@ -13,10 +13,8 @@ pub struct KeyReport {
     #[serde(flatten)]
     pub key: KeyInfo,
     /// The twelve-digit number that identifies the credential's account in ARNs.
-    #[serde(default)]
     pub account_number: String,
     /// The rate limits of the credential's account.
-    #[serde(default)]
     pub rate_limits: RateLimits,
 }
 
@@ -27,6 +25,5 @@ pub struct BucketSummary {
     #[serde(flatten)]
     pub bucket: BucketInfo,
     /// The bucket's rate limits.
-    #[serde(default)]
     pub rate_limits: RateLimits,
 }

@@ -30,7 +30,6 @@ pub struct RebuildState {
     /// that are down count as lost.
     pub dangers: Vec<String>,
     /// Whether the dangers may end once repair has verified the other disks of a sole server.
-    #[serde(default)]
     pub is_provisional: bool,
     /// The work that is still in progress.
     pub waits_for: Option<String>,

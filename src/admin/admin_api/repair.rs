@@ -59,7 +59,6 @@ pub struct RepairRun {
     pub done: u32,
     /// The number of partitions that were compared since this repair started but were not fully
     /// verified, because replicas were down or data is missing.
-    #[serde(default)]
     pub short: u32,
     /// The estimated remaining time at the current rate, in seconds; `null` until a partition is
     /// done.

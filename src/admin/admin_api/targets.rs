@@ -115,7 +115,6 @@ pub struct TargetInfo {
     /// The HTTP proxy, with `***` in place of a password.
     pub proxy: Option<String>,
     /// Whether the stored access key has a session token.
-    #[serde(default)]
     pub has_session_token: bool,
     /// The absolute path, on every node, of a file with credentials for an S3 endpoint.
     pub credentials_file: Option<String>,
@@ -128,10 +127,8 @@ pub struct TargetInfo {
     /// The STS endpoint that receives the web identity token.
     pub sts_url: Option<String>,
     /// Whether nodes never write to the S3 target.
-    #[serde(default)]
     pub read_only: bool,
     /// The buckets of which the target has rejected changes that are not retried.
-    #[serde(default)]
     pub incomplete_buckets: Vec<String>,
 }
 
