@@ -263,12 +263,6 @@ impl FaultMix {
         let longest = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX).max(100);
         Self { kinds: kinds.to_vec(), interval_millis_max: longest, duration_millis_max: longest }
     }
-
-    /// Returns whether the mix includes `kind`.
-    #[must_use]
-    pub fn has(&self, kind: Kind) -> bool {
-        self.kinds.contains(&kind)
-    }
 }
 
 /// Selects one element of `from`. The same seed always selects the same element.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_admin::admin_api::{
     ApiResult, ClusterStatus, Finding, LinksReport, MediumUsage, MigrationPlan, ServerReport,
-    SetupReport, SetupRequest, StartMigrationRequest, StopReport, UsageReport,
+    SetupReport, SetupRequest, StartMigrationRequest, StopReport,
 };
 use quorate_admin::backend::{LocalNode, NodeParts, QueryError, SelfCheck};
 use quorate_base::env::Workers;
@@ -49,11 +49,6 @@ impl Node {
     #[boxed]
     pub async fn status(&self, default_level: Level) -> ClusterStatus {
         self.admin().status(default_level).await
-    }
-
-    /// Returns the logical and raw bytes of the cluster.
-    pub async fn usage_report(&self) -> UsageReport {
-        self.admin().usage_report().await
     }
 
     /// Returns the findings about storage classes and media.

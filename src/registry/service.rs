@@ -128,13 +128,6 @@ impl Registry {
         })
     }
 
-    /// Returns this node's in-memory view, which is also the write guard for rows that belong to
-    /// buckets.
-    #[must_use]
-    pub const fn copy(&self) -> &Arc<RegistryCache> {
-        &self.cache
-    }
-
     /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
     /// during the check that it is empty, although its replicas reject writes.
     #[must_use]

@@ -73,12 +73,6 @@ impl SimTransport {
         Self { network, own: Endpoint { node, boot }, clock, routes: Arc::default() }
     }
 
-    /// Returns the node that owns this transport.
-    #[must_use]
-    pub fn node(&self) -> NodeId {
-        self.own.node
-    }
-
     /// Installs the component that writes and reads the metadata in frame headers.
     pub fn link_facts(&self, frame_metadata: Arc<dyn FrameMetadata>) {
         let mut state = self.network.state.lock();

@@ -19,13 +19,6 @@ pub const fn stored_length(plaintext: u64) -> u64 {
     plaintext.saturating_add(block_count(plaintext).saturating_mul(TAG_BYTES as u64))
 }
 
-/// Returns the size of the longest plaintext whose encrypted form fits in `stored` bytes.
-#[must_use]
-pub const fn plaintext_capacity(stored: u64) -> u64 {
-    let rest = (stored % BLOCK_BYTES as u64).saturating_sub(TAG_BYTES as u64);
-    stored / BLOCK_BYTES as u64 * PLAINTEXT_BYTES as u64 + rest
-}
-
 /// Returns the number of blocks for a plaintext of `plaintext` bytes.
 pub(super) const fn block_count(plaintext: u64) -> u64 {
     let blocks = plaintext.div_ceil(PLAINTEXT_BYTES as u64);
@@ -121,9 +114,7 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    use super::{
-        BLOCK_BYTES, Encryptor, PLAINTEXT_BYTES, encrypt_body, plaintext_capacity, stored_length,
-    };
+    use super::{BLOCK_BYTES, Encryptor, PLAINTEXT_BYTES, encrypt_body, stored_length};
     use crate::cipher::{ObjectKey, Salt};
 
     /// A failure of this test means that the storage format changed and existing data is
@@ -169,14 +160,6 @@ mod tests {
             prop_assert!(last.len() <= BLOCK_BYTES);
             prop_assert_eq!(stored.concat(), encrypt_body(&key, salt, &plaintext).unwrap());
             prop_assert_eq!(stored.concat().len() as u64, stored_length(length as u64));
-        }
-
-        #[test]
-        fn plaintext_capacity_is_exact(stored in 16..9_000_000_u64) {
-            let plaintext = plaintext_capacity(stored);
-
-            prop_assert!(stored_length(plaintext) <= stored);
-            prop_assert!(stored_length(plaintext + 1) > stored);
         }
     }
 }

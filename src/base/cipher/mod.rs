@@ -20,5 +20,5 @@ mod encrypt;
 mod keys;
 
 pub use decrypt::{Body, Decryptor};
-pub use encrypt::{Encryptor, encrypt_body, plaintext_capacity, stored_length};
+pub use encrypt::{Encryptor, encrypt_body, stored_length};
 pub use keys::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WRAPPING_BYTES, WrappingKey};

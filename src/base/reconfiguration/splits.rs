@@ -87,12 +87,6 @@ impl<'a> SplitBuilder<'a> {
         Self { layout, epoch, next, range_count: layout.range_count() }
     }
 
-    /// Returns the number of ranges in the next layout.
-    #[must_use]
-    pub const fn range_count(&self) -> usize {
-        self.range_count
-    }
-
     /// Returns the next layout, or `None` if nothing has changed.
     #[must_use]
     pub fn finish(self) -> Option<LayoutDraft> {

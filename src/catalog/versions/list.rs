@@ -94,12 +94,6 @@ impl ListedVersion {
         }
     }
 
-    /// Returns the time at which the source of a backup deleted this noncurrent version, if it did.
-    #[must_use]
-    pub fn deleted_at_source(&self) -> Option<UnixMillis> {
-        self.withdrawal.map(|it| UnixMillis(it.deleted.millis())).filter(|it| it.0 > 0)
-    }
-
     /// Returns the times at which the version was created and deleted at the source of a backup.
     #[must_use]
     pub const fn lifetime(&self) -> Lifetime {

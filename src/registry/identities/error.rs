@@ -53,21 +53,6 @@ impl IamError {
         }
     }
 
-    /// Returns the HTTP status that AWS sends with the error.
-    #[must_use]
-    pub const fn status(&self) -> u16 {
-        match self {
-            Self::NoSuchEntity(_) => 404,
-            Self::EntityAlreadyExists(_) | Self::DeleteConflict(_) | Self::LimitExceeded(_) => 409,
-            Self::MalformedPolicyDocument(_)
-            | Self::ValidationError(_)
-            | Self::PackedPolicyTooLarge(_) => 400,
-            Self::AccessDenied(_) => 403,
-            Self::Registry(RegistryError::Internal { .. }) => 500,
-            Self::Registry(_) => 503,
-        }
-    }
-
     pub(super) fn missing(noun: &str, name: &str) -> Self {
         Self::NoSuchEntity(format!("The {noun} with name {name} cannot be found."))
     }

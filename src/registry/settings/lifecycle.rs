@@ -295,17 +295,6 @@ pub fn is_expired(
     rules.iter().any(|rule| rule.is_expired(subject, now, day))
 }
 
-/// Returns whether a multipart upload, given by its key and start time, is due to be aborted.
-#[must_use]
-pub fn is_upload_expired(
-    rules: &[LifecycleRule],
-    upload: (&str, UnixMillis),
-    now: UnixMillis,
-    day: Duration,
-) -> bool {
-    upload_expiry(rules, upload, day).is_some_and(|(end, _)| end <= now)
-}
-
 /// Returns the earliest time at which a multipart upload is aborted, and the ID of the responsible
 /// rule. The time is reported in `x-amz-abort-date`.
 #[must_use]
@@ -356,7 +345,7 @@ mod tests {
         DAY, Expiration, LifecycleFilter, LifecycleRule, LifecycleSubject, NoncurrentExpiration,
         NoncurrentTransition, SMALL_OBJECT_BYTES, SmallObjectRule, StorageClass, Tags, Transition,
         TransitionTime, VersionPosition, class_due, common_prefix, due_after, expiry, is_expired,
-        is_upload_expired, upload_expiry,
+        upload_expiry,
     };
     use quorate_base::env::UnixMillis;
     use std::time::Duration;
@@ -502,9 +491,9 @@ mod tests {
         let rules = [later.clone(), sooner, uploads.clone()];
         assert_eq!(expiry(&rules, &subject), Some((seconds(2 * 86_400), "a/")));
         assert_eq!(expiry(std::slice::from_ref(&off), &subject), None);
-        assert!(is_upload_expired(&rules, ("a/b", seconds(0)), seconds(20), SHORT_DAY));
-        assert!(!is_upload_expired(&rules, ("a/b", seconds(0)), seconds(19), SHORT_DAY));
-        assert!(!is_upload_expired(&rules, ("b", seconds(0)), seconds(99), SHORT_DAY));
+        let end = upload_expiry(&rules, ("a/b", seconds(0)), SHORT_DAY);
+        assert_eq!(end, Some((seconds(20), "a/")));
+        assert_eq!(upload_expiry(&rules, ("b", seconds(0)), SHORT_DAY), None);
         let end = upload_expiry(&rules, ("a/b", seconds(1)), DAY);
         assert_eq!(end, Some((seconds(3 * 86_400), "a/")));
         assert_eq!(common_prefix(&rules), "a");

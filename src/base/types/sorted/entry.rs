@@ -31,13 +31,4 @@ impl<'a, K, V> SortedEntry<'a, K, V> {
     {
         self.or_insert_with(V::default)
     }
-
-    /// Applies `modify` to the value if the key is present.
-    #[must_use]
-    pub fn and_modify(self, modify: impl FnOnce(&mut V)) -> Self {
-        if let Ok(index) = self.position {
-            modify(&mut self.entries[index].1);
-        }
-        self
-    }
 }

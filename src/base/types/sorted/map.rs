@@ -53,17 +53,6 @@ impl<K, V> SortedMap<K, V> {
         self.iter().next()
     }
 
-    /// Returns the entry with the largest key.
-    #[must_use]
-    pub fn last_key_value(&self) -> Option<(&K, &V)> {
-        self.iter().next_back()
-    }
-
-    /// Removes and returns the entry with the smallest key.
-    pub fn pop_first(&mut self) -> Option<(K, V)> {
-        (!self.is_empty()).then(|| self.entries.remove(0))
-    }
-
     /// Removes and returns the entry with the largest key.
     pub fn pop_last(&mut self) -> Option<(K, V)> {
         self.entries.pop()
@@ -92,11 +81,6 @@ impl<K, V> SortedMap<K, V> {
     /// Returns the mutable values in key order.
     pub fn values_mut(&mut self) -> ValuesMut<'_, K, V> {
         ValuesMut(self.entries.iter_mut())
-    }
-
-    /// Converts the map into its keys, in ascending order.
-    pub fn into_keys(self) -> IntoKeys<K, V> {
-        IntoKeys(self.entries.into_iter())
     }
 
     /// Converts the map into its values, in key order.

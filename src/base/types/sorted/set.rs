@@ -33,49 +33,15 @@ impl<T> SortedSet<T> {
         self.elements.is_empty()
     }
 
-    /// Removes all elements.
-    pub fn clear(&mut self) {
-        self.elements.clear();
-    }
-
-    /// Removes the elements for which `keep` returns false.
-    pub fn retain(&mut self, keep: impl FnMut(&T) -> bool) {
-        self.elements.retain(keep);
-    }
-
-    /// Returns the smallest element.
-    #[must_use]
-    pub fn first(&self) -> Option<&T> {
-        self.elements.first()
-    }
-
     /// Returns the largest element.
     #[must_use]
     pub fn last(&self) -> Option<&T> {
         self.elements.last()
     }
 
-    /// Removes and returns the smallest element.
-    pub fn pop_first(&mut self) -> Option<T> {
-        (!self.is_empty()).then(|| self.elements.remove(0))
-    }
-
-    /// Removes and returns the largest element.
-    pub fn pop_last(&mut self) -> Option<T> {
-        self.elements.pop()
-    }
-
     /// Returns the elements in ascending order.
     pub fn iter(&self) -> slice::Iter<'_, T> {
         self.elements.iter()
-    }
-
-    /// Returns the stored element that equals `element`.
-    pub fn get<Q: Ord + ?Sized>(&self, element: &Q) -> Option<&T>
-    where
-        T: Borrow<Q>,
-    {
-        self.elements.get(self.search(element).ok()?)
     }
 
     /// Returns whether the set contains `element`.
@@ -122,27 +88,10 @@ impl<T: Ord> SortedSet<T> {
         Selection { candidates: self.iter(), other, is_in_other: true }
     }
 
-    /// Returns the elements of both sets, in ascending order and without duplicates.
-    pub fn union<'a>(&'a self, other: &'a Self) -> vec::IntoIter<&'a T> {
-        SortedSet::from_unsorted(self.iter().chain(other).collect(), Duplicate::First).into_iter()
-    }
-
     /// Returns whether `other` contains all elements of this set.
     #[must_use]
     pub fn is_subset(&self, other: &Self) -> bool {
         self.difference(other).next().is_none()
-    }
-
-    /// Returns whether this set contains all elements of `other`.
-    #[must_use]
-    pub fn is_superset(&self, other: &Self) -> bool {
-        other.is_subset(self)
-    }
-
-    /// Returns whether the sets have no element in common.
-    #[must_use]
-    pub fn is_disjoint(&self, other: &Self) -> bool {
-        self.intersection(other).next().is_none()
     }
 
     /// Sorts `elements`. Among equal elements, the one that `kept` selects remains.

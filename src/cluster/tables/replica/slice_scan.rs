@@ -84,22 +84,8 @@ pub(in crate::tables) fn scan_slice(
 }
 
 impl Replica {
-    /// Calls `visit` with the sort key and the record of each local row under a routing key, in key
-    /// order and excluding tombstones. The rows come from one consistent snapshot.
-    ///
-    /// # Errors
-    /// Returns an error if the rows cannot be read.
-    pub async fn fold_slice_rows<T: Default + Send + 'static>(
-        &self,
-        table: TableId,
-        (partition, routing): (Partition, Bytes),
-        visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
-    ) -> Result<T, StoreError> {
-        let prefix = stored_key(partition, &routing, b"").to_vec();
-        self.fold_ranges(table, prefix.len(), vec![KeyRange::prefix(prefix)], visit).await
-    }
-
-    /// Works like [`Replica::fold_slice_rows`] for one scan range of an index shard.
+    /// Calls `visit` with the sort key and the record of each local row in one scan range of an index
+    /// shard, in key order and excluding tombstones. The rows come from one consistent snapshot.
     pub async fn fold_scan_range<T: Default + Send + 'static>(
         &self,
         table: TableId,

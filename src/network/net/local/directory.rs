@@ -96,12 +96,6 @@ impl LocalNetwork {
         self.0.load().addresses.contains_key(&canonical_address(address))
     }
 
-    /// Returns the peer addresses of this server.
-    #[must_use]
-    pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.0.load().addresses.keys().copied().collect()
-    }
-
     /// Returns the nodes of this server that are not attached.
     #[must_use]
     pub fn absent_nodes(&self) -> Vec<NodeId> {
