@@ -95,8 +95,11 @@ impl ServerArgs {
         let ResolvedConfig { config, generated, initial_resources, fileless, .. } = resolved;
         if let Some(take_over) = &options.take_over {
             let now = OsClock::new().wall();
-            let stores_secret = generated.as_ref().is_some_and(GeneratedSettings::has_secret);
-            take_over.check(initial_resources.minio_root(), stores_secret, now)?;
+            let secret = match generated.as_ref().is_some_and(GeneratedSettings::has_secret) {
+                true => quorate_migration::SecretLocation::Drives,
+                false => quorate_migration::SecretLocation::Configuration,
+            };
+            take_over.check(initial_resources.minio_root(), secret, now)?;
         }
         for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(

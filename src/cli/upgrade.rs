@@ -14,8 +14,7 @@ use super::table::{Table, or_dash};
 pub(super) enum UpgradeCommand {
     /// Keep the current formats after an upgrade, so that the nodes can be rolled back
     ///
-    /// Run this before the upgrade. If the running release does not have this command, start the
-    /// upgraded nodes with QUORATE_UPGRADE_HOLD=true instead.
+    /// Run this before the upgrade, or start the upgraded nodes with QUORATE_UPGRADE_HOLD=true.
     Hold,
     /// Show the release of each member, and whether a rollback is possible
     Status,

@@ -55,6 +55,15 @@ fn refusal(not_kept: &[String]) -> String {
     )
 }
 
+/// The place where a server keeps its cluster secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretLocation {
+    /// The operator supplies the secret.
+    Configuration,
+    /// The server generates the secret, and stores it beside the data.
+    Drives,
+}
+
 impl TakeOver {
     /// Describes the takeover of `drives`.
     #[must_use]
@@ -86,7 +95,6 @@ impl TakeOver {
     }
 
     /// Checks, before the first start writes anything, that the takeover can keep everything.
-    /// `stores_secret` is whether the server would store a generated cluster secret on the drives.
     /// It blocks.
     ///
     /// # Errors
@@ -94,7 +102,7 @@ impl TakeOver {
     pub fn check(
         &self,
         root: Option<Secret>,
-        stores_secret: bool,
+        cluster_secret: SecretLocation,
         now: UnixMillis,
     ) -> anyhow::Result<()> {
         let has_node = |directory: PathBuf| directory.join(IDENTITY_FILE).exists();
@@ -113,7 +121,7 @@ impl TakeOver {
             .map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?
             .0
             .plan(&self.targets);
-        if spec.kms_key.is_some() && stores_secret {
+        if spec.kms_key.is_some() && cluster_secret == SecretLocation::Drives {
             let reason = "the protection of encrypted objects: set QUORATE_CLUSTER__SECRET to a long \
                           random text, or a generated secret on the drives will open their keys";
             plan.not_kept.push(reason.to_owned());

@@ -53,7 +53,7 @@ impl Salvager<'_> {
             key.ok_or(CatalogError::Encryption(EncryptionError::OtherKey))
         };
         let read = (OsClock::new().wall(), ServiceLevel { level: Level::Eventual, degraded: true });
-        quorate_values::decrypted_state(&record, (bucket, &key), read, &keys)
+        quorate_values::decrypted_state(record, (bucket, &key), read, &keys)
             .map_err(|error| error.to_string())
     }
 

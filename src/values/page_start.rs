@@ -116,7 +116,7 @@ impl<'a> KvStore<'a> {
                 true => self.local_last_keys(request.clone()).await.ok(),
                 false => {
                     let request = ValueRequest::LastKeys(request.clone());
-                    call_peer(&self.coordinator, node, &request).await.ok()
+                    call_peer(self.coordinator, node, &request).await.ok()
                 }
             };
             if let Some(ValueReply::LastKeys(mut last)) = reply {

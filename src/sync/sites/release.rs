@@ -42,8 +42,8 @@ enum Refusal {
 }
 
 impl Refusal {
-    fn of(is_older: Option<bool>, is_held: bool) -> Option<Self> {
-        if is_older == Some(true) { Some(Self::Older) } else { is_held.then_some(Self::Held) }
+    fn if_older(is_older: Option<bool>) -> Option<Self> {
+        (is_older == Some(true)).then_some(Self::Older)
     }
 
     fn error(self, site: &str) -> SiteError {
@@ -109,7 +109,8 @@ impl Sites {
                 earlier => self.is_older(site, revision).await.or(earlier),
             };
             let is_held = revision.is_none() && self.is_held(own, site).await;
-            let verdict = Verdict { time, is_older, refusal: Refusal::of(is_older, is_held) };
+            let refusal = Refusal::if_older(is_older).or(is_held.then_some(Refusal::Held));
+            let verdict = Verdict { time, is_older, refusal };
             self.state.sync.lock().verdicts.insert(site.name.clone(), verdict);
         }
         self.require_supported(&site.name)
@@ -125,7 +126,8 @@ impl Sites {
     ) -> Result<(), SiteError> {
         let is_held =
             revision.is_none() && entries.iter().filter_map(UpgradeHold::of).any(is_below_previous);
-        let refusal = Refusal::of(self.is_older(site, revision).await, is_held);
+        let refusal = Refusal::if_older(self.is_older(site, revision).await)
+            .or(is_held.then_some(Refusal::Held));
         refusal.map_or(Ok(()), |refusal| Err(refusal.error(&site.name)))
     }
 

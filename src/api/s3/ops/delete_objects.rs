@@ -257,7 +257,8 @@ mod tests {
         let (entries, _) =
             parse(format!("<Delete>{}</Delete>", objects.concat()).as_bytes()).unwrap();
 
-        let groups = group_by_key(entries).into_iter().map(|entries| entries.into_keys().collect());
+        let groups =
+            group_by_key(entries).into_iter().map(|entries| entries.keys().copied().collect());
 
         assert_eq!(groups.collect::<Vec<Vec<usize>>>(), [vec![1], vec![0, 2, 3]]);
     }

@@ -66,11 +66,6 @@ iterator! {
 }
 
 iterator! {
-    /// An iterator that owns the keys of a map.
-    IntoKeys<>(vec::IntoIter<(K, V)>) -> K, (key, _) => key
-}
-
-iterator! {
     /// An iterator that owns the values of a map.
     IntoValues<>(vec::IntoIter<(K, V)>) -> V, (_, value) => value
 }

@@ -9,7 +9,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::entry::SortedEntry;
-use super::iter::{IntoKeys, IntoValues, Iter, IterMut, Keys, Values, ValuesMut};
+use super::iter::{IntoValues, Iter, IterMut, Keys, Values, ValuesMut};
 use super::sort::SortSmall;
 
 /// A replacement for a small `BTreeMap`. A lookup takes O(log n) time, and an insertion O(n).

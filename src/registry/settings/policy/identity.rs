@@ -23,10 +23,16 @@ struct Document(Arc<Contents>);
 struct Contents {
     /// The document as it was written.
     text: String,
-    /// Whether the document is in MinIO's dialect.
-    is_minio: bool,
+    dialect: Dialect,
     as_aws: OnceLock<Option<Parsed>>,
     as_minio: OnceLock<Option<MinioPolicy>>,
+}
+
+/// The dialect in which a policy was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Dialect {
+    Aws,
+    Minio,
 }
 
 #[derive(Debug)]
@@ -43,10 +49,10 @@ impl From<Vec<Statement>> for Parsed {
 }
 
 impl Document {
-    fn new(text: String, is_minio: bool) -> Self {
+    fn new(text: String, dialect: Dialect) -> Self {
         Self(Arc::new(Contents {
             text,
-            is_minio,
+            dialect,
             as_aws: OnceLock::new(),
             as_minio: OnceLock::new(),
         }))
@@ -65,7 +71,7 @@ impl Document {
             return Err(MalformedPolicy::new(reason));
         }
         let statements = parse_within_limits(text, kind)?;
-        let document = Self::new(text.to_owned(), false);
+        let document = Self::new(text.to_owned(), Dialect::Aws);
         document.0.as_aws.get_or_init(|| Some(statements.into()));
         Ok(document)
     }
@@ -90,8 +96,8 @@ impl Document {
 impl From<String> for Document {
     fn from(text: String) -> Self {
         match minio_storage::decode(&text) {
-            Some(written) => Self::new(written, true),
-            None => Self::new(text, false),
+            Some(written) => Self::new(written, Dialect::Minio),
+            None => Self::new(text, Dialect::Aws),
         }
     }
 }
@@ -99,13 +105,16 @@ impl From<String> for Document {
 impl From<Document> for String {
     fn from(document: Document) -> Self {
         let text = document.text();
-        if document.0.is_minio { minio_storage::encode(text) } else { text.to_owned() }
+        match document.0.dialect {
+            Dialect::Minio => minio_storage::encode(text),
+            Dialect::Aws => text.to_owned(),
+        }
     }
 }
 
 impl PartialEq for Document {
     fn eq(&self, other: &Self) -> bool {
-        self.text() == other.text() && self.0.is_minio == other.0.is_minio
+        self.text() == other.text() && self.0.dialect == other.0.dialect
     }
 }
 
@@ -127,7 +136,7 @@ impl IdentityPolicy {
 
     /// Wraps text that was validated earlier. If the text is invalid, the policy denies everything.
     pub(crate) fn from_valid(text: String) -> Self {
-        Self(Document::new(text, false))
+        Self(Document::new(text, Dialect::Aws))
     }
 
     /// Parses and validates a policy in MinIO's dialect.
@@ -138,7 +147,7 @@ impl IdentityPolicy {
         let text = text.trim_start_matches('\u{feff}');
         check_size(text)?;
         check_new(MinioPolicy::parse(text)?.statements.iter().map(|it| &it.base))?;
-        Ok(Self(Document::new(text.to_owned(), true)))
+        Ok(Self(Document::new(text.to_owned(), Dialect::Minio)))
     }
 
     /// Parses an edited text of this policy in the same dialect, so that the statements which the edit
@@ -158,7 +167,7 @@ impl IdentityPolicy {
     /// Returns whether the policy is in MinIO's dialect.
     #[must_use]
     pub fn is_minio(&self) -> bool {
-        self.0.0.is_minio
+        self.0.0.dialect == Dialect::Minio
     }
 
     /// Returns the original text of the policy.
