@@ -96,7 +96,7 @@ impl BodyLimiter {
 
     /// Reserves the memory of a body of the declared `length`. Waits while other bodies finish, and
     /// otherwise returns [`CatalogError::SlowDown`].
-    pub async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         clock: &dyn Clock,
         length: Option<u64>,

@@ -50,7 +50,7 @@ pub struct DeliveryMarks(SortedMap<SubscriptionId, (HybridTime, Mark)>);
 
 impl DeliveryMarks {
     /// Returns whether no subscription has a mark.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

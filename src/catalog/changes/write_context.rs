@@ -41,7 +41,7 @@ pub struct WriteContext {
 impl WriteContext {
     /// Returns whether the writes apply the changes of another cluster. Such writes preserve the
     /// stamps of deletions even in a bucket without subscriptions.
-    pub const fn is_replica(&self) -> bool {
+    pub(crate) const fn is_replica(&self) -> bool {
         matches!(self.source, ChangeSource::Replication | ChangeSource::Site(_))
     }
 

@@ -28,7 +28,7 @@ impl ClassMedia {
 
     /// Returns the medium of `class`, which is regular by default.
     #[must_use]
-    pub fn of(&self, class: StorageClass) -> Medium {
+    pub(crate) fn of(&self, class: StorageClass) -> Medium {
         self.0.get(&class).copied().unwrap_or_default()
     }
 

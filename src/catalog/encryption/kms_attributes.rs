@@ -81,7 +81,7 @@ impl BoundAttributes {
     }
 
     /// Checks that the context is the one that was bound to this key.
-    pub fn verify(&self, key: &ObjectKey) -> Result<(), CatalogError> {
+    pub(crate) fn verify(&self, key: &ObjectKey) -> Result<(), CatalogError> {
         if context_mac(&self.attributes, key)? == self.context_mac {
             return Ok(());
         }

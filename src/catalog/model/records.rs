@@ -37,7 +37,7 @@ pub struct ObjectSettings {
 impl ObjectSettings {
     /// Returns whether all settings have their default values.
     #[must_use]
-    pub fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }

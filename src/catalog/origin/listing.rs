@@ -73,7 +73,7 @@ pub(crate) fn earlier_end(one: Option<Bytes>, other: Option<Bytes>) -> Option<By
 
 impl OriginEntry {
     /// Returns the listing record of an object, or `None` for a common prefix or an invalid key.
-    pub fn to_record(&self, bucket: &BucketRecord) -> Option<ObjectRecord> {
+    pub(crate) fn to_record(&self, bucket: &BucketRecord) -> Option<ObjectRecord> {
         let (object, key) = (self.object.clone()?, Key::new(self.position.clone()).ok()?);
         let modified = object.modified;
         Some(object.into_stored(bucket.settings.class).to_record(&key, modified))

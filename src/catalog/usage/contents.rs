@@ -27,7 +27,7 @@ impl BucketContents {
     }
 
     /// Returns whether a bucket has key-value entries.
-    pub async fn has_values(&self, bucket: &BucketRecord) -> Result<bool, ReplicationError> {
+    pub(crate) async fn has_values(&self, bucket: &BucketRecord) -> Result<bool, ReplicationError> {
         Ok(!self.is_table_empty(bucket, TableId::Kv, bucket.level).await?
             || !self.is_table_empty(bucket, TableId::Registers, Level::Strong).await?)
     }

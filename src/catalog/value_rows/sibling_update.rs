@@ -64,7 +64,7 @@ pub fn is_set_marker(value: &KvValue) -> bool {
 impl SiblingUpdate {
     /// Returns the row after `request`, given the replica's row and the newly assigned version. Each
     /// new sibling gets a dot of its own.
-    pub fn apply(self, request: KvRow, current: Option<&KvRow>, version: Version) -> KvRow {
+    pub(crate) fn apply(self, request: KvRow, current: Option<&KvRow>, version: Version) -> KvRow {
         let own = current.map(KvRow::sibling_set).unwrap_or_default();
         let mut seen = request.version.seen.clone();
         if has_bug("update-removes-unobserved") {

@@ -63,7 +63,7 @@ pub struct FoundVersion {
 
 impl FoundVersion {
     /// Returns the version's metadata for the frontends.
-    pub fn to_record(&self, key: &Key) -> ObjectRecord {
+    pub(crate) fn to_record(&self, key: &Key) -> ObjectRecord {
         let modified = UnixMillis(self.written.millis());
         ObjectRecord { version: self.id, ..self.object.to_record(key, modified) }
     }
