@@ -1,6 +1,6 @@
 //! The display of a running operation's progress on stderr.
 
-use indicatif::ProgressBar;
+use indicatif::{ProgressBar, ProgressStyle};
 
 use super::terminal::{escape_lines, print_notice};
 
@@ -28,7 +28,10 @@ impl Milestone {
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Self { bar: ProgressBar::new_spinner(), milestone: None }
+        // The texts fill 80 columns, which leaves no room for a spinner.
+        let style =
+            ProgressStyle::with_template("{msg}").unwrap_or(ProgressStyle::default_spinner());
+        Self { bar: ProgressBar::no_length().with_style(style), milestone: None }
     }
 
     /// Replaces the text on a terminal. Without a terminal, it prints nothing.

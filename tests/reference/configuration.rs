@@ -19,7 +19,7 @@ interpreted.
 | Kind of value | Examples | Notes |
 |---|---|---|
 | Size | `512`, `64KiB`, `1.5GiB`, `2TB`, `10G` | `GiB` and `G` are 1024³ bytes, and `GB` is 1000³ bytes. |
-| Duration | `250ms`, `30s`, `1.5h`, `1h30m`, `7 days` | A number without a unit is in seconds. |
+| Duration | `250ms`, `30s`, `1.5h`, `1h30m`, `7 days` | A number without a unit is in seconds. The largest unit comes first, and days take no fraction. |
 | Listen address | `127.0.0.1:9000`, `localhost:9000`, `:9000` | `:9000` and `9000` listen on all IPv4 and IPv6 addresses. \
 `0.0.0.0:9000` listens on IPv4 only. |
 ";

@@ -42,6 +42,16 @@ fn bulk_tcp_is_used_unless_disabled_or_the_port_is_taken() {
 }
 
 #[test]
+fn a_tiny_duration_does_not_disable_a_setting() {
+    let out_after = |value| load("", &[("QUORATE_REPAIR__OUT_AFTER", value)]);
+
+    assert!(out_after("0").is_ok());
+    for value in ["500us", "0.5ms", "0.0005"] {
+        assert!(out_after(value).unwrap_err().to_string().contains("too short"), "{value}");
+    }
+}
+
+#[test]
 fn sample_file_matches_the_defaults() {
     let sample = load(DOCUMENTED, &[]).unwrap();
 

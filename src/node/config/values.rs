@@ -252,6 +252,10 @@ pub(crate) mod duration {
     ) -> Result<Duration, D::Error> {
         let StringOrNumber(text) = StringOrNumber::deserialize(deserializer)?;
         let exact = parse_duration(&text).map_err(de::Error::custom)?;
+        // Zero disables many settings, so no other value may be rounded to it.
+        if exact.as_millis() == 0 && !exact.is_zero() {
+            return Err(de::Error::custom(format!("'{text}' is too short: use 0 or at least 1ms")));
+        }
         Ok(Duration::new(exact.as_secs(), exact.subsec_millis() * 1_000_000))
     }
 }
