@@ -73,7 +73,7 @@ impl Membership {
         let me = self.identity().node;
         let peers = self.env.gossip.peers();
         self.log_foreign_nodes(&peers);
-        self.log_refused_nodes();
+        self.log_refused_nodes(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
         let groups = self.group_by_clock(up.collect());
         let started = self.env.clock.monotonic();
@@ -204,8 +204,13 @@ impl Membership {
     }
 
     /// Logs one error for each older peer that appears.
-    fn log_refused_nodes(&self) {
-        let refused = self.env.gossip.refused();
+    fn log_refused_nodes(&self, peers: &[PeerState]) {
+        let is_older = |peer: &PeerState| {
+            facts::announced_revision(&peer.facts).is_some_and(|it| it < facts::PREVIOUS_REVISION)
+        };
+        // The lookup copies the facts of all peers.
+        let refused =
+            if peers.iter().any(is_older) { self.env.gossip.refused() } else { Vec::new() };
         let now = refused.iter().map(|peer| peer.node).collect();
         let before = std::mem::replace(&mut *self.refused_nodes.lock(), now);
         for reason in refused.iter().filter(|peer| !before.contains(&peer.node)) {
