@@ -70,7 +70,8 @@ impl dyn LocalNode {
         findings.extend(crate::backend::backlogs::finding(peers));
         findings.extend(general(self.upgrade_finding(peers)));
         findings.extend(self.membership.gossip().refused().into_iter().map(|peer| {
-            HealthCode::NodeDown.diagnosis(&peer.name, peer.summary, OlderPeer::REMEDY)
+            // The summary has the remedy too, because an outage's remedy replaces those of its causes.
+            HealthCode::NodeDown.diagnosis(&peer.name, peer.to_string(), OlderPeer::REMEDY)
         }));
         for peer in self.membership.strangers_among(peers) {
             findings.push(HealthCode::ClusterMismatch.diagnosis(
