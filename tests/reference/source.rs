@@ -26,7 +26,6 @@ impl Source {
     pub fn load() -> Self {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../src");
         let mut source = Self::default();
-        source.add_module(CRATE, &directory, parse_file(&directory.join("lib.rs")));
         for entry in std::fs::read_dir(&directory).unwrap().flatten() {
             let root = entry.path().join("lib.rs");
             if root.exists() {
