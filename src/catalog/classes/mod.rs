@@ -15,6 +15,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use quorate_base::ring::{FragmentPlacement, Layout, LayoutVersion};
 use quorate_base::types::{Code, ParseCodeError};
@@ -182,6 +183,8 @@ impl Placements {
 /// This node's view of the members' storage class settings.
 pub struct StorageClasses {
     gossip: Arc<dyn Gossip>,
+    /// The counter of gossip changes. It is kept, because a new receiver may count from zero.
+    changes: watch::Receiver<u64>,
     /// The cached agreement, and the gossip change counter at which it was computed.
     agreement: Mutex<(Option<u64>, Arc<Agreement>)>,
     placements: Mutex<Option<Arc<Placements>>>,
@@ -191,7 +194,8 @@ impl StorageClasses {
     /// Creates a view that reads the settings from `gossip`.
     #[must_use]
     pub fn new(gossip: Arc<dyn Gossip>) -> Self {
-        Self { gossip, agreement: Mutex::default(), placements: Mutex::default() }
+        let changes = gossip.changes();
+        Self { gossip, changes, agreement: Mutex::default(), placements: Mutex::default() }
     }
 
     /// Returns the placements of `layout`. They are computed once per layout version.
@@ -219,7 +223,7 @@ impl StorageClasses {
 
     /// Returns the settings on which the live members of `layout` agree.
     pub fn agreement(&self, layout: &Layout) -> Arc<Agreement> {
-        let changes = *self.gossip.changes().borrow();
+        let changes = *self.changes.borrow();
         let mut cached = self.agreement.lock();
         if cached.0 != Some(changes) {
             *cached = (Some(changes), Arc::new(self.agreement_in(layout)));
