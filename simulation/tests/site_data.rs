@@ -559,19 +559,14 @@ fn former_home_does_not_inherit_healed_damage() {
 }
 
 #[test]
-fn only_an_older_release_switches_without_a_check() {
+fn no_bucket_switches_without_a_check() {
     with_pair(one_node(), async |pair, [east, west]| {
         pair.create_copy(locked_bucket()).await?;
         let (home, node) = (east.node()?, west.node()?);
-        let older = "a site does not support 'placement-check-data'; upgrade that site";
-        for (reason, kind, error) in [
-            ("another cause", SwitchKind::Switch, Some("another cause")),
-            (older, SwitchKind::Move, Some("finish the upgrade")),
-            (older, SwitchKind::Switch, None),
-        ] {
-            home.sites().add_route("placement-check-data", move |_, _, _: Value| {
-                std::future::ready(Err::<(), _>(SiteError::Refused(reason.to_owned())))
-            });
+        home.sites().add_route("placement-check-data", |_, _, _: Value| {
+            std::future::ready(Err::<(), _>(SiteError::Refused("the check failed".to_owned())))
+        });
+        for kind in [SwitchKind::Switch, SwitchKind::Move] {
             let to = SwitchRequest { to: "west".to_owned(), ..<_>::default() };
             let start = || node.placements().switch_home(BUCKET, kind, to.clone());
             let mut result = start().await;
@@ -580,7 +575,7 @@ fn only_an_older_release_switches_without_a_check() {
             }
 
             let outcome = format!("{result:?}");
-            assert!(error.map_or(result.is_ok(), |it| outcome.contains(it)), "{reason}: {outcome}");
+            assert!(result.is_err() && outcome.contains("the check failed"), "{outcome}");
         }
         Ok(())
     });

@@ -209,16 +209,15 @@ fn import_writes_no_credential_while_the_deletions_of_a_site_are_unknown() {
             .map(|id| node.registry().entry(&EntryKey::Credential(id.to_owned())).entry.unwrap());
         revoke(east).await?;
         node.sites().add_route("deleted-credentials", |_, _, _: EntryDigest| {
-            let older = "a site does not support 'deleted-credentials'; upgrade that site";
-            std::future::ready(Err::<(), _>(SiteError::Refused(older.to_owned())))
+            std::future::ready(Err::<(), _>(SiteError::Refused("the listing failed".to_owned())))
         });
         promote(west).await?;
 
-        for cause in ["site 'east' is unreachable", "site 'east' runs a release"] {
+        import(west, &unchanged).await?;
+        for cause in ["site 'east' is unreachable", "the listing failed"] {
             let outcome = format!("{:?}", import(west, &revoked).await);
             assert!(!accepts(west, REVOKED_KEY), "a revoked secret returns although {cause}");
             assert!(outcome.contains(cause), "{outcome}");
-            import(west, &unchanged).await?;
             settle(all).await?;
         }
         Ok(())
