@@ -150,7 +150,8 @@ def test_old_bucket_is_split_widened_and_packed_under_load_while_nodes_are_kille
     cluster = small_cluster(6, more_config=HASTY, binary=former_binary("cdb732a"))
     first, last = cluster.nodes[0], cluster.nodes[-1]
     load, unpacked = fill(cluster), set(TO_PACK)
-    assert outstanding(first, unpacked) == ["split", "widened", "packed"] and unpacked == set(TO_PACK)
+    # The previous release widens the metadata by itself, at any time.
+    assert {"split", "packed"} <= set(outstanding(first, unpacked)) and unpacked == set(TO_PACK)
 
     with load:
         for node in cluster.nodes:
