@@ -82,8 +82,7 @@ fn node_whose_peers_cannot_decode_does_so_itself_within_its_fetch_rate() {
         let (lost, took) = restore_disk(harness).await;
 
         let at_full_rate = Duration::from_millis(lost * 1_000 / (2 * CHUNK));
-        println!("{lost} bytes took {took:?}, {at_full_rate:?}");
-        assert!(took > at_full_rate, "{lost} bytes took {took:?}");
+        assert!(took > 2 * at_full_rate, "{lost} bytes took {took:?}");
         links.iter().for_each(|(from, to)| network.heal(*from, *to));
         harness.sleep(10).await;
         check_restored(harness, objects, 1).await;
