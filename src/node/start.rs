@@ -148,7 +148,7 @@ pub enum StartError {
     /// The stored records could not be loaded.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
-    /// A member runs an older release, to which this data directory can still return.
+    /// A member runs a release that is too old for a rolling upgrade.
     #[error(transparent)]
     OlderMember(#[from] OlderPeer),
     /// Key derivation from the cluster secret failed.

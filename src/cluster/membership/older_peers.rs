@@ -3,7 +3,7 @@
 //!
 //! # Failure handling
 //! - *An operator starts a rolling upgrade from an older release.* The upgraded node sees the other
-//!   members before it opens its tables, and does not start. Its data directory can still go back.
+//!   members before it opens its tables, and does not start.
 //! - *An older peer appears later.* It counts as down until it has been upgraded.
 //! - *A member is down or out during the upgrade.* Its last revision blocks nothing.
 
