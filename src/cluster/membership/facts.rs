@@ -43,7 +43,7 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. `features.rs` lists the features of each revision.
-pub const CURRENT_REVISION: u32 = 15;
+pub const CURRENT_REVISION: u32 = 16;
 /// The feature revision of the previous release, 0.4.0. A hold keeps a cluster at this revision, and
 /// a peer or site that announces less is refused.
 pub const PREVIOUS_REVISION: u32 = 15;

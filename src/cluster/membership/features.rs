@@ -30,4 +30,8 @@ macro_rules! features {
     };
 }
 
-features! {}
+features! {
+    /// Registry fields that restrict access or record a default. The previous release would ignore
+    /// them, and drop them when it rewrites the row.
+    SafeDefaults = 16,
+}
