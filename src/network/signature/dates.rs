@@ -8,7 +8,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
 use jiff::fmt::rfc2822::DateTimeParser;
-use jiff::fmt::temporal::{DateTimePrinter, Pieces};
+use jiff::fmt::temporal::DateTimePrinter;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use quorate_base::env::UnixMillis;
 
@@ -53,16 +55,8 @@ pub fn parse_http(text: &str) -> Option<i64> {
 
 /// Parses an RFC 3339 date into Unix milliseconds, which are negative before 1970.
 pub fn parse_rfc3339(text: &str) -> Option<i64> {
-    // The library also reads the other forms of ISO 8601, which have no seconds or no colons.
-    let has_offset =
-        matches!(text.as_bytes(), [.., b'Z' | b'z'] | [.., b'+' | b'-', _, _, b':', _, _]);
-    if !has_offset || text.get(16..17) != Some(":") || text.contains(',') {
-        return None;
-    }
-    let pieces = Pieces::parse(text).ok()?;
-    let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
-    let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
-    i64::try_from(local.checked_sub(offset)?.as_millis()).ok()
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    Some(time.unix_timestamp() * 1000 + i64::from(time.millisecond()))
 }
 
 /// Parses an ISO 8601 date from an S3 document into Unix seconds.
@@ -134,6 +128,21 @@ mod tests {
         assert_eq!([http(end), http(UnixMillis(u64::MAX))], ["Fri, 31 Dec 9999 23:59:59 GMT"; 2]);
         assert_eq!(parse_http(&http(end)), Some(253_402_300_799));
         assert_eq!([basic(i64::MIN), basic(i64::MAX)], [None, None]);
+    }
+
+    /// Stored policies and locks hold dates as their authors spelled them.
+    #[test]
+    fn every_spelling_of_rfc_3339_is_parsed() {
+        for (text, millis) in [
+            ("2040-01-01T00:00:00.0000000000Z", 2_208_988_800_000),
+            ("2040-01-01t00:00:00.1239999999999z", 2_208_988_800_123),
+            ("2040-01-01_00:00:00Z", 2_208_988_800_000),
+            ("2040-01-01 00:00:00-00:00", 2_208_988_800_000),
+            ("2016-12-31T23:59:60Z", 1_483_228_799_999),
+            ("1969-12-31T23:59:59.5Z", -500),
+        ] {
+            assert_eq!(super::parse_rfc3339(text), Some(millis), "{text}");
+        }
     }
 
     #[test]
