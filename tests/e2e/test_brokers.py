@@ -165,7 +165,7 @@ def test_jetstream_stores_each_event_once_across_a_crash(node, tmp_path):
         bucket = subscribe(node, f"{address}/s3.events")
         write(node, bucket, [1, 2])
         receive_in_order(messages, fetch, [1, 2])
-        assert "no JetStream stream" in probe(node, "no-stream", f"{address}/other?jetstream=on")
+        assert "no JetStream stream" in probe(node, "no-stream", f"{address}/other")
         client.request("STREAM.CREATE.small", {"name": "small", "subjects": ["small"], "max_msg_size": 8})
         assert "JetStream rejected" in probe(node, "small", f"{address}/small")
     write(node, bucket, [3])
@@ -182,10 +182,11 @@ def test_nats_without_jetstream_passes_events_to_subscribers(node, tmp_path):
     with server.started():
         client = NatsClient(server.port)
         client.subscribe("events")
-        bucket = subscribe(node, f"nats://127.0.0.1:{server.port}/events")
+        bucket = subscribe(node, f"nats://127.0.0.1:{server.port}/events?jetstream=auto")
         write(node, bucket, [1, 2])
         receive_in_order([], lambda: [client.receive()], [1, 2])
         wait_for_target(node, bucket, lambda it: it["pending"] == 0)
+        assert "jetstream=auto" in probe(node, "unconfirmed", f"nats://127.0.0.1:{server.port}/events")
 
 
 @needs_nats
@@ -197,7 +198,8 @@ def test_nats_with_tls_and_permissions(node, tmp_path):
     address = f"127.0.0.1:{server.port}"
     with server.started():
         assert probe(node, "nats-tls", f"nats+tls://{LOGIN}{address}/events?jetstream=off", "--ca-file", ca) is None
-        assert "subscriber" in probe(node, "nats-unheard", f"nats+tls://{LOGIN}{address}/events", "--ca-file", ca)
+        unheard = f"nats+tls://{LOGIN}{address}/events?jetstream=auto"
+        assert "no stream or subscriber" in probe(node, "nats-unheard", unheard, "--ca-file", ca)
         assert "certificate" in probe(node, "nats-untrusted", f"nats+tls://{LOGIN}{address}/events")
         assert "authorization" in probe(node, "nats-wrong", f"nats+tls://writer:x@{address}/events", "--ca-file", ca)
         assert "ermissions" in probe(node, "nats-denied", f"nats+tls://{LOGIN}{address}/denied", "--ca-file", ca)
@@ -259,7 +261,7 @@ def test_events_wait_for_the_hub_of_a_nats_leaf_node(single: Node, tmp_path: pat
     with hub.started():
         assert "error" not in NatsClient(hub.port).request("STREAM.CREATE.events", {"name": "events"})
     with leaf.started():
-        bucket = subscribe(node, f"nats://127.0.0.1:{leaf.port}/events")
+        bucket = subscribe(node, f"nats://127.0.0.1:{leaf.port}/events?jetstream=auto")
         assert "no stream or subscriber" in node.cli("target", "test", bucket, check=False).stdout
         write_and_start_hub(1)
         # A subscriber at the leaf must not take the place of the stream, even for a restarted node.

@@ -1,6 +1,5 @@
-//! The NATS producer. If a JetStream stream stores the subject, a message counts as delivered once
-//! the stream has acknowledged it. Otherwise the server must have passed it to a subscriber, unless
-//! the URL has `jetstream=off`.
+//! The NATS producer. A message counts as delivered once a JetStream stream has acknowledged it. With
+//! `jetstream=auto`, a subscriber suffices if there is no stream, and with `off`, the server does.
 //!
 //! A leaf node need not list the streams of its hub, so the producer also recognizes a stream by its
 //! acknowledgement. A target that has had a stream never falls back to subscribers.
@@ -121,12 +120,12 @@ impl Producer {
         let client = client.map_err(|error| failure("cannot connect to NATS", &error))?;
         let subject = target.url.resource();
         let (has_stream, known) = match target.url.parameter("jetstream").as_deref() {
-            Some("on") => (true, None),
             Some("off") => (false, None),
-            _ => (
+            Some("auto") => (
                 client.server_info().jetstream && find_stream(&client, &subject).await?,
                 Some(known),
             ),
+            _ => (true, None),
         };
         let (has_met_stream, is_permitted) = Default::default();
         Ok(Self {
@@ -147,11 +146,14 @@ impl Producer {
         let response = request.await.map_err(|error| match error.kind() {
             // Reconnecting could silently switch to publishing without acknowledgements.
             RequestErrorKind::NoResponders => PublishError::Rejected(format!(
-                "no JetStream stream is available for the subject '{}'; restore the stream, or set \
-                 ?jetstream=off",
+                "no JetStream stream is available for the subject '{}'; create the stream, or set \
+                 ?jetstream=auto to accept that a subscriber can miss events",
                 self.subject
             )),
-            _ => failure("JetStream did not acknowledge", self.cause(&error)),
+            _ => failure(
+                "JetStream did not acknowledge (a subscriber suffices only with ?jetstream=auto)",
+                self.cause(&error),
+            ),
         })?;
         self.conclude(serde_json::from_slice(&response.payload).unwrap_or_default()).await
     }
