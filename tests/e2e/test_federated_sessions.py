@@ -271,19 +271,17 @@ def test_the_console_revokes_sessions(world: World) -> None:
 def test_a_role_under_a_former_account_number_is_not_a_placeholder(world: World) -> None:
     partner = Account(world.node)
     partner.role("shared", trust(world.account.arn("root")))
-    partner.role("private", trust(partner.arn("root")))
 
     def assume(arn: str) -> Key:
         return session_key(world.account.sts.assume_role(RoleArn=arn, RoleSessionName="job"))
 
     for obtain in (assume, world.session):
-        for arn in (f"{FORMER}:role/web", f"{FORMER}:role/path/WEB", "arn:aws:iam::123456789012:role/web"):
+        of_former_account = [f"{FORMER}:role/{name}" for name in ("web", "shared", "unknown")]
+        for arn in (*of_former_account, "arn:aws:iam::123456789012:role/path/WEB"):
             with refused("AccessDenied"):
                 obtain(arn)
-        for arn in ("arn:xxx:xxx:xxx:xxxx", f"{FORMER}:role/private", "arn:aws:iam::123456789012:role/shared"):
+        for arn in ("arn:xxx:xxx:xxx:xxxx", "arn:aws:iam::123456789012:role/shared"):
             assert world.write(obtain(arn)) == "ok"
-    with refused("AccessDenied"):
-        assume(f"{FORMER}:role/shared")
 
 
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])

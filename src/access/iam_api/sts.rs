@@ -1,13 +1,13 @@
 //! The signed STS actions: AssumeRole, GetSessionToken and GetCallerIdentity.
 //!
 //! AssumeRole without a role returns a session of the caller itself, as in MinIO. SDKs require a
-//! `RoleArn`, so an ARN that names no account of this cluster also counts as no role, unless it has
-//! the name of an existing role.
+//! `RoleArn`, so an ARN that names no account of this cluster also counts as no role, unless it
+//! looks like a real role.
 
 use std::collections::BTreeMap;
 
 use crate::audit;
-use crate::identity_providers::names_existing_role;
+use crate::identity_providers::is_mistaken_role;
 use quorate_registry::identities::limits::{SESSION_SECONDS_MAX, SESSION_SECONDS_MIN};
 use quorate_registry::identities::{
     IamError, IdentityKind, SessionCredentials, SessionRequest, SessionSubject,
@@ -82,16 +82,17 @@ fn assume_role(registry: &Registry, call: &Call<'_>) -> Outcome {
     Ok(assumed(&session))
 }
 
-/// Denies an ARN that has the name of an existing role, but the number of no account.
+/// Denies an ARN that was meant as a role, but has the number of no account.
 fn check_placeholder(registry: &Registry, call: &Call<'_>, arn: &str) -> Result<(), IamError> {
-    let (owner, number) = (call.principal.account(), call.principal.account_number().to_string());
-    if !names_existing_role(registry, arn, owner, &[number.as_str(), owner.0.as_str()]) {
+    let (owner, number) = (call.principal.account(), call.principal.account_number());
+    if !is_mistaken_role(registry, arn, owner) {
         return Ok(());
     }
     audit::resource(arn);
     Err(IamError::AccessDenied(format!(
         "Cannot assume the role, because RoleArn names no account of this cluster. Use the number \
-         of the role's account. The caller's account is {number}."
+         of the role's account. The caller's account is {number}. For a session without a role, \
+         use arn:xxx:xxx:xxx:xxxx."
     )))
 }
 

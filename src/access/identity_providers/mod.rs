@@ -22,7 +22,7 @@ mod session_tags;
 mod sessions;
 
 pub use error::FederationError;
-pub(crate) use placeholder::names_existing_role;
+pub(crate) use placeholder::is_mistaken_role;
 pub use providers::{ConsoleSignOn, Federation};
 pub(crate) use sessions::RoleRequest;
 pub use sessions::{ConsoleAccess, Lifetime, SignIn};

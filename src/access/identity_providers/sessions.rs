@@ -24,7 +24,7 @@ use super::claims::{self, Values};
 use super::error::FederationError;
 use super::ldap::LdapUser;
 use super::oidc::{self, Callback, Claims, PolicyClaim};
-use super::placeholder::names_existing_role;
+use super::placeholder::is_mistaken_role;
 use super::policy_names;
 use super::providers::{ConsoleSignOn, Federation};
 use super::session_tags::SessionTags;
@@ -209,17 +209,10 @@ impl SignIn<'_> {
         Ok(WebSession { credentials, account: account.owner().clone(), audience })
     }
 
-    /// Denies an ARN that has the name of an existing role, but the number of no account.
-    fn check_placeholder(
-        &self,
-        arn: &str,
-        claims: &Claims,
-        rules: &PolicyClaim,
-    ) -> Result<(), FederationError> {
+    /// Denies an ARN that was meant as a role, but has the number of no account.
+    fn check_placeholder(&self, arn: &str, rules: &PolicyClaim) -> Result<(), FederationError> {
         let account = self.configured_account(&rules.account)?;
-        let issuer =
-            claims.issuer.split_once("://").map_or(claims.issuer.as_str(), |(_, name)| name);
-        match names_existing_role(self.registry, arn, account.owner(), &[issuer]) {
+        match is_mistaken_role(self.registry, arn, account.owner()) {
             true => Err(denied(
                 "RoleArn names no account of this cluster; use the number of the role's account",
             )),
@@ -314,9 +307,7 @@ impl Federation {
                 }
                 (_, Some(rules)) => {
                     let audience = claims.audience(&rules.client_ids)?;
-                    role.map_or(Ok(()), |role| {
-                        sign_in.check_placeholder(role.arn, &claims, rules)
-                    })?;
+                    role.map_or(Ok(()), |role| sign_in.check_placeholder(role.arn, rules))?;
                     sign_in.with_claimed_policies(&claims, rules, audience)?
                 }
                 (_, None) => {
