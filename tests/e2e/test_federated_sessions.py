@@ -284,6 +284,18 @@ def test_a_role_under_a_former_account_number_is_not_a_placeholder(world: World)
             assert world.write(obtain(arn)) == "ok"
 
 
+def test_deleting_a_provider_ends_the_sessions_that_it_gave(world: World) -> None:
+    iam, federated = world.account.iam, world.session(world.web_role)
+    chained, unrelated = world.chain(federated), world.chain(world.account.key)
+    assert [world.write(it) for it in (federated, chained, unrelated)] == ["ok"] * 3
+
+    iam.delete_open_id_connect_provider(OpenIDConnectProviderArn=world.account.arn(f"oidc-provider/{world.issuer.name}"))
+    iam.create_open_id_connect_provider(Url=world.issuer.url, ClientIDList=[CLIENT_ID])
+
+    assert [world.write(it) for it in (federated, chained, unrelated)] == ["InvalidToken", "InvalidToken", "ok"]
+    assert world.write(world.session(world.web_role)) == "ok"
+
+
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])
 def test_the_console_authenticates_in_one_way(world: World, method: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(world.issuer, "authentication", method)

@@ -1,7 +1,11 @@
 //! Changes to the OpenID Connect providers of an account. Registering a provider fetches nothing,
 //! because only the operator decides which addresses a node connects to.
 
-use super::account::{OidcProvider, TagMap};
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::account::{OidcProvider, RoleSettings, TagMap};
 use super::edit::AccountEdit;
 use super::error::IamError;
 use super::limits::PROVIDERS_MAX;
@@ -52,12 +56,23 @@ impl AccountEdit<'_> {
         Ok(())
     }
 
-    /// Deletes a provider. Sessions that its tokens obtained last until they expire or are revoked.
+    /// Deletes a provider, and revokes the sessions of the roles whose trust policy names it.
     ///
     /// # Errors
     /// Returns [`IamError::NoSuchEntity`] if the provider does not exist.
     pub fn delete_provider(&mut self, name: &str) -> Result<(), IamError> {
-        self.provider(name)?;
+        let arn = Value::from(self.provider_arn(self.provider(name)?)).to_string();
+        // Parsing the text removes optional escapes.
+        let names_provider = |settings: &RoleSettings| {
+            let trust = settings.trust.text().parse::<Value>().unwrap_or_default();
+            trust.to_string().contains(&arn)
+        };
+        let revision = self.account.revision;
+        for role in self.account.roles.values_mut() {
+            if role.role.as_ref().is_some_and(names_provider) {
+                Arc::make_mut(role).sessions_from = revision;
+            }
+        }
         self.account.providers.remove(name);
         Ok(())
     }
