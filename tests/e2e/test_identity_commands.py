@@ -74,6 +74,8 @@ def test_access_keys_are_disabled_expired_narrowed_and_deleted(account):
         assert account.run("user", "key", *block, key[0])["status"] == status
         with refused(*REJECTED_KEY):
             account.read(key)
+        listed = account.client("iam", account.key).list_access_keys(UserName="app")["AccessKeyMetadata"]
+        assert [it["Status"] for it in listed] == ["Inactive"]
         assert account.run("user", "key", *unblock, key[0])["status"] == "active"
         assert account.read(key) == b"figures"
 

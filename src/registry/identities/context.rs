@@ -43,6 +43,12 @@ impl CallContext {
         }
     }
 
+    /// Returns the time at which the call arrived.
+    #[must_use]
+    pub const fn now(&self) -> UnixMillis {
+        self.now
+    }
+
     /// Sets the `admin:` action by which policies in MinIO's dialect decide the call.
     #[must_use]
     pub fn with_minio_action(self, action: &'static str) -> Self {

@@ -6,6 +6,7 @@ use crate::iam_api::error::excerpt;
 use crate::iam_api::operation::Outcome;
 use crate::iam_api::page::Page;
 use crate::iam_api::xml::Xml;
+use quorate_base::env::UnixMillis;
 use quorate_registry::identities::{
     AccessKey, Account, AccountEdit, IamError, IdentityKind, NewAccessKey,
 };
@@ -15,7 +16,8 @@ pub(in crate::iam_api) fn create(edit: &mut AccountEdit<'_>, call: &Call<'_>) ->
     let user = holder(edit, call)?.map(str::to_owned);
     let key = edit.create_key(NewAccessKey { user: user.clone(), ..NewAccessKey::default() })?;
     audit::issued_key(&key.id);
-    let description = describe(&key, user.as_deref()).text("SecretAccessKey", &key.secret.0);
+    let description =
+        describe(&key, user.as_deref(), edit.now()).text("SecretAccessKey", &key.secret.0);
     Ok(Xml::new().element("AccessKey", description))
 }
 
@@ -39,7 +41,7 @@ pub(in crate::iam_api) fn delete(edit: &mut AccountEdit<'_>, call: &Call<'_>) ->
 pub(in crate::iam_api) fn list(account: &Account, call: &Call<'_>) -> Outcome {
     let user = holder(account, call)?;
     let page = Page::select(call.params, account.keys_of(user).map(|key| (key.id.clone(), key)))?;
-    Ok(page.members("AccessKeyMetadata", |key| describe(key, user)))
+    Ok(page.members("AccessKeyMetadata", |key| describe(key, user, call.context.now())))
 }
 
 /// Returns the stored name of the user whose keys the request addresses, or `None` for root keys.
@@ -64,10 +66,10 @@ fn selected_key(account: &Account, call: &Call<'_>) -> Result<String, IamError> 
     }))
 }
 
-fn describe(key: &AccessKey, user: Option<&str>) -> Xml {
+fn describe(key: &AccessKey, user: Option<&str>, now: UnixMillis) -> Xml {
     Xml::new()
         .optional("UserName", user)
         .text("AccessKeyId", &key.id)
-        .text("Status", if key.is_disabled { "Inactive" } else { "Active" })
+        .text("Status", if key.is_usable(now) { "Active" } else { "Inactive" })
         .date("CreateDate", key.created)
 }
