@@ -83,6 +83,21 @@ def test_configured_claim_makes_an_operator(world, tab):
     assert web.request("GET", f"{tab.url}/console/api/sso/credentials", headers=headers).status == 400
 
 
+def test_revoking_a_person_ends_the_session_of_an_operator(world, tab):
+    def status():
+        headers = {"authorization": f"Bearer {tab.session}"}
+        return web.request("GET", f"{tab.url}/console/admin/v1/status", headers=headers).status
+
+    sign_on(world, tab, {"realm_access": {"roles": ["storage-admin"]}, "email": "ada@example.org"})
+    expect(tab.page.locator("header a.health")).to_be_visible()
+    tab.page.goto(f"{tab.url}/health/live")
+
+    world.node.cli("session", "revoke", "--person", "bob@example.org")
+    assert status() == 200
+    world.node.cli("session", "revoke", "--person", "ada@example.org")
+    assert status() == 401
+
+
 def test_failed_sign_on_shows_its_reason(world, tab):
     for user, reason in [
         (None, "access_denied"),

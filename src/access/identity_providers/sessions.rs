@@ -13,8 +13,8 @@ use quorate_registry::identities::limits::{
     ROLE_SESSION_SECONDS_DEFAULT, ROLE_SESSION_SECONDS_MAX,
 };
 use quorate_registry::identities::{
-    Account, CallContext, IdentityKind, SessionCredentials, SessionRequest, SessionSubject, TagMap,
-    UNKNOWN_KEYS,
+    Account, CallContext, IdentityKind, OperatorSignIn, SessionCredentials, SessionRequest,
+    SessionSubject, TagMap, UNKNOWN_KEYS,
 };
 use quorate_registry::ldap_names::conventional_dn;
 use quorate_registry::settings::policy::IdentityPolicy;
@@ -92,7 +92,7 @@ pub struct WebSession {
 /// The access of a user who has signed in to the console.
 pub enum ConsoleAccess {
     /// The user is an operator of the cluster.
-    Operator,
+    Operator(OperatorSignIn),
     /// The user, who has this display name, acts with temporary credentials.
     Session(String, Box<WebSession>),
 }
@@ -364,7 +364,8 @@ impl ConsoleSignOn {
         sign_in.report(claims);
         let mut values = self.operator_claim.iter().flat_map(|claim| claims.values(claim));
         if values.any(|value| self.operator_values.contains(&value)) {
-            return Ok(ConsoleAccess::Operator);
+            let operator = sign_in.registry.operator_sign_in(&|claim| claims.values(claim));
+            return Ok(ConsoleAccess::Operator(operator));
         }
         // An operator can sign in during an outage of the registry, in order to repair the cluster.
         if let Some(reason) = sign_in.registry.unready() {

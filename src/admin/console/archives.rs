@@ -105,7 +105,7 @@ impl Archives {
     fn reserve(&self, principal: &Principal, now: Monotonic) -> Result<Slot, ConsoleError> {
         self.tickets.lock().retain(|_, ticket| ticket.expires > now);
         let account = match principal {
-            Principal::Operator | Principal::Administrator(_) => None,
+            Principal::Operator(_) | Principal::Administrator(_) => None,
             Principal::Key(key) => Some(key.account.clone()),
         };
         let mut slots = self.slots.lock();

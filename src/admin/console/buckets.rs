@@ -90,7 +90,7 @@ impl ConsoleState {
     /// Returns the permissions of a session, or `None` for an operator.
     fn permissions(&self, principal: &Principal) -> Result<Option<Permissions>, ConsoleError> {
         match principal {
-            Principal::Operator | Principal::Administrator(_) => Ok(None),
+            Principal::Operator(_) | Principal::Administrator(_) => Ok(None),
             Principal::Key(key) => Ok(Some(Permissions::of(self.resolve(key)?))),
         }
     }

@@ -159,10 +159,9 @@ impl FromRequestParts<Arc<ConsoleState>> for Principal {
         state: &Arc<ConsoleState>,
     ) -> Result<Self, ConsoleError> {
         let token = token(&parts.headers).ok_or(ConsoleError::NoSession)?;
-        let principal = state.sessions.principal(token, state.config.clock.monotonic());
-        let principal = principal.ok_or(ConsoleError::NoSession)?;
+        let principal = state.session(token).ok_or(ConsoleError::NoSession)?;
         let verified = match &principal {
-            Self::Operator => {
+            Self::Operator(_) => {
                 audit::operator();
                 Ok(())
             }
@@ -218,10 +217,19 @@ impl ConsoleState {
         reason.map_or(Ok(()), |_| Err(ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned())))
     }
 
+    /// Returns the identity of a session, unless it has expired or is that of a revoked operator.
+    pub(super) fn session(&self, token: &str) -> Option<Principal> {
+        let principal = self.sessions.principal(token, self.config.clock.monotonic())?;
+        match &principal {
+            Principal::Operator(Some(it)) if self.config.catalog.registry().is_revoked(it) => None,
+            _ => Some(principal),
+        }
+    }
+
     /// Records the user of a session in the audit event.
     pub(super) fn note_principal(&self, principal: &Principal) {
         match principal {
-            Principal::Operator => audit::operator(),
+            Principal::Operator(_) => audit::operator(),
             Principal::Administrator(key) => {
                 self.resolve(key).iter().for_each(|it| audit::administrator(it));
             }
@@ -272,7 +280,7 @@ impl ConsoleState {
         match request {
             SignInRequest::Operator { token } if secrets_match(token, &self.config.admin_token) => {
                 audit::operator();
-                Ok(Principal::Operator)
+                Ok(Principal::Operator(None))
             }
             SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
             SignInRequest::Owner { access_key_id, secret_access_key } => {
@@ -297,7 +305,7 @@ impl ConsoleState {
 
     fn session_info(&self, principal: &Principal) -> SessionInfo {
         let name = match principal {
-            Principal::Operator => None,
+            Principal::Operator(_) => None,
             Principal::Administrator(key) | Principal::Key(key) => Some(key.name.clone()),
         };
         let (region, s3_ports) = (self.config.region.clone(), self.config.s3_ports);

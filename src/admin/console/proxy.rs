@@ -184,7 +184,7 @@ async fn send_signed(
     let mut response = api.call(signed.map_err(undecodable)?).await;
     rename_stored_headers(response.headers_mut());
     Ok(match principal {
-        Principal::Operator | Principal::Administrator(_) => response,
+        Principal::Operator(_) | Principal::Administrator(_) => response,
         Principal::Key(_) => without_cluster_details(response).await,
     })
 }

@@ -73,7 +73,7 @@ impl S3Reader {
     /// Returns the identity of the session, or an error if the session has ended.
     pub(super) fn principal(&self) -> Result<Principal, ConsoleError> {
         let state = self.state()?;
-        let principal = state.sessions.principal(&self.session, state.config.clock.monotonic());
+        let principal = state.session(&self.session);
         // The S3 API verifies the key of any other session.
         if let Some(Principal::Administrator(key)) = &principal {
             state.resolve_administrator(key)?;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use quorate_base::env::{Entropy, Monotonic};
+use quorate_registry::identities::OperatorSignIn;
 use quorate_registry::{Credential, OwnerId};
 
 /// Time without requests after which a session expires.
@@ -26,8 +27,8 @@ const SESSIONS_MAX: usize = 4_096;
 /// The authenticated identity of a session.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Principal {
-    /// A user who signed in with the admin token.
-    Operator,
+    /// A user who signed in with the admin token, or else with this single sign-on.
+    Operator(Option<Arc<OperatorSignIn>>),
     /// An operator who signed in with this key.
     Administrator(Arc<SessionKey>),
     /// A user whose requests are signed with this key.
@@ -36,13 +37,13 @@ pub(super) enum Principal {
 
 impl Principal {
     pub(super) const fn is_operator(&self) -> bool {
-        matches!(self, Self::Operator | Self::Administrator(_))
+        matches!(self, Self::Operator(_) | Self::Administrator(_))
     }
 
     /// Returns whether both identities count toward the same limit of sessions.
     fn shares_limit_with(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Operator, Self::Operator) => true,
+            (Self::Operator(_), Self::Operator(_)) => true,
             (Self::Key(one), Self::Key(other))
             | (Self::Administrator(one), Self::Administrator(other)) => {
                 one.account == other.account && one.name == other.name
@@ -223,7 +224,7 @@ mod tests {
         }
 
         assert!(sessions.create(owner(SESSIONS_MAX), START, &entropy).is_none());
-        assert!(sessions.create(Principal::Operator, START, &entropy).is_some());
+        assert!(sessions.create(Principal::Operator(None), START, &entropy).is_some());
         assert!(sessions.create(owner(SESSIONS_MAX), START + IDLE_TIMEOUT, &entropy).is_some());
     }
 }

@@ -107,7 +107,7 @@ async fn finish(
         on_verified: audit::federated,
     };
     let principal = match sign_on(&state)?.finish(&sign_in, &callback).await? {
-        ConsoleAccess::Operator => Principal::Operator,
+        ConsoleAccess::Operator(sign_in) => Principal::Operator(Some(Arc::new(sign_in))),
         ConsoleAccess::Session(name, session) => Principal::Key(Arc::new(SessionKey {
             access_key_id: session.credentials.access_key_id.clone(),
             secret_access_key: session.credentials.secret.0.clone(),

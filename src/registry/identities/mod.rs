@@ -43,6 +43,7 @@ pub use context::CallContext;
 pub use edit::AccountEdit;
 pub use error::{IamError, PrincipalError};
 pub use principal::{Principal, PrincipalKind};
+pub use revocation::OperatorSignIn;
 pub use session_values::{ALL_ABSENT_KEYS, TRANSITIVE_TAGS, UNKNOWN_KEYS};
 pub use sessions::{SessionCredentials, SessionRequest, SessionSubject};
 

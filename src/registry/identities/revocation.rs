@@ -36,6 +36,14 @@ pub(super) struct RevokedPeople {
     people: BTreeMap<String, (u64, UnixMillis)>,
 }
 
+/// The sign-in of an operator through an identity provider. It has no token, and the revocations of the
+/// root account end it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct OperatorSignIn {
+    revision: u64,
+    names: Vec<String>,
+}
+
 impl Account {
     fn current_revocations(&self) -> Option<&RevokedPeople> {
         self.revoked_people.as_ref().filter(|it| it.narrows == self.sessions_from)
@@ -65,8 +73,11 @@ impl Account {
 
     /// Returns the revision before which the tokens of the session's person are revoked.
     pub(super) fn person_sessions_from(&self, session: &Session) -> u64 {
+        self.sessions_from_of(session.person_names())
+    }
+
+    fn sessions_from_of<'a>(&self, names: impl Iterator<Item = &'a String>) -> u64 {
         let Some(revoked) = self.current_revocations() else { return 0 };
-        let names = session.person_names();
         names.filter_map(|name| Some(revoked.people.get(&normalize_dn(name))?.0)).max().unwrap_or(0)
     }
 }
@@ -104,6 +115,22 @@ impl AccountEdit<'_> {
 }
 
 impl Registry {
+    /// Records the sign-in of an operator. `claim` returns the values of one of the token's claims.
+    pub fn operator_sign_in(&self, claim: &dyn Fn(&str) -> Vec<String>) -> OperatorSignIn {
+        let claims = PERSON_KEYS.iter().filter_map(|key| key.strip_prefix("jwt:"));
+        let revision = self.account(&Self::root_account()).map_or(0, |it| it.revision);
+        OperatorSignIn { revision, names: claims.flat_map(claim).collect() }
+    }
+
+    /// Returns whether the sessions of that operator have been revoked since the sign-in.
+    #[must_use]
+    pub fn is_revoked(&self, sign_in: &OperatorSignIn) -> bool {
+        self.account(&Self::root_account()).is_ok_and(|account| {
+            let of_person = account.sessions_from_of(sign_in.names.iter());
+            sign_in.revision < account.all_sessions_from().max(of_person)
+        })
+    }
+
     /// Revokes the sessions that a person has obtained in an account through an identity provider,
     /// and the sessions that were derived from them.
     ///
