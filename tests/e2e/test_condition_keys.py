@@ -189,3 +189,20 @@ def test_the_tls_version_is_that_of_the_client(new_cluster: Callable[..., Cluste
         (old, {**proxied, reported: "TLSv1.3"}, 200),
     ]:
         assert status(account.key, version, headers) == expected, (version, headers)
+
+
+def test_a_customer_key_must_not_cross_a_network_in_plain_text(new_cluster: Callable[..., Cluster]) -> None:
+    account = Account(new_cluster(1, s3_config='trusted_proxies = ["127.0.0.1"]').nodes[0])
+    s3, forwarded = account.s3, {"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https"}
+    here = {"Bucket": account.bucket(), "Key": "k"}
+    key = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+    s3.meta.events.register("before-send.s3.*", lambda request, **_: request.headers.update(forwarded))
+    s3.put_object(Body=b"secret", **here, **key)
+
+    forwarded["X-Forwarded-Proto"] = "http"
+
+    of_source = {f"CopySource{name}": value for name, value in key.items()}
+    for call, more in [(s3.put_object, key), (s3.get_object, key), (s3.copy_object, {"CopySource": here, **of_source})]:
+        with refused("InvalidRequest"):
+            call(**here, **more)
+    s3.put_object(**here)

@@ -34,7 +34,7 @@ use super::dates;
 use super::endpoints::health::{self, Health};
 use super::endpoints::welcome::{self, ConsolePorts};
 use super::error::{Code, S3Error};
-use super::features::cors;
+use super::features::{cors, encryption};
 use super::form::{self, Form};
 use super::metrics;
 use super::operation::Operation;
@@ -455,6 +455,7 @@ impl S3Frontend {
             request.base.headers.remove(name.as_str());
         }
         addressing::check(&request, |name| self.is_candidate_bucket(&request, name, &caller))?;
+        encryption::check_key_is_private(&request, peer)?;
         let operation = Operation::parse(&request).map_err(|error| match caller {
             // Do not reveal to anonymous callers which features are unsupported.
             Caller::Anonymous if error.code == Code::NotImplemented => Code::AccessDenied.into(),

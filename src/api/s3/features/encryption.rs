@@ -22,6 +22,7 @@ use quorate_registry::settings::{DefaultEncryption, DefaultKey};
 
 use super::kms::{self, BUCKET_KEY, CONTEXT, KEY_ID, key_name};
 use quorate_network::headers::HeaderLookup as _;
+use quorate_network::http::Caller as Peer;
 
 /// The header that selects SSE-S3 or SSE-KMS.
 pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
@@ -56,6 +57,26 @@ pub(crate) const SOURCE_KEY_HEADERS: CustomerKeyHeaders = CustomerKeyHeaders {
 /// Returns whether the value of `header` is secret and must not appear in errors.
 pub(crate) fn is_secret(header: &str) -> bool {
     header == OBJECT_KEY_HEADERS.key || header == SOURCE_KEY_HEADERS.key
+}
+
+/// Rejects a customer-provided key that is known to have crossed a network in plain text, as Amazon
+/// S3 does. Any proxy may vouch for TLS, because a false claim exposes only the sender's own key.
+///
+/// # Errors
+/// Returns `InvalidRequest` in that case.
+pub(crate) fn check_key_is_private(request: &Request, peer: Option<Peer>) -> Result<(), S3Error> {
+    let is_exposed = peer.is_some_and(|it| it.address.is_some() && !it.is_private())
+        && [OBJECT_KEY_HEADERS.key, SOURCE_KEY_HEADERS.key]
+            .iter()
+            .any(|it| request.headers.has(it))
+        && request.header("x-forwarded-proto") != Some("https");
+    if !is_exposed {
+        return Ok(());
+    }
+    let message = "Requests specifying Server Side Encryption with Customer provided keys must be \
+                   made over a secure connection. Use HTTPS, or let your proxy send \
+                   X-Forwarded-Proto.";
+    Err(S3Error::with(Code::InvalidRequest, message))
 }
 
 impl CustomerKeyHeaders {
