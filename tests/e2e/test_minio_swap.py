@@ -106,6 +106,10 @@ def test_a_node_that_already_has_data_beside_minio_still_starts(service):
         ("MINIO_ERASURE_SET_DRIVE_COUNT", "4"),
         ("MINIO_COMPRESSION_ENABLE", "on"),
         ("MINIO_CONFIG", "pools.yaml"),
+        ("MINIO_API_ROOT_ACCESS", "off"),
+        ("MINIO_POLICY_PLUGIN_URL", "http://127.0.0.1:1/allow"),
+        ("MINIO_STS_DURATION", "15m"),
+        ("MINIO_AUDIT_KAFKA_ENABLE_main", "on"),
     ],
 )
 def test_a_storage_variable_that_cannot_be_followed_is_rejected(service, name, value):

@@ -2,9 +2,8 @@
 //! in an existing compose file.
 //!
 //! # Invariants
-//! 1. A variable that determines where or how data is stored is either applied or rejected. A
-//!    warning is not enough, because the node would store data without encryption or in the wrong
-//!    place.
+//! 1. A variable that determines where or how data is stored, or that restricts or audits access, is
+//!    either applied or rejected. A warning would not prevent the loss or the leak.
 //! 2. Values are interpreted as MinIO interprets them: surrounding white space is removed, an empty
 //!    value counts as unset, and the file in `MINIO_CONFIG_ENV_FILE` overrides the environment.
 //!
@@ -26,6 +25,7 @@ use super::root::{CREDENTIAL_VARIABLES, secret_path};
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
 const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";
 const KEY_FILE: &str = "MINIO_KMS_SECRET_KEY_FILE";
+const ROOT_ACCESS: &str = "MINIO_API_ROOT_ACCESS";
 const DOMAIN: &str = "MINIO_DOMAIN";
 /// The variables that name the drives, in order of precedence.
 const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
@@ -36,9 +36,19 @@ const KEY: &str = "MINIO_KMS_SECRET_KEY";
 const COMPRESSION: [&str; 3] =
     ["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"];
 
-/// Variables that determine where or how data is stored but have no equivalent in Quorate, each
-/// with a remedy. A name that ends in `_` is a prefix.
-const UNSUPPORTED: [(&[&str], &str); 7] = [
+/// The variables of invariant 1 that have no equivalent in Quorate, each with a remedy. A name that
+/// ends in `_` is a prefix.
+const UNSUPPORTED: [(&[&str], &str); 11] = [
+    (&[ROOT_ACCESS], "the root credential stays enabled, so give it a long random secret"),
+    (
+        &["MINIO_POLICY_PLUGIN_URL", "MINIO_POLICY_OPA_URL", "MINIO_IAM_OPA_URL"],
+        "no external authorizer is consulted, so express its rules as IAM policies",
+    ),
+    (&["MINIO_STS_DURATION"], "set the maximum session duration of each role"),
+    (
+        &["MINIO_AUDIT_KAFKA_ENABLE", "MINIO_AUDIT_KAFKA_ENABLE_"],
+        "set audit.webhook_url or audit.file",
+    ),
     (
         &["MINIO_KMS_", "MINIO_SSE_"],
         "Quorate protects its encryption keys with QUORATE_CLUSTER__SECRET, or stores them in \
@@ -235,6 +245,7 @@ fn is_match(pattern: &str, name: &str) -> bool {
 fn enables_feature(name: &str, value: &str) -> bool {
     match name {
         AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,
+        ROOT_ACCESS => parse_switch(value) == Some(false),
         // MinIO's image always sets this variable, and MinIO ignores it unless the file exists.
         KEY_FILE => secret_path(value).exists(),
         _ => parse_switch(value) != Some(false) && trim_value(value) != "EC:0",

@@ -1,5 +1,5 @@
-//! MinIO's server settings that do not affect how data is stored. Each is either translated or
-//! reported with a remedy. None prevents a start, because existing installations may have it set.
+//! MinIO's server settings that affect neither storage nor access. Each is either translated or
+//! reported with a remedy.
 
 use quorate_base::types::{parse_duration, trim_value};
 
@@ -16,7 +16,6 @@ const REMEDIES: &[(&[&str], &str)] = &[
     (&["API_CORS_ALLOW_ORIGIN"], "list origins such as https://*.example.org in s3.cors_origins"),
     (&["API_STALE_UPLOADS_EXPIRY"], "set s3.abort_uploads_after to a duration such as 24h"),
     (&["API_STALE_UPLOADS_CLEANUP"], "remove the setting; uploads are checked every six hours"),
-    (&["API_ROOT_ACCESS"], "the root credential stays enabled, so give it a long random secret"),
     (&["API_REQUESTS_MAX"], "set limits.requests"),
     (&["API_REQUESTS_DEADLINE", "API_CLUSTER_DEADLINE"], "set limits.request_deadline"),
     (
@@ -33,11 +32,6 @@ const REMEDIES: &[(&[&str], &str)] = &[
     (&["CERT_PASSWD"], "set s3.tls_key to a key without a password"),
     (&["IDENTITY_LDAP_"], "configure the [ldap] section"),
     (&["IDENTITY_"], "configure an OpenID Connect provider in the [oidc] section"),
-    (
-        &["POLICY_", "IAM_OPA_"],
-        "no external authorizer is consulted, so express its rules as IAM policies",
-    ),
-    (&["STS_DURATION"], "set the maximum session duration of each role"),
     (&["NOTIFY_"], "add a webhook, Kafka, NATS or AMQP target with 'quorate target add'"),
     (&["AUDIT_"], "set audit.webhook_url or audit.file"),
     (&["LOG"], "collect the output of the process, and set log.format and log.filter"),
