@@ -481,7 +481,9 @@ impl Node {
         gossip.publish(facts::CLASSES, self.settings.classes.to_string());
         gossip.publish(facts::ZONE_UNSAFE, "0".to_owned());
         let mut initial = initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib));
-        initial.insert(facts::REVISION, self.choose_first_revision().to_string());
+        // Peers store the revision once they know the name, so the final one must arrive first.
+        initial.remove(facts::REVISION);
+        gossip.publish(facts::REVISION, self.choose_first_revision().to_string());
         for (fact, value) in initial {
             let is_layout = fact == facts::LAYOUT;
             if !is_layout || self.membership.holder().current().is_none() {

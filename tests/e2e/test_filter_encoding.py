@@ -58,6 +58,7 @@ def test_encoded_filters_fire_and_are_read_as_written(cluster: Cluster, hook: We
 def test_filters_keep_their_meaning_across_releases(new_cluster: Callable[..., Cluster], hook: Webhook) -> None:
     former = former_binary("cdb732a")
     node, buckets = new_cluster(1, binary=former).nodes[0], []
+    node.cli("upgrade", "hold")
     for binary in (BINARY, former, BINARY):
         buckets.append(subscribe(node, hook, {"prefix": "a+b/"}, {"prefix": "%c3%a9%2f"}))
         patterns = subscribe(node, hook)

@@ -16,17 +16,17 @@ from content import KIB, MIB, data
 from iam_accounts import allow, client, policy
 from kv import Kv
 from load import Load, wait_for_requests
-from membership import destroy, kill_and_wait, wait_until_healthy
+from membership import destroy, kill_and_wait, wait_until_healthy, wait_until_moved
 from prerequisites import former_binary
 from receivers import Webhook, subscribe
-from site_pair import Writers, contents, copy_states, eventually, read
+from site_pair import Writers, contents, copy_states, eventually, read, report
 from test_members import Race, members, must_be_rare
 from test_sloppy import create_buckets, increment, non_replica
-from test_upgrade_hold import await_state
+from test_upgrade_hold import HOLD, await_state
 
 pytestmark = pytest.mark.upgrade("cdb732a")
 OLD_BINARY = former_binary("cdb732a")
-REVISION = 15
+PREVIOUS_REVISION, REVISION = 15, 16
 NewCluster = Callable[..., Cluster]
 
 
@@ -108,16 +108,15 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(
                 write_and_check(f"{step}-mixed")
         write_and_check(step)
 
-    # Both releases have the same formats, so the first rollback needs no hold.
-    restart_all(BINARY, "upgraded")
-    restart_all(OLD_BINARY, "rolled-back")
     first.cli("upgrade", "hold")
     await_state(nodes, held=True)
-    restart_all(BINARY, "held")
-    await_state(nodes, stage="current", held=True, revision=REVISION)
+    for binary, step in ((BINARY, "upgraded"), (OLD_BINARY, "rolled-back"), (BINARY, "held")):
+        restart_all(binary, step)
+    await_state(nodes, stage="awaiting_finalization", held=True, revision=PREVIOUS_REVISION)
+    assert "UPGRADE_HELD" in last.cli("status", check=False).stdout
     assert "--all-sites" in remote.cli("upgrade", "finalize", check=False).stderr
     remote.cli("upgrade", "finalize", "--all-sites")
-    await_state(nodes, stage="current", held=False)
+    await_state(nodes, stage="current", held=False, revision=REVISION)
 
     eventually(lambda: {it["key"] for it in webhook.objects()} == set(acknowledged), "every write has its event")
     eventually(lambda: contents(remote.s3(), followed) == acknowledged, "every write has reached the other site")
@@ -130,9 +129,45 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(
     wait_until_healthy(first)
 
 
+def test_a_hold_covers_crashes_and_new_members_and_its_end_bars_old_ones(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(2, binary=OLD_BINARY)
+    first, second = cluster.nodes
+    first.switch_to(BINARY)
+    await_state([first], stage="mixed", held=False)
+    second.stop()
+    eventually(lambda: not report(first, "upgrade", "status")["members"][1].get("version"), "the old node is down")
+    assert "previous release are down" in first.cli("upgrade", "hold", check=False).stderr
+    second.start(wait="ready")
+    eventually(lambda: first.cli("upgrade", "hold", check=False).returncode == 0, "the upgrade is held")
+    second.switch_to(BINARY)
+    cluster.binary = BINARY
+    (third,) = cluster.more()
+    eventually(lambda: first.cli("node", "add", "n3", "--yes", check=False).returncode == 0, "the node is added")
+    wait_until_moved(first)
+    eventually(lambda: all(it.metric("quorate_upgrade_held") == 1 for it in cluster.nodes), "all nodes are held")
+
+    cluster.kill_all()
+    first.variables |= HOLD
+    cluster.restart()
+    await_state(cluster.nodes, stage="awaiting_finalization", revision=PREVIOUS_REVISION)
+    foreign = cluster.folder / "export.json"
+    foreign.write_text(new_cluster(1).nodes[0].cli("cluster", "export").stdout)
+    assert "upgrade is held" in first.cli("cluster", "import", str(foreign), check=False).stderr
+    third.switch_to(OLD_BINARY)
+    third.switch_to(BINARY)
+    await_state([first], stage="awaiting_finalization")
+    first.cli("upgrade", "finalize")
+    await_state(cluster.nodes, stage="current", held=False, revision=REVISION)
+
+    cluster.binary = OLD_BINARY
+    cluster.more()
+    eventually(lambda: "upgrade it first" in first.cli("node", "add", "n4", "--yes", check=False).stderr, "refusal")
+
+
 def test_no_sloppy_write_fails_or_repeats_at_a_gateway_that_is_not_a_replica(new_cluster: NewCluster) -> None:
     cluster, written = new_cluster(4, binary=OLD_BINARY, partitions=FEW_PARTITIONS), []
     create_buckets(cluster)
+    cluster.nodes[0].cli("upgrade", "hold")
     # Each key has three replicas, so one of the four gateways must forward its writes.
     places = [(level, f"key-{number}") for level in ("eventual", "quorum") for number in range(8)]
 

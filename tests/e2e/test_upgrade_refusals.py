@@ -17,12 +17,12 @@ from prerequisites import former_binary
 from site_pair import eventually
 from test_site_registry import site
 from test_upgrade_0e08512 import Unpacked, open_fixture
-from test_upgrade_cdb732a import REVISION
+from test_upgrade_cdb732a import PREVIOUS_REVISION, REVISION
 from test_upgrade_hold import HOLD, await_state
 
 pytestmark = pytest.mark.upgrade("cdb732a")
 OLD_BINARY, OLD_REVISION = former_binary("cdb732a"), 12
-CAUSE = f"runs version 0.4.0 at feature revision {OLD_REVISION}, but this release needs revision {REVISION}"
+CAUSE = f"runs version 0.4.0 at feature revision {OLD_REVISION}, but this release needs revision {PREVIOUS_REVISION}"
 FULL_STOP = "stop all nodes, upgrade them all, then start them"
 FULL_STOP_OF_SITE = "stop all of its nodes, upgrade them, and start them"
 
@@ -57,6 +57,8 @@ def stop_and_upgrade(*clusters: Cluster) -> None:
 
 def check_sites(east: Cluster, west: Cluster, facts: sites.Facts) -> None:
     first, remote = east.nodes[0], west.nodes[0]
+    await_state(east.nodes + west.nodes, stage="awaiting_finalization", revision=PREVIOUS_REVISION)
+    first.cli("upgrade", "finalize", "--all-sites")
     await_state(east.nodes + west.nodes, stage="current", revision=REVISION)
     stored.check(east.nodes[-1], facts)
     sites.check_copies(first, remote, "pending", facts["pending_versions"])

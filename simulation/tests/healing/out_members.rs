@@ -20,7 +20,7 @@ async fn stored_code(harness: &TestCluster) -> Option<Code> {
 #[test]
 fn new_node_learns_the_revision_of_an_out_member_that_it_never_saw() {
     with_cluster(4, None, async |harness| {
-        let revision = facts::PREVIOUS_REVISION + 1;
+        let revision = facts::CURRENT_REVISION + 1;
         let announce = |number, revision: u32| {
             harness.node(number).membership.gossip().publish(facts::REVISION, revision.to_string());
         };
