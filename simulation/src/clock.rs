@@ -81,6 +81,8 @@ pub struct WallClock {
     time: WorldTime,
     skew: Mutex<Skew>,
     suspended: Mutex<Duration>,
+    /// The true time at which a time service last vouched for the clock.
+    synchronized: Mutex<Option<Duration>>,
 }
 
 impl WallClock {
@@ -88,7 +90,12 @@ impl WallClock {
     #[must_use]
     pub fn new(time: WorldTime) -> Self {
         let skew = Skew { offset_millis: 0, drift: 0, since: Duration::ZERO };
-        Self { time, skew: Mutex::new(skew), suspended: Mutex::default() }
+        Self {
+            time,
+            skew: Mutex::new(skew),
+            suspended: Mutex::default(),
+            synchronized: Mutex::default(),
+        }
     }
 
     /// Returns the current time, including this machine's skew.
@@ -112,6 +119,11 @@ impl WallClock {
     pub fn suspend(&self, duration: Duration) {
         self.jump(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
         *self.suspended.lock() += duration;
+    }
+
+    /// Reports the clock as synchronized from now on, whether or not it is right.
+    pub fn mark_synchronized(&self) {
+        *self.synchronized.lock() = Some(self.time.elapsed());
     }
 
     /// Sets the drift rate in parts per million. A negative value makes the clock run slow.
@@ -155,6 +167,10 @@ impl Clock for SimClock {
 
     fn suspended(&self) -> Duration {
         *self.wall.suspended.lock()
+    }
+
+    fn sync_age(&self) -> Option<Duration> {
+        self.wall.synchronized.lock().map(|at| self.wall.time.elapsed().saturating_sub(at))
     }
 
     fn sleep_until(&self, moment: Monotonic) -> BoxFuture<'static, ()> {

@@ -61,7 +61,8 @@ impl Pair {
             Deployment::start(Seed(1), &clusters, (&Config::default(), world)).await.unwrap();
         deployment.join(if role == West::Copy { 2 } else { 1 }).await.unwrap();
         let (east, west) = (deployment.clusters[0].clone(), deployment.clusters[1].clone());
-        send(&east, S3Request::bucket(Method::PUT)).await;
+        let create = || S3Request::bucket(Method::PUT).header("x-quorate-kv", "siblings");
+        send(&east, create()).await;
         if role == West::Copy {
             let request = SetPlacementRequest {
                 copies: Some(["west".to_owned()].into()),
@@ -74,7 +75,7 @@ impl Pair {
             .await
             .unwrap();
         } else {
-            send(&west, S3Request::bucket(Method::PUT)).await;
+            send(&west, create()).await;
             let registry = east.cluster.node(east.cluster.members()[0]).unwrap().registry().clone();
             assert!(registry.await_sloppy_values(&registry.bucket(BUCKET).unwrap()).await);
         }

@@ -39,8 +39,8 @@ pub(super) enum BucketCommand {
         /// Access key ID of the credential whose account will own the bucket [default: no owner]
         #[arg(long, value_name = "KEYID")]
         owner: Option<String>,
-        /// How the key-value API handles concurrent writes to a key; cannot be changed later.
-        /// Without this flag, the mode is siblings, but the first entry may need a majority
+        /// How the key-value API handles concurrent writes to a key; cannot be changed later
+        /// [default: siblings at quorum, eventual and explicit quorums, and otherwise strong]
         #[arg(long, value_enum)]
         kv: Option<KvModeArg>,
     },

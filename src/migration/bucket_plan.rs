@@ -59,7 +59,7 @@ fn for_anonymous(document: &str) -> Option<String> {
 
 impl BucketPlan {
     pub(super) fn new(name: BucketName) -> Self {
-        let (versioning, lock, kv) = <_>::default();
+        let ((versioning, lock), kv) = (<_>::default(), KvMode::Strong);
         let (changes, notifications, not_kept) = <_>::default();
         Self { name, versioning, lock, kv, changes, notifications, not_kept }
     }

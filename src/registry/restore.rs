@@ -121,7 +121,7 @@ fn reason_to_keep(stored: &StoredEntry, entry: &Entry) -> Option<&'static str> {
                 || (ours.lock.is_some() && theirs.lock.is_none());
             match () {
                 () if ours.settings.kv != theirs.settings.kv => {
-                    Some("the key-value mode of a bucket cannot change")
+                    Some("the key-value mode of a bucket cannot change; delete the bucket first")
                 }
                 () => turns_off.then_some("versioning and object lock cannot be turned off"),
             }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_getfl, fcntl_setfl};
 
-use quorate_base::env::{Clock, Monotonic, OsClock, log, note_disk_call};
+use quorate_base::env::{Clock, Monotonic, OsClock, log, note_disk_call, survives_filtered_calls};
 
 /// A disk counts as stalled while one of its operations has been running for this long.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
@@ -46,13 +46,7 @@ static PAGE_BYTES: LazyLock<u64> = LazyLock::new(|| {
 /// contains neither and kills a process that calls them, so a unit with a system call filter must
 /// declare that it allows both calls.
 static MAY_QUERY: LazyLock<bool> = LazyLock::new(|| {
-    let is_set = |variable| std::env::var_os(variable).is_some();
-    let is_filtered = || {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        !status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "0"]))
-    };
-    let may_query =
-        is_set("QUORATE_PAGE_CACHE_QUERIES") || !is_set("INVOCATION_ID") || !is_filtered();
+    let may_query = survives_filtered_calls();
     if !may_query {
         log::warn!(
             "the fast path for cached reads was disabled because the systemd unit filters system calls; install \

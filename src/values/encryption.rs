@@ -1,5 +1,5 @@
-//! Encryption of key-value data at rest. Values are encrypted if the cluster is configured to
-//! encrypt all data. They are small, so each value is wrapped directly, in the same way as an
+//! Encryption of key-value data at rest. Values are encrypted if their bucket has a default encryption,
+//! or if the cluster encrypts all data. They are small, so each value is wrapped directly, in the same way as an
 //! object's data key.
 
 use bytes::Bytes;
@@ -10,7 +10,8 @@ use quorate_base::codec::Crc32c;
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::keys::cluster_key;
 use quorate_catalog::stored::KvValue;
-use quorate_catalog::{CatalogError, EncryptionError};
+use quorate_catalog::{CatalogError, EncryptionError, is_managed_key_id, key_name_of_id};
+use quorate_registry::settings::DefaultKey;
 use quorate_registry::{BucketRecord, KeyName, NamedKey};
 
 /// Returns the associated data for a value's encryption. It never equals the associated data of an
@@ -37,10 +38,33 @@ pub(crate) fn decrypt(
     Ok((Crc32c::of(&plaintext), plaintext))
 }
 
+/// Checks that the default encryption of `bucket` allows the key `default`, which encrypts all values.
+///
+/// # Errors
+/// Returns [`CatalogError::Refused`] if it names another key, whose removal would not affect them.
+pub fn check_entry_key(bucket: &BucketRecord) -> Result<(), CatalogError> {
+    match bucket.settings.encryption.as_ref().map(|rule| &rule.under) {
+        Some(DefaultKey::Named(Some(id)))
+            if !is_managed_key_id(id) && key_name_of_id(id) != Some(KeyName::default_key()) =>
+        {
+            let reason = format!(
+                "cannot store the value, because the bucket requires the encryption key '{id}' and \
+                 key-value entries can only use the key 'default'; use another bucket, or change \
+                 the default encryption to AES256"
+            );
+            Err(CatalogError::Refused { reason })
+        }
+        _ => Ok(()),
+    }
+}
+
 impl KvStore<'_> {
-    /// Returns the key for new values, or `None` if the cluster does not encrypt them.
-    pub(crate) async fn encryption_key(self) -> Result<Option<NamedKey>, CatalogError> {
-        if !self.registry.encrypts_all() {
+    /// Returns the key for new values of `bucket`, or `None` if they are not encrypted.
+    pub(crate) async fn encryption_key(
+        self,
+        bucket: &BucketRecord,
+    ) -> Result<Option<NamedKey>, CatalogError> {
+        if bucket.settings.encryption.is_none() && !self.registry.encrypts_all() {
             return Ok(None);
         }
         Ok(Some(self.registry.default_key().await?))

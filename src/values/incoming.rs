@@ -24,6 +24,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, KvMode, Purpose, StorageAmount};
 
 use super::data_types::{decode_amount, decode_members};
+use super::encryption::check_entry_key;
 use super::kv::KV_VALUE_MAX;
 use super::outgoing::{ENTRY_BYTES_MAX, EntryState, RegisterState, SiblingState};
 use super::register_merge::register_to_change;
@@ -154,15 +155,18 @@ impl<'a> KvStore<'a> {
             Err(outcome) => return Ok(outcome),
         };
         let size = state.stored_values().iter().map(|value| u64::from(value.length)).sum();
-        // The home of a bucket has already checked the quota for its copies.
+        // The home of a bucket has already checked the key and the quota for its copies.
         let reservation =
             match *source == ChangeSource::Replication && !state.stored_values().is_empty() {
-                true => Box::pin(self.reserve_replica(name, size)).await?,
+                true => {
+                    check_entry_key(bucket)?;
+                    Box::pin(self.reserve_replica(name, size)).await?
+                }
                 false => None,
             };
         let secret = match entry.is_encrypted {
             true => Some(self.registry.default_key().await?),
-            false => self.encryption_key().await?,
+            false => self.encryption_key(bucket).await?,
         };
         for value in state.stored_values() {
             let stored =

@@ -12,9 +12,11 @@ use futures_util::stream::{self, StreamExt as _};
 
 use super::handle::KvStore;
 use super::state::KvState;
+use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::stored::{KeyRecord, KvSummary};
 use quorate_catalog::{CatalogError, ListVersions};
+use quorate_cluster::membership::ConfirmedTime;
 use quorate_cluster::tables::{
     Level, ReadDetail, ScanEntry, ScanGaps, ScanPage, ScanQuery, ScanVisibility, ServiceLevel,
     TableId,
@@ -241,10 +243,13 @@ impl<'a> KvStore<'a> {
         };
         let key = Key::new(sort.clone())
             .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
-        let (mut record, mut now) = (KeyRecord::decode(table, record)?, self.expiry_time());
+        let mut record = KeyRecord::decode(table, record)?;
+        let expiry = || record.live(UnixMillis(0)).iter().filter_map(|it| it.expires).min();
+        let time = self.coordinator.context().time_for_read(expiry).map(ConfirmedTime::get);
+        let mut now = time.as_ref().copied().unwrap_or_default();
         let live = record.live(now);
-        if live.is_empty() || (listing.has_values && live.iter().any(|it| it.value.bytes.is_none()))
-        {
+        let lacks_values = listing.has_values && live.iter().any(|it| it.value.bytes.is_none());
+        if time.is_err() || live.is_empty() || lacks_values {
             (record, (now, served)) =
                 Box::pin(self.read_record((bucket, &key), served.level)).await?;
         }

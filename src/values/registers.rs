@@ -178,13 +178,13 @@ impl<'a> KvStore<'a> {
     ) -> Result<KvState, KvWriteError> {
         let new = match (&write.change, attributes.kind) {
             (KvChange::Put { value, .. }, _) => {
-                let key = self.encryption_key().await?;
+                let key = self.encryption_key(name.0).await?;
                 let value = self.encrypt_value(name, key.as_ref(), value.clone())?;
                 NewValue::Fixed(Some(value.with(attributes)))
             }
             (_, KvType::Bytes) => NewValue::Fixed(None),
             _ => {
-                let encryption_key = self.encryption_key().await?;
+                let encryption_key = self.encryption_key(name.0).await?;
                 let (catalog, bucket, key) = (self.catalog.clone(), name.0.clone(), name.1.clone());
                 let update = TypedUpdate { catalog, bucket, key, encryption_key, attributes };
                 NewValue::Computed(Box::new(update))
@@ -215,12 +215,7 @@ impl<'a> KvStore<'a> {
             // An update of a value that has in fact expired would vanish with that value.
             if let Some(coordinator) = &unconfirmed {
                 let expiry = || row?.value.as_ref()?.expires();
-                let time = match write.change {
-                    KvChange::Put { .. } | KvChange::Delete => {
-                        coordinator.context().time_for_read(expiry)
-                    }
-                    _ => coordinator.context().time_for_update(expiry),
-                };
+                let time = coordinator.context().time_for_read(expiry);
                 now = time.map_err(CatalogError::from)?;
             }
             evaluate((&write, &new), row, now.get())

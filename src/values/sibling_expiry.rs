@@ -63,7 +63,8 @@ impl<'a> KvStore<'a> {
             Err(error) => {
                 // Hiding a counter or set deletes nothing, so an isolated node can still serve it.
                 let now = self.coordinator.context().agreed_time()?;
-                if row.as_ref().is_some_and(|row| !row.disposable(now).is_empty()) {
+                let is_in_doubt = expiry() > Some(now);
+                if is_in_doubt || row.as_ref().is_some_and(|row| !row.disposable(now).is_empty()) {
                     return Err(error.into());
                 }
                 return Ok((row, served, now));

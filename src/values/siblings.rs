@@ -5,6 +5,7 @@
 //!    that no replica stored it.
 //! 2. A write that carries the result of a read starts before that read, so the fence of a tombstone
 //!    purge rejects it if the read is too old.
+//! 3. A write with a condition is rejected, because concurrent writers could all satisfy it (I15).
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,7 @@ use quorate_catalog::operations::{ReplicationParams, read_row};
 use quorate_catalog::recording::Mark;
 use quorate_catalog::stored::{
     Attributes, CounterSum, KeyRecord, KvRow, KvSibling, KvValue, LiveValue, SiblingUpdate, kv_row,
-    tag_of, totals_by_actor,
+    totals_by_actor,
 };
 use quorate_catalog::{CatalogError, KvType};
 use quorate_cluster::membership::ConfirmedTime;
@@ -33,7 +34,7 @@ use quorate_registry::{BucketRecord, NamedKey};
 use super::data_types::{check_members, decode_amount, encode_amount, incremented, member_of};
 use super::kv::KvBase;
 use super::subscribers::{check_entry_write, without_fallbacks, write_level};
-use super::write::{KvChange, KvWrite, KvWriteError, check_type};
+use super::write::{KvChange, KvConditions, KvWrite, KvWriteError, check_type};
 
 /// A row with the consistency level that its read or write achieved.
 type ServedRow = (KvRow, ServiceLevel);
@@ -91,27 +92,22 @@ impl KvStore<'_> {
         attributes: Attributes,
     ) -> Result<KvState, KvWriteError> {
         let (bucket, level) = (name.0, write.level);
-        if write.base == KvBase::Nothing || write.conditions.if_none_match.is_some() {
+        if write.base == KvBase::Nothing || write.conditions != KvConditions::default() {
             return Err(CatalogError::Unconditional { level }.into());
         }
         if attributes.kind != KvType::Bytes {
             let written = Box::pin(self.update_siblings(name, &write, attributes)).await?;
             return Ok(self.state_after_write(name, written)?);
         }
-        let is_blind_delete = write.change == KvChange::Delete && write.context().is_none();
-        if is_blind_delete || write.conditions.if_match.is_some() {
+        if write.change == KvChange::Delete && write.context().is_none() {
             let (row, served, now) = self.read_siblings(name, level).await?;
             let context = row.as_ref().map(KvRow::context);
             let record = row.map_or(KeyRecord::Missing, KeyRecord::Siblings);
-            let tag = tag_of(&record.live(now));
-            if !write.conditions.hold_for(tag) {
-                return Err(CatalogError::ConditionFailed.into());
-            }
-            if tag.is_none() {
+            if record.live(now).is_empty() {
                 // There is nothing to delete.
                 return Ok(self.state_of(name, &record, (now, served))?);
             }
-            write.base = write.context().cloned().or(context).into();
+            write.base = context.into();
         }
         let mut context = write.context().cloned().unwrap_or_default();
         // A value that the versioning replica lacks would reappear when the new one expires.
@@ -124,7 +120,7 @@ impl KvStore<'_> {
         }
         let value = match &write.change {
             KvChange::Put { value, .. } => {
-                let key = self.encryption_key().await?;
+                let key = self.encryption_key(name.0).await?;
                 Some(self.encrypt_value(name, key.as_ref(), value.clone())?.with(attributes))
             }
             _ => None,
@@ -190,29 +186,23 @@ impl KvStore<'_> {
         write: &KvWrite,
         attributes: Attributes,
     ) -> Result<ServedRow, KvWriteError> {
-        let (begun, key) = (self.start(), self.encryption_key().await?);
+        let (begun, key) = (self.start(), self.encryption_key(name.0).await?);
         let removes =
             matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
-        let needs_read = removes || write.conditions.if_match.is_some();
         let mut read = self.read_siblings(name, write.level).await;
         // Without a read quorum, a single replica may still have a row that needs the time.
         if matches!(read, Err(CatalogError::Unavailable { .. }))
-            && !needs_read
+            && !removes
             && write.level != Level::Eventual
             && self.coordinator.context().agreed_time().is_err()
         {
             read = Box::pin(self.read_siblings(name, Level::Eventual)).await;
         }
         let (row, now) = match read {
-            Ok((Some(row), _, now)) if now == ConfirmedTime::EPOCH.get() => {
-                let expiry = || row.live(now).filter_map(|it| it.expires).min();
-                let time = self.coordinator.context().time_for_update(expiry);
-                (Some(row), time.map_err(CatalogError::from)?.get())
-            }
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica. They have no row
             // in which anything could have expired, so the write does not need the time.
-            Err(CatalogError::Unavailable { .. }) if !needs_read => (
+            Err(CatalogError::Unavailable { .. }) if !removes => (
                 None,
                 self.coordinator.context().agreed_time().unwrap_or(ConfirmedTime::EPOCH.get()),
             ),
@@ -228,7 +218,7 @@ impl KvStore<'_> {
             row.as_ref().is_some_and(|row| row.version.seen.contains(Dot { actor, counter }))
         };
         let is_behind = removes && write.context().is_some_and(|it| !it.seen.iter().all(is_known));
-        if is_behind || !write.conditions.hold_for(tag_of(&live)) {
+        if is_behind {
             return Err(CatalogError::ConditionFailed.into());
         }
         check_type(&live, attributes.kind)?;

@@ -102,7 +102,7 @@ pub struct KvWrite {
     pub level: Level,
     /// The state that the writer has read.
     pub base: KvBase,
-    /// The conditions. Only a strong bucket checks them atomically with the write.
+    /// The conditions, which a bucket with siblings rejects.
     pub conditions: KvConditions,
     /// The time after which the value expires. Without it, a counter or a set keeps its expiry time.
     pub ttl: Option<Duration>,
@@ -234,10 +234,7 @@ impl<'a> KvStore<'a> {
         let record = self.read_record((bucket, key), write.level).await.ok();
         let live =
             record.as_ref().map(|(record, _)| record.live(self.expiry_time())).unwrap_or_default();
-        // With both `If-Match` and a context, only the context selects the siblings to replace.
-        let replaces_all = bucket.settings.kv == KvMode::Strong
-            || write.overwrites
-            || (write.conditions.if_match.is_some() && write.context().is_none());
+        let replaces_all = bucket.settings.kv == KvMode::Strong || write.overwrites;
         let is_replaced = |live: &&LiveValue<'_>| {
             replaces_all || write.context().is_some_and(|context| context.seen.contains(live.dot))
         };

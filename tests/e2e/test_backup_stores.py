@@ -127,7 +127,7 @@ def test_a_restore_equals_the_cluster_before_the_attack(stores: Stores, new_clus
     old, key, s3 = stores.production, stores.production.cluster.key, stores.production.s3()
     stores.run(old, "setup")
     s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
-    s3.create_bucket(Bucket="unversioned")
+    old.cli("bucket", "create", "unversioned", "--kv", "siblings", "--owner", key[0])
     for bucket in BUCKETS[1:]:
         fill(old, bucket)
     s3.put_object(Bucket="locked", Key="held", Body=b"held", ObjectLockLegalHoldStatus="ON")

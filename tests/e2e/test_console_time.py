@@ -6,7 +6,7 @@ import pytest
 
 from cluster import FEW_PARTITIONS, Cluster
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
-from test_time import await_findings, restart_with_clock, set_clock
+from test_time import NEARLY_RIGHT, await_findings, restart_with_clock, set_clock
 
 pytestmark = [pytest.mark.lengthy, pytest.mark.needs("chromium", "faketime")]
 
@@ -15,7 +15,7 @@ def test_the_operator_resumes_deletions(request: pytest.FixtureRequest, new_clus
     (node,) = new_cluster(1, partitions=FEW_PARTITIONS).nodes
     for seconds in (-240, -480):
         restart_with_clock(node, seconds)
-    set_clock(node, 0)
+    set_clock(node, NEARLY_RIGHT)
     await_findings(node, "TIME_UNCONFIRMED", 1)
     tab = request.getfixturevalue("new_tab")(node.admin_url).as_operator(node.cluster.token)
 

@@ -13,13 +13,14 @@ from iam_accounts import Account, allow
 from kv import Kv
 from membership import kill_and_wait
 from test_console import MARKUP, ask, at, chromium, new_tab, operator, owner  # noqa: F401
+from test_kv_features import create_bucket
 
 # The imported fixtures are used as arguments.
 # ruff: noqa: F811
 
 
-def test_values_and_siblings_are_browsed_edited_and_deleted(owner, cluster, bucket):
-    api = Kv(cluster.nodes[1])
+def test_values_and_siblings_are_browsed_edited_and_deleted(owner, cluster):
+    api, bucket = Kv(cluster.nodes[1]), create_bucket(cluster, "siblings")
     api.put(bucket, "app/colour", MARKUP.encode())
     api.put(bucket, "app/colour", b"green", headers={"content-type": "text/plain", "x-quorate-ttl": "3600"})
     api.put(bucket, "app/../binary", b"\x00\xff\r\n")
@@ -138,7 +139,8 @@ def test_a_user_with_only_key_value_rights_finds_its_entries(new_tab: Callable[.
     assert [(it["name"], it["rights"], it["value_rights"]) for it in view()] == [(bucket, [], ["read"])]
 
 
-def test_entries_are_neither_called_objects_nor_linearizable(operator: Tab, cluster: Cluster, bucket: str) -> None:
+def test_entries_are_neither_called_objects_nor_linearizable(operator: Tab, cluster: Cluster) -> None:
+    bucket = create_bucket(cluster, "siblings")
     for number in range(10):
         Kv(cluster.nodes[0]).put(bucket, f"key-{number}", b"1", w=3)
 

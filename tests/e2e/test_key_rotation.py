@@ -71,7 +71,7 @@ def test_the_documented_rotation_keeps_every_kind_of_record_unchanged(new_cluste
     first, second, third = cluster.nodes
     s3, names, uploads = first.s3(), [], []
     for level in LEVELS:
-        create_bucket(cluster, level, "--level", level)
+        create_bucket(cluster, level, "--level", level, "--kv", "siblings")
         for key, size in SIZES.items():
             s3.put_object(Bucket=level, Key=key, Body=data(level + key, size))
             names.append({"Bucket": level, "Key": key})
@@ -84,7 +84,7 @@ def test_the_documented_rotation_keeps_every_kind_of_record_unchanged(new_cluste
         stored = s3.put_object(Bucket="versioned", Key="k", Body=body, ObjectLockLegalHoldStatus="ON", **kms)
         names.append({"Bucket": "versioned", "Key": "k", "VersionId": stored["VersionId"]})
     s3.delete_object(Bucket="versioned", Key="k")
-    create_bucket(cluster, "siblings", "--level", "strict")
+    create_bucket(cluster, "siblings", "--level", "strict", "--kv", "siblings")
     create_bucket(cluster, "register", "--kv", "strong")
     for node, bucket in itertools.product(cluster.nodes, ("siblings", "register")):
         assert Kv(node).put(bucket, "k", f"from {node.number}".encode()).status == 204
@@ -226,7 +226,7 @@ def test_data_under_a_generation_that_was_retired_by_force_is_an_error_and_not_a
     cluster = encrypting_cluster(new_cluster, 1)
     node = cluster.nodes[0]
     s3, kv = node.s3(), Kv(node)
-    create_bucket(cluster, "siblings")
+    create_bucket(cluster, "siblings", "--kv", "siblings")
     create_bucket(cluster, "register", "--kv", "strong")
     s3.create_bucket(Bucket="versioned", ObjectLockEnabledForBucket=True)
     s3.put_object(Bucket="versioned", Key="k", Body=b"lost")

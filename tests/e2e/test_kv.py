@@ -6,6 +6,7 @@ import email
 import email.policy
 import itertools
 import json
+import secrets
 import subprocess
 import urllib.parse
 
@@ -26,6 +27,14 @@ def kv(cluster):
 def everywhere(cluster):
     """Each node's API."""
     return [Kv(node) for node in cluster.nodes]
+
+
+@pytest.fixture
+def bucket(kv):
+    """A bucket with siblings."""
+    name = f"t-{secrets.token_hex(6)}"
+    assert kv.ask("PUT", name, kv="siblings").status == 201
+    return name
 
 
 def code(answer):
@@ -433,7 +442,7 @@ def test_the_command_line_reads_writes_resolves_deletes_and_lists(cluster, bucke
 def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):
     cluster = new_cluster(3)
     first, second, third = cluster.nodes
-    first.s3().create_bucket(Bucket="kv-bucket")
+    first.cli("bucket", "create", "kv-bucket", "--level", "quorum", "--owner", cluster.key[0])
     kv = Kv(first)
     kv.put("kv-bucket", "k", b"before", level="all")
     context = kv.get("kv-bucket", "k").context
@@ -506,7 +515,7 @@ def put_until_done(kv, value, context):
 
 def test_nothing_acknowledged_is_lost_when_writers_on_both_sides_cannot_see_each_other(new_cluster):
     cluster = new_cluster(3)
-    cluster.nodes[0].s3().create_bucket(Bucket="kv-bucket")
+    Kv(cluster.nodes[0]).ask("PUT", "kv-bucket", kv="siblings")
     Kv(cluster.nodes[0]).put("kv-bucket", "k", b"base", level="all")
     context = Kv(cluster.nodes[0]).get("kv-bucket", "k").context
 

@@ -18,6 +18,8 @@ from membership import admin
 from test_kv import code, command, keys
 
 MODES = ["siblings", "strong"]
+# The status of a write whose condition does not hold. Siblings reject every condition.
+UNMET = {"siblings": 501, "strong": 412}
 
 
 def create_bucket(cluster, mode):
@@ -76,6 +78,11 @@ def mode(request):
 @pytest.fixture
 def store(cluster, mode):
     return create_bucket(cluster, mode)
+
+
+@pytest.fixture
+def bucket(cluster):
+    return create_bucket(cluster, "siblings")
 
 
 @pytest.fixture
@@ -186,16 +193,15 @@ def test_values_count_toward_usage_and_quotas_and_explain_a_failed_deletion(clus
     s3.delete_bucket(Bucket=store)
 
 
-def test_the_quota_counts_a_sibling_that_a_conditional_write_leaves(cluster, apis):
+def test_the_quota_counts_a_sibling_that_a_write_leaves(cluster, apis):
     node, api, bucket = cluster.nodes[0], apis[0], create_bucket(cluster, "siblings")
     context = api.put(bucket, "k", b"a" * 1024, level="all").context
     api.put(bucket, "k", b"b" * 1024, level="all")
     until(lambda: "2 KiB in 1 key" in node.cli("bucket", "info", bucket).stdout, 30, lambda: "no usage is reported")
     node.cli("bucket", "set", bucket, "--quota", "2KiB")
-    current = {"if-match": api.get(bucket, "k").headers["etag"]}
 
-    assert code(api.put(bucket, "k", bytes(2048), context, headers=current)) == (403, "quota_exceeded")
-    assert api.put(bucket, "k", bytes(2048), headers=current).status == 204
+    assert code(api.put(bucket, "k", bytes(2048), context)) == (403, "quota_exceeded")
+    assert api.put(bucket, "k", bytes(2048), api.get(bucket, "k").context).status == 204
 
 
 def test_expired_keys_do_not_prevent_the_deletion_of_a_bucket(s3, apis, store):
@@ -206,25 +212,31 @@ def test_expired_keys_do_not_prevent_the_deletion_of_a_bucket(s3, apis, store):
     s3.delete_bucket(Bucket=store)
 
 
-def test_entity_tags_make_requests_conditional(apis, store):
+def test_entity_tags_make_requests_conditional(apis, store, mode):
     first, second, third = apis
-    old = first.put(store, "k", b"1").headers["etag"]
+    written = first.put(store, "k", b"1")
+    old = written.headers["etag"]
+
+    def replacing(answer):
+        return {"headers": {"if-match": answer.headers["etag"]}} if mode == "strong" else {"context": answer.context}
 
     cached = second.get(store, "k", headers={"if-none-match": f'"other", W/{old}'})
     assert (cached.status, cached.body, cached.headers["etag"]) == (304, b"", old)
-    new = third.put(store, "k", b"1", headers={"if-match": old}).headers["etag"]
+    written = third.put(store, "k", b"1", **replacing(written))
+    new = written.headers["etag"]
     assert new != old and first.get(store, "k", headers={"if-none-match": old}).headers["etag"] == new
-    for method, body in [("GET", None), ("PUT", b"2"), ("DELETE", None)]:
-        assert code(first.ask(method, store, "k", body, headers={"if-match": old})) == (412, "condition_failed")
-    assert code(first.put(store, "absent", b"v", headers={"if-match": "*"})) == (412, "condition_failed")
+    assert code(first.get(store, "k", headers={"if-match": old})) == (412, "condition_failed")
+    for method, body in [("PUT", b"2"), ("DELETE", None)]:
+        assert first.ask(method, store, "k", body, headers={"if-match": old}).status == UNMET[mode]
+    assert first.put(store, "absent", b"v", headers={"if-match": "*"}).status == UNMET[mode]
     listing = first.scan(store)
     assert listing.json()["entries"][0]["etag"] == new
     assert second.scan(store, headers={"if-none-match": listing.headers["etag"]}).status == 304
-    assert second.delete(store, "k", headers={"if-match": new}).status == 204
+    assert second.delete(store, "k", **replacing(written)).status == 204
     assert third.get(store, "k").status == 404
 
 
-def test_an_expired_key_is_absent_and_is_reclaimed_without_a_request(cluster, apis, store):
+def test_an_expired_key_is_absent_and_is_reclaimed_without_a_request(cluster, apis, store, mode):
     before = total(cluster, "quorate_kv_expired_keys_total")
     long = apis[0].put(store, "long", b"v", headers={"x-quorate-ttl": "3600"})
     assert 3500 < int(apis[1].get(store, "long").headers["x-quorate-ttl"]) <= 3600
@@ -238,7 +250,7 @@ def test_an_expired_key_is_absent_and_is_reclaimed_without_a_request(cluster, ap
     time.sleep(4)
 
     assert apis[1].get(store, "read").status == 404
-    assert apis[2].put(store, "renewed", b"v", headers={"if-match": tag}).status == 412
+    assert apis[2].put(store, "renewed", b"v", headers={"if-match": tag}).status == UNMET[mode]
     assert keys(apis[2].scan(store, end="u")) == ["long"]
     until(lambda: total(cluster, "quorate_kv_expired_keys_total") >= before + 5, 90, lambda: "a key is not reclaimed")
     until(lambda: keys(apis[0].scan(store, delimiter="/")) == ["long"], 90, lambda: "the prefix remains")
@@ -364,7 +376,7 @@ def test_a_scan_with_values_does_not_read_each_key_again(new_cluster, mode):
     assert total(cluster, "quorate_quorum_reads_total") - before < 100
 
 
-def test_a_batch_has_a_result_for_each_operation(apis, store):
+def test_a_batch_has_a_result_for_each_operation(apis, store, mode):
     results = batch(apis[0], store, [
         put("a", b"1", content_type="text/plain", ttl=600),
         {"op": "get", "key": "a"},
@@ -378,7 +390,7 @@ def test_a_batch_has_a_result_for_each_operation(apis, store):
         {"op": "get", "key": ""},
     ])
 
-    assert [result["status"] for result in results] == [204, 200, 404, 412, 200, 200, 409, 400, 400, 400]
+    assert [result["status"] for result in results] == [204, 200, 404, UNMET[mode], 200, 200, 409, 400, 400, 400]
     assert results[1]["values"][0]["content_type"] == "text/plain" and results[1]["etag"] == results[0]["etag"]
     assert (results[5]["value"], results[6]["error"]["code"]) == (-3, "wrong_type")
     assert code(apis[0].ask("POST", store, value=b'{"operations": [{"op": "get", "kye": "a"}]}'))[0] == 400

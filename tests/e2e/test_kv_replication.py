@@ -104,7 +104,7 @@ def test_status_and_verify_say_that_entries_are_left_out(clusters: tuple[Node, N
 def test_s3_permissions_do_not_allow_writing_entries(clusters: tuple[Node, Node]) -> None:
     node, remote = clusters
     account = Account(remote)
-    source, backup = create_bucket(node.cluster, "siblings"), account.bucket()
+    source, backup = create_bucket(node.cluster, "strong"), account.bucket()
     replicate(node.s3(), source, rule(add_target(node, remote.endpoint, backup, account.user("u", allow("s3:*")))))
     write_entries(node, source)
     assert_left_out(node, source, "kv:PutValue")

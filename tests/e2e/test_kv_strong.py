@@ -9,6 +9,7 @@ import pytest
 from cluster import until
 from kv import Kv
 from test_kv import code, command
+from test_kv_features import create_bucket
 
 
 @pytest.fixture(scope="module")
@@ -43,8 +44,8 @@ def test_a_value_is_swapped_by_who_has_read_it(cluster, locks):
     assert first.get(locks, "k").status == 404
 
 
-def test_what_promises_less_is_refused(cluster, locks, bucket):
-    kv = Kv(cluster.nodes[0])
+def test_what_promises_less_is_refused(cluster, locks):
+    kv, bucket = Kv(cluster.nodes[0]), create_bucket(cluster, "siblings")
 
     for query in ({"level": "quorum"}, {"r": "1"}, {"level": "eventual"}):
         assert code(kv.get(locks, "k", **query)) == (400, "invalid_level"), query

@@ -29,7 +29,8 @@ def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_clu
     cluster = small_cluster(5, zones=ZONES, more_config=FAST_PURGES)
     first, _, third, *down = cluster.nodes
     client, kv = first.s3(), Kv(first)
-    for bucket in ("values", "empty", "versioned"):
+    assert kv.ask("PUT", "values", kv="siblings").status == 201
+    for bucket in ("empty", "versioned"):
         client.create_bucket(Bucket=bucket)
     # Node 3 replicates a third of the partitions. The 64 index shards cannot all miss those in practice.
     buckets, keys = [f"objects-{number}" for number in range(4)], [f"key-{number}" for number in range(30)]

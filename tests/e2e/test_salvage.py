@@ -199,7 +199,8 @@ def sole_node() -> Iterator[tuple[Node, Bodies]]:
     with contextlib.closing(Cluster(1, partitions=FEW_PARTITIONS)) as cluster:
         node = cluster.start().nodes[0]
         s3 = node.s3()
-        for bucket in ("plain", "logs", "versioned"):
+        node.cli("bucket", "create", "plain", "--kv", "siblings", "--owner", cluster.key[0])
+        for bucket in ("logs", "versioned"):
             s3.create_bucket(Bucket=bucket)
         node.cli("bucket", "create", "registers", "--kv", "strong", "--owner", cluster.key[0])
         bodies = write_objects(node)

@@ -15,6 +15,7 @@ from botocore.exceptions import ClientError
 from cluster import Cluster, Node
 from kv import Answer, Kv
 from membership import kill_and_wait
+from test_kv_features import create_bucket
 
 NewCluster = Callable[..., Cluster]
 PARTIAL = ("x-quorate-partial", "allow")
@@ -24,7 +25,7 @@ KEYS = [f"key-{number:02}" for number in range(24)]
 
 def create_buckets(cluster: Cluster) -> None:
     for level in LEVELS:
-        cluster.nodes[0].cli("bucket", "create", level, "--level", level, "--owner", cluster.key[0])
+        cluster.nodes[0].cli("bucket", "create", level, "--level", level, "--kv", "siblings", "--owner", cluster.key[0])
         assert Kv(cluster.nodes[0]).put(level, "~first", b"").status == 204
 
 
@@ -165,8 +166,8 @@ def test_the_last_node_completes_uploads_and_lists_on_request(new_cluster: NewCl
     assert Kv(last).scan("eventual").status == 503
 
 
-def test_last_write_wins_on_request(cluster: Cluster, bucket: str) -> None:
-    nodes = [Kv(node) for node in cluster.nodes]
+def test_last_write_wins_on_request(cluster: Cluster) -> None:
+    nodes, bucket = [Kv(node) for node in cluster.nodes], create_bucket(cluster, "siblings")
     for value in (b"first", b"second"):
         nodes[0].put(bucket, "key", value)
 

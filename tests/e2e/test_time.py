@@ -3,17 +3,21 @@
 import datetime
 import json
 import pathlib
+import subprocess
 import time
 
 import pytest
+import urllib3
 from botocore.exceptions import ClientError
 
 from cluster import FEW_PARTITIONS, until
 from kv import Kv
-from test_kv_features import create_bucket
+from test_kv_features import MODES, batch, create_bucket, update
 
 DAY = 86_400
 DECADE = 3_650 * DAY
+# An offset that an operator may confirm, but that a synchronized kernel of this machine does not vouch for.
+NEARLY_RIGHT = 10
 
 pytestmark = pytest.mark.needs("faketime")
 
@@ -24,11 +28,12 @@ def set_clock(node, seconds):
     staged.replace(node.folder / "clock")
 
 
-def restart_with_clock(node, seconds):
+def restart_with_clock(node, seconds, *libraries):
     node.stop()
     set_clock(node, seconds)
+    faketime = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
     node.variables |= {
-        "LD_PRELOAD": str(next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+        "LD_PRELOAD": ":".join(map(str, [*libraries, faketime])),
         "FAKETIME_TIMESTAMP_FILE": str(node.folder / "clock"),
         "FAKETIME_NO_CACHE": "1",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
@@ -86,15 +91,64 @@ def test_sole_node_pauses_deletions_until_the_operator_confirms_its_time(new_clu
     set_clock(node, -480)
     await_findings(node, "TIME_UNCONFIRMED", 0)
 
-    set_clock(node, 0)
+    set_clock(node, NEARLY_RIGHT)
     await_findings(node, "TIME_UNCONFIRMED", 1)
     assert "--force" in node.cli("cluster", "confirm-time", check=False).stderr
-    assert Kv(node).get(leases, "lease").status == 200
+    assert Kv(node).get(leases, "lease").status == 503
 
     node.cli("cluster", "confirm-time", "--force")
     await_findings(node, "TIME_UNCONFIRMED", 0)
     assert node.metric("quorate_time_confirmed") == 1
     assert Kv(node).get(leases, "lease").status == 404
+
+
+def lease_statuses(api, bucket):
+    """Returns the statuses of all requests that depend on the expiring keys."""
+    answers = [
+        *(api.get(bucket, key) for key in ("lease", "counter")),
+        api.get(bucket, "lease", wait=0),
+        api.get(bucket, "lease", headers={"if-none-match": "*"}),
+    ]
+    return {it.status for it in answers} | {batch(api, bucket, [{"op": "get", "key": "lease"}])[0]["status"]}
+
+
+def test_sole_node_serves_nothing_expired_after_days_of_downtime(new_cluster, tmp_path):
+    cluster = new_cluster(1, partitions=FEW_PARTITIONS)
+    node, buckets = cluster.nodes[0], [create_bucket(cluster, mode) for mode in MODES]
+    api, ttl, library = Kv(node), {"x-quorate-ttl": "900"}, tmp_path / "synchronized_clock.so"
+    source = pathlib.Path(__file__).with_name("synchronized_clock.c")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+    for bucket in buckets:
+        assert api.put(bucket, "lease", b"x", headers=ttl).status == api.put(bucket, "kept", b"x").status == 204
+        assert update(api, bucket, "counter", ttl, increment=1).status == 200
+
+    # A clock that was reset says nothing about the downtime, and no time service can vouch for a decade.
+    for clock in ([3 * DAY], [-3 * DAY], [DECADE, library]):
+        restart_with_clock(node, *clock)
+        for bucket in buckets:
+            assert lease_statuses(api, bucket) == {503}, clock
+            assert {api.scan(bucket, **it).status for it in ({}, {"values": "true"}, {"wait": 0})} == {503}
+            assert api.get(bucket, "kept").status == 200
+        assert api.put(buckets[1], "lease", b"y", headers={"if-match": "*"}).status == 503
+
+    restart_with_clock(node, 3 * DAY, library)
+    for bucket in buckets:
+        assert lease_statuses(api, bucket) == {404}
+        assert [it["key"] for it in api.scan(bucket).json()["entries"]] == ["kept"]
+    assert not findings(node, "TIME_UNCONFIRMED")
+
+
+def test_clock_that_is_set_back_revives_no_presigned_url(new_cluster):
+    (node,) = new_cluster(1, partitions=FEW_PARTITIONS).nodes
+    node.s3().create_bucket(Bucket="shared")
+    url = node.s3().generate_presigned_url("list_objects_v2", {"Bucket": "shared"}, ExpiresIn=600)
+    assert urllib3.request("GET", url).status == 200
+    restart_with_clock(node, 3_600)
+    assert urllib3.request("GET", url).status == 403
+
+    set_clock(node, NEARLY_RIGHT)
+
+    assert urllib3.request("GET", url).status == 403
 
 
 @pytest.mark.lengthy
@@ -108,7 +162,7 @@ def test_future_date_ends_with_the_next_write(new_cluster):
     future = node.s3().head_object(**where)["LastModified"]
     assert not is_recent(future)
 
-    restart_with_clock(node, 0)
+    restart_with_clock(node, NEARLY_RIGHT)
     node.cli("cluster", "confirm-time", "--force")
     node.s3().put_object(**where, Body=b"new")
 

@@ -215,8 +215,8 @@ fn option_parameter(name: &str) -> (&'static str, Value) {
             flag,
         ),
         "kv" => (
-            "The mode of the new bucket. This parameter is required.",
-            json!({ "type": "string", "enum": ["siblings", "strong"] }),
+            "The mode of the new bucket. With `auto`, it follows the cluster's default level, and the response header `x-quorate-kv` reports it. This parameter is required.",
+            json!({ "type": "string", "enum": ["auto", "siblings", "strong"] }),
         ),
         _ => panic!("the query parameter {name} has no description"),
     }
@@ -247,7 +247,7 @@ fn path_and_header_parameters() -> Value {
         },
         "if-match": {
             "name": "if-match", "in": "header",
-            "description": "Entity tags, or `*` for any existing key. The request fails with 412 unless one matches. Only a strong bucket checks this atomically with a write.",
+            "description": "Entity tags, or `*` for any existing key. The request fails with 412 unless one matches. A write with this header requires a strong bucket.",
             "schema": { "type": "string" },
         },
         "x-quorate-ttl": {

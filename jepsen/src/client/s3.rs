@@ -33,7 +33,7 @@ pub struct Object {
 
 impl Client {
     /// Creates a bucket with consistency level `level`, or with the cluster default if `level` is
-    /// `None`.
+    /// `None`. Its key-value entries have siblings.
     pub async fn create_bucket(
         &self,
         node: SocketAddr,
@@ -41,7 +41,8 @@ impl Client {
         level: Option<&str>,
     ) -> Outcome<()> {
         let path = format!("/{bucket}");
-        let headers = level.map(|level| (LEVEL, level.to_owned())).into_iter().collect();
+        let (mode, level) = (("x-quorate-kv", "siblings"), level.map(|level| (LEVEL, level)));
+        let headers = level.into_iter().chain([mode]).map(|it| (it.0, it.1.to_owned())).collect();
         let request = ClientRequest {
             method: Method::PUT,
             target: target(&path, &[]),

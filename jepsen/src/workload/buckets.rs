@@ -18,7 +18,6 @@ impl Workload {
         bucket: &str,
     ) -> anyhow::Result<()> {
         if self.has_strong_keys() {
-            // The S3 API cannot set this option, so use the CLI.
             let settings = ["--kv", "strong", "--level", self.level()];
             let owner = ["--owner", client.access_key_id()];
             let command = [&["bucket", "create", bucket][..], &settings[..], &owner[..]].concat();

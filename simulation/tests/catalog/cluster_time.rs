@@ -328,7 +328,7 @@ fn sole_node_pauses_deletions_after_a_jump() {
         harness.take_lease(1, &bucket, 3_600).await;
 
         harness.jump(1, 2 * HOUR);
-        assert!(harness.has_lease(1, &bucket).await.unwrap());
+        assert!(harness.has_lease(1, &bucket).await.is_err());
         harness.sleep(4).await;
         harness.reboot_with_jump(1, 0).await;
         assert!(matches!(harness.time_fault(1), Some(TimeFault::Jumped(_))));
@@ -337,10 +337,11 @@ fn sole_node_pauses_deletions_after_a_jump() {
         harness.jump(1, -2 * HOUR);
         harness.sleep(4).await;
         assert_eq!(harness.time_fault(1), None);
+        assert!(harness.has_lease(1, &bucket).await.unwrap());
 
         harness.reboot_with_jump(1, 2 * DAY).await;
         harness.sleep(60).await;
-        assert!(harness.has_lease(1, &bucket).await.unwrap());
+        assert!(harness.has_lease(1, &bucket).await.is_err());
         harness.node(1).membership.accept_system_clock().await.unwrap();
         // A night of downtime needs no operator.
         harness.reboot_with_jump(1, 12 * HOUR).await;
@@ -457,5 +458,44 @@ fn sole_node_tells_sleep_from_a_jump() {
         // The kernel may have measured a sleep with a wrong hardware clock.
         suspend(DECADE.unsigned_abs() / 1_000);
         assert!(matches!(harness.time_fault(1), Some(TimeFault::Jumped(_))));
+    });
+}
+
+#[test]
+fn sole_node_trusts_a_clock_that_was_synchronized_after_its_suspension() {
+    with_cluster(1, 18, |harness| async move {
+        let (bucket, id) = (harness.guarded_bucket().await, World::node_id(1));
+        harness.take_lease(1, &bucket, 900).await;
+        harness.world().with_wall(id, WallClock::mark_synchronized);
+        harness.sleep(1).await;
+
+        harness.world().with_wall(id, |it| it.suspend(Duration::from_secs(3 * 86_400)));
+        harness.sleep(60).await;
+        assert!(harness.has_lease(1, &bucket).await.is_err());
+
+        harness.world().with_wall(id, WallClock::mark_synchronized);
+        harness.sleep(60).await;
+        assert!(!harness.has_lease(1, &bucket).await.unwrap());
+    });
+}
+
+#[test]
+fn synchronized_clock_lets_an_isolated_member_write_but_not_delete() {
+    with_cluster(3, 19, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
+        harness.take_lease(3, &bucket, 3_600).await;
+        harness.sleep(15).await;
+        harness.partition(&[3], &[1, 2]);
+        harness.world().with_wall(World::node_id(3), WallClock::mark_synchronized);
+
+        harness.reboot_with_jump(3, 3 * DAY).await;
+        harness.node(3).start_key_expiry();
+        harness.sleep(60).await;
+
+        assert_eq!(harness.time_fault(3), Some(TimeFault::Unconfirmed));
+        assert!(harness.has_lease(3, &bucket).await.is_err());
+        harness.heal(&[3], &[1, 2]);
+        harness.sleep(30).await;
+        assert!(harness.has_lease(3, &bucket).await.unwrap());
     });
 }

@@ -71,7 +71,7 @@ pub struct CreateBucketRequest {
     #[serde(default)]
     pub owner: Option<String>,
     /// The mode of the key-value API in this bucket, which cannot be changed later. If it is
-    /// omitted, the mode is `siblings`, but the first entry may need a majority.
+    /// omitted, the mode is `siblings` at a sloppy level, and otherwise `strong`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kv: Option<KvMode>,
 }

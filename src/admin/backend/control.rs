@@ -19,7 +19,7 @@ use quorate_catalog::ReplicaContents;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::Level;
 use quorate_registry::Registry;
-use quorate_registry::settings::{BucketSettings, Rights, SettingsChange};
+use quorate_registry::settings::{BucketSettings, KvMode, Rights, SettingsChange};
 use quorate_registry::{
     BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError,
 };
@@ -200,7 +200,7 @@ impl AdminBackend {
         let level = request.level.unwrap_or(self.default_level);
         let placement = self.placements.initial_placement(None);
         let settings = BucketSettings {
-            kv: request.kv.unwrap_or_default(),
+            kv: request.kv.unwrap_or(KvMode::for_level(level)),
             placement,
             ..BucketSettings::default()
         };

@@ -6,13 +6,13 @@ use quorate_registry::settings::KvMode;
 
 /// Describes the guarantee of a bucket's level, and the cases to which it does not apply.
 pub(super) fn describe_guarantee(bucket: &BucketRecord, replicas: usize) -> String {
-    let is_strong = bucket.level == Level::Strong;
     let sites = if bucket.settings.is_active_active() { " (within one site)" } else { "" };
-    let values = match bucket.settings.kv {
-        KvMode::Siblings if is_strong => {
+    let values = match (bucket.settings.kv, bucket.level.is_sloppy()) {
+        (KvMode::Siblings, false) => {
             "; key-value entries are not linearizable and can have siblings"
         }
-        KvMode::Siblings | KvMode::Strong => "",
+        (KvMode::Strong, true) => "; key-value entries are linearizable and need a majority",
+        _ => "",
     };
     format!("{}{sites}{values}", describe_level(bucket.level, replicas, bucket.n))
 }

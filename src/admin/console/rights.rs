@@ -67,8 +67,9 @@ impl Permissions {
     /// Works like [`Self::rights`] for the key-value entries of `bucket`.
     pub(super) fn value_rights(&self, bucket: &BucketRecord) -> Vec<Right> {
         let name = bucket.name.as_str();
-        let may =
-            |action: &str, path: &str| self.allows_values(action, path, EvaluationStage::Early);
+        let may = |action: &str, path: &str| {
+            self.allows_values(bucket, action, path, EvaluationStage::Early)
+        };
         let paths = self.example_paths(name);
         let mut rights = account_rights(bucket, self.principal.account());
         rights.retain(|right| match right {
@@ -89,14 +90,26 @@ impl Permissions {
     /// Works like [`Self::may_see_usage`] for the key-value entries of `bucket`.
     pub(super) fn may_see_value_usage(&self, bucket: &BucketRecord) -> bool {
         bucket.allows(self.principal.account(), Right::Read)
-            && self.allows_values(LIST_KEYS_ACTION, bucket.name.as_str(), EvaluationStage::Final)
+            && self.allows_values(
+                bucket,
+                LIST_KEYS_ACTION,
+                bucket.name.as_str(),
+                EvaluationStage::Final,
+            )
     }
 
-    /// Evaluates a `kv:` action, to which the bucket policy does not apply.
-    fn allows_values(&self, action: &str, path: &str, stage: EvaluationStage) -> bool {
+    /// Evaluates a `kv:` action, which the bucket policy can deny but not allow.
+    fn allows_values(
+        &self,
+        bucket: &BucketRecord,
+        action: &str,
+        path: &str,
+        stage: EvaluationStage,
+    ) -> bool {
         let (requester, arn) = (self.principal.requester(), format!("{S3_ARN_PREFIX}{path}"));
         let query = PolicyQuery { requester, action, resource: Some(&arn), facts: self, stage };
-        self.principal.has_all_rights() || self.principal.decide(&query) == PolicyDecision::Allowed
+        self.principal.decide(&query) == PolicyDecision::Allowed
+            && self.principal.entry_denial(bucket, &query).is_none()
     }
 
     /// Returns whether the principal may list all of `bucket`. A bucket's usage reveals what other

@@ -2,7 +2,7 @@
 //!
 //! The caller's account must own the bucket or have an operator grant. A user, a role or a narrowed key
 //! also needs an allow for a `kv:` action in its own policies. Bucket policies, ACLs and `s3:` actions
-//! apply only to S3 objects, and grant no access to this API.
+//! grant no access to this API, but their denials apply (`restrictions`).
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_registry::{BucketRecord, Principal, Registry};
 
 use super::error::{Kind, KvError};
+use super::restrictions::{ConditionTexts, Requester, Target};
 use super::route::{Operation, Route};
 
 const SCAN_VALUES: &str = "kv:ScanValues";
@@ -32,6 +33,7 @@ pub(super) fn authorize(
     let bucket = registry.bucket(&route.bucket).ok_or(CatalogError::NoSuchBucket)?;
     let operation = route.operation;
     let allows = |right| bucket.allows(caller.account(), right);
+    let requester = Requester { registry, principal: caller, bucket: &bucket, request };
     match operation {
         // Each operation of a batch is authorized separately.
         Operation::Batch if allows(Right::Read) || allows(Right::Write) => {}
@@ -40,16 +42,16 @@ pub(super) fn authorize(
             if !allows(Right::Read) || !allows(operation.right()) {
                 return Err(no_grant());
             }
-            if !caller.has_all_rights() {
-                check_listing(
-                    caller,
-                    &route.bucket,
-                    request,
-                    call().with_resource_account(&bucket.owner.0),
-                )?;
+            if !requester.is_unrestricted() {
+                check_listing(requester, call().with_resource_account(&bucket.owner.0))?;
             }
         }
-        _ => authorize_key(caller, &bucket, (operation, &route.key), call)?,
+        _ => {
+            let (if_match, if_none_match) =
+                (request.header("if-match"), request.header("if-none-match"));
+            let conditions = ConditionTexts { if_match, if_none_match };
+            authorize_key(requester, (operation, &route.key), conditions, call)?;
+        }
     }
     Ok(bucket)
 }
@@ -59,23 +61,21 @@ pub(super) fn authorize(
 /// # Errors
 /// Returns `access_denied`.
 pub(super) fn authorize_key(
-    caller: &Principal,
-    bucket: &BucketRecord,
+    requester: Requester<'_>,
     (operation, key): (Operation, &str),
+    conditions: ConditionTexts<'_>,
     call: impl FnOnce() -> CallContext,
 ) -> Result<(), KvError> {
-    if !bucket.allows(caller.account(), operation.right()) {
+    let Requester { principal, bucket, .. } = requester;
+    if !bucket.allows(principal.account(), operation.right()) {
         return Err(no_grant());
     }
-    if caller.has_all_rights() {
+    if requester.is_unrestricted() {
         return Ok(());
     }
-    require(
-        caller,
-        operation.action(),
-        &format!("{}/{key}", bucket.name),
-        &call().with_resource_account(&bucket.owner.0),
-    )
+    let call = call().with_resource_account(&bucket.owner.0);
+    require(principal, operation.action(), &format!("{}/{key}", bucket.name), &call)?;
+    requester.check_denials(operation, Target::Key(key, conditions), &call)
 }
 
 /// Checks that the caller's policies allow `action` on a bucket or on `BUCKET/KEY`.
@@ -105,18 +105,16 @@ fn no_grant() -> KvError {
     KvError::new(Kind::AccessDenied, message)
 }
 
-fn check_listing(
-    caller: &Principal,
-    bucket: &str,
-    request: &RequestParts,
-    mut call: CallContext,
-) -> Result<(), KvError> {
+fn check_listing(requester: Requester<'_>, mut call: CallContext) -> Result<(), KvError> {
+    let Requester { principal: caller, request, .. } = requester;
+    let bucket = requester.bucket.name.as_str();
     for (parameter, key) in [("prefix", "s3:prefix"), ("delimiter", "s3:delimiter")] {
         if let Some(value) = request.query.get(parameter) {
             call = call.with(key, value);
         }
     }
     require(caller, Operation::Scan.action(), bucket, &call)?;
+    requester.check_denials(Operation::Scan, Target::Bucket, &call)?;
     if request.query.get("values").is_none_or(|values| values == "false") {
         return Ok(());
     }
@@ -126,7 +124,7 @@ fn check_listing(
     let range = format!("{S3_ARN_PREFIX}{bucket}/{prefix}");
     let is_withheld = |action: &&str| caller.withholds_under(action, &range, &call);
     let Some(action) = [Operation::Get.action(), SCAN_VALUES].into_iter().find(is_withheld) else {
-        return Ok(());
+        return requester.check_denials(Operation::Get, Target::Prefix(prefix), &call);
     };
     let message = format!(
         "access denied: the policies of {} withhold {action} on some keys that start with \

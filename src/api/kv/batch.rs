@@ -24,6 +24,7 @@ use super::call::Call;
 use super::documents::{ContentsDocument, DataDocument, context_text};
 use super::error::{Kind, KvError};
 use super::response::{self, KvResponse};
+use super::restrictions::ConditionTexts;
 use super::route::Operation;
 use super::scan::{self, ScanQuery};
 use super::update::{Members, UpdateDocument};
@@ -225,13 +226,17 @@ impl<'a> Progress<'a> {
         Self { call, deadline, bytes, degraded }
     }
 
-    fn admit(&self, operation: Operation, key: &Key) -> Result<(), KvError> {
+    fn admit(
+        &self,
+        operation: (Operation, &Key),
+        conditions: ConditionTexts<'_>,
+    ) -> Result<(), KvError> {
         if self.call.clock.monotonic() >= self.deadline {
             let message =
                 "the request ran out of time before this operation started; send it again";
             return Err(KvError::new(Kind::SlowDown, message).outcome(Outcome::None));
         }
-        self.call.admit(operation, key)
+        self.call.admit(operation, conditions)
     }
 
     /// Returns whether the response has room for the values of `state`.
@@ -275,9 +280,10 @@ impl<'a> Progress<'a> {
     async fn run(&self, document: OperationDocument) -> Result<ResultDocument, KvError> {
         let (call, key) = (&self.call, request::key(&document.key)?);
         document.check_fields()?;
-        self.admit(document.operation(), &key)?;
-        let (if_match, if_none_match) = (&document.if_match, &document.if_none_match);
-        let conditions = headers::parse_conditions(if_match.as_deref(), if_none_match.as_deref())?;
+        let (if_match, if_none_match) =
+            (document.if_match.as_deref(), document.if_none_match.as_deref());
+        self.admit((document.operation(), &key), ConditionTexts { if_match, if_none_match })?;
+        let conditions = headers::parse_conditions(if_match, if_none_match)?;
         let ttl = document.ttl.map(|seconds| headers::check_ttl(Some(seconds))).transpose()?;
         let context = document.context.as_deref();
         let base = context.map(|it| request::decode_context(it, call.bucket, &key)).transpose()?;
@@ -327,7 +333,7 @@ impl<'a> Progress<'a> {
 
     async fn delete(&self, key: Key) -> Result<(), Box<ResultDocument>> {
         let deletion = async {
-            self.admit(Operation::Delete, &key)?;
+            self.admit((Operation::Delete, &key), ConditionTexts::default())?;
             let write = KvWrite::new(KvChange::Delete, self.call.level);
             self.call.write(&key, write).await.map(|state| drop(self.observe(state)))
         };

@@ -14,7 +14,7 @@ use super::error::{Kind, KvError};
 use super::response::{self, KvResponse};
 use super::route::BASE;
 
-/// Creates a bucket. `level` is the consistency level of its S3 objects.
+/// Creates a bucket. `level` is the consistency level of its S3 objects, and selects the mode `auto`.
 ///
 /// # Errors
 /// Returns `bucket_exists` if the name belongs to another account or to a bucket of another mode.
@@ -24,8 +24,10 @@ pub(super) async fn create(
     (name, owner, level): (&str, &OwnerId, Level),
     parts: &RequestParts,
 ) -> Result<KvResponse, KvError> {
-    let kv = parts.query.get("kv").and_then(KvMode::from_name);
-    let kv = kv.ok_or_else(|| KvError::invalid("the parameter 'kv' must be siblings or strong"))?;
+    let invalid = || KvError::invalid("the parameter 'kv' must be auto, siblings or strong");
+    let named = parts.query.get("kv").filter(|text| *text != "auto");
+    let named = named.map(|text| KvMode::from_name(text).ok_or_else(invalid)).transpose()?;
+    let mut kv = named.unwrap_or(KvMode::for_level(level));
     let parsed = name.parse::<BucketName>().map_err(|error| KvError::invalid(error.to_string()))?;
     let settings = Arc::new(BucketSettings { kv, ..BucketSettings::default() });
     let creation = CreateBucket { settings, ..CreateBucket::new(parsed, owner.clone(), level) };
@@ -37,7 +39,9 @@ pub(super) async fn create(
         }
         Ok(_) => StatusCode::CREATED,
         Err(RegistryError::BucketOwned) => {
-            if registry.bucket(name).is_none_or(|existing| existing.settings.kv != kv) {
+            let existing = registry.bucket(name).map(|existing| existing.settings.kv);
+            kv = named.or(existing).unwrap_or(kv);
+            if existing != Some(kv) {
                 let message = "you already own a bucket with this name, and its mode cannot be \
                                changed; choose another name";
                 return Err(KvError::new(Kind::BucketExists, message));
@@ -52,5 +56,6 @@ pub(super) async fn create(
     };
     let mut reply = response::empty(status);
     response::set_header(&mut reply, "location", &format!("{BASE}{name}"));
+    response::set_header(&mut reply, "x-quorate-kv", kv.name());
     Ok(reply)
 }

@@ -10,11 +10,12 @@ use quorate_network::signature::RequestParts;
 use quorate_registry::identities::CallContext;
 use quorate_registry::{BucketRecord, Principal};
 use quorate_sync::events::WatchHub;
-use quorate_values::{KvState, KvWrite, KvWriteError, Values};
+use quorate_values::{KvChange, KvState, KvWrite, KvWriteError, Values};
 
 use super::access;
 use super::error::KvError;
 use super::rate_limits::request_kind;
+use super::restrictions::{ConditionTexts, Requester, check_protectable};
 use super::route::Operation;
 
 /// The caller, the bucket and the consistency level of a request, and the services that it uses.
@@ -53,16 +54,30 @@ impl Call<'_> {
     /// # Errors
     /// Returns `access_denied`.
     pub(super) fn authorize(&self, operation: Operation, key: &Key) -> Result<(), KvError> {
-        let call = || CallContext::new(self.clock.wall(), self.caller).with_request(self.request);
-        access::authorize_key(self.principal, self.bucket, (operation, key.as_str()), call)
+        self.authorize_with((operation, key), ConditionTexts::default())
+    }
+
+    fn authorize_with(
+        &self,
+        (operation, key): (Operation, &Key),
+        conditions: ConditionTexts<'_>,
+    ) -> Result<(), KvError> {
+        let Self { principal, bucket, request, .. } = *self;
+        let requester = Requester { registry: self.catalog.registry(), principal, bucket, request };
+        let call = || CallContext::new(self.clock.wall(), self.caller).with_request(request);
+        access::authorize_key(requester, (operation, key.as_str()), conditions, call)
     }
 
     /// Authorizes one of the operations of a request, and charges it to the rate limits.
     ///
     /// # Errors
     /// Returns `access_denied` or `slow_down`.
-    pub(super) fn admit(&self, operation: Operation, key: &Key) -> Result<(), KvError> {
-        self.authorize(operation, key)?;
+    pub(super) fn admit(
+        &self,
+        (operation, key): (Operation, &Key),
+        conditions: ConditionTexts<'_>,
+    ) -> Result<(), KvError> {
+        self.authorize_with((operation, key), conditions)?;
         Ok(self.limiter.admit(self.tenants(), request_kind(operation))?)
     }
 
@@ -71,6 +86,9 @@ impl Call<'_> {
     /// # Errors
     /// Returns the error of the write.
     pub(super) async fn write(&self, key: &Key, write: KvWrite) -> Result<KvState, KvError> {
+        if write.change != KvChange::Delete {
+            check_protectable(self.bucket)?;
+        }
         let mut announcement = Announcement(Some(self.hub), self.bucket, key);
         let written = self.catalog.kv().write(self.bucket, key, write).await;
         let may_have_changed = matches!(

@@ -202,8 +202,9 @@ impl From<CatalogError> for KvError {
                 Self::new(Kind::QuotaExceeded, message).outcome(Outcome::None)
             }
             CatalogError::Unconditional { .. } => {
-                let message = "if-none-match is not supported for writes because the bucket stores \
-                     siblings; use a bucket that was created with --kv strong";
+                let message = "a bucket with siblings cannot enforce if-match or if-none-match on a \
+                     write; send the causal context of a read (x-quorate-context) and merge the \
+                     siblings, or use a bucket that was created with --kv strong";
                 Self::new(Kind::NotImplemented, message).outcome(Outcome::None)
             }
             CatalogError::BytesUnavailable { .. } => Self::new(Kind::Unavailable, message),

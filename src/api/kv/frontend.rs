@@ -278,7 +278,11 @@ impl KvFrontend {
         if parts.host_bucket.as_deref().is_some_and(|name| registry.bucket(name).is_some()) {
             request::check_host(parts)?;
         }
-        let now = dates::seconds(self.shared.clock.wall());
+        // A clock that was set back must not revive a presigned URL.
+        let now = dates::seconds(match parts.headers.contains_key(http::header::AUTHORIZATION) {
+            true => self.shared.clock.wall(),
+            false => self.catalog().coordinator().context().clock.wall(),
+        });
         authenticate((registry, &self.shared.authenticator), parts, now, caller)
     }
 

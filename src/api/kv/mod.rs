@@ -28,6 +28,7 @@ mod openapi;
 mod rate_limits;
 mod request;
 mod response;
+mod restrictions;
 mod route;
 mod scan;
 mod sites;

@@ -28,6 +28,10 @@ const UNSUPPORTED_HEADERS: [&str; 6] = [
     "content-md5",
 ];
 
+/// The prefixes of the S3 headers that would protect an object or restrict its request.
+const OBJECT_HEADERS: [&str; 3] =
+    ["x-amz-server-side-encryption", "x-amz-object-lock-", "x-amz-expected-bucket-owner"];
+
 /// Rejects a host that names a virtual-hosted S3 bucket. Without this check, a client could send a
 /// presigned URL for an object in that bucket to this API. The API would read the object's path as
 /// a different bucket and key, and grant access to that key.
@@ -79,7 +83,10 @@ pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), Kv
     }
     let encoded = parts.header("content-encoding").is_some_and(|coding| coding != "identity");
     let unsupported = UNSUPPORTED_HEADERS.iter().find(|name| parts.headers.has(name));
-    if let Some(name) = unsupported.copied().or(encoded.then_some("content-encoding")) {
+    let mut names = parts.headers.keys().map(http::HeaderName::as_str);
+    let of_object = names.find(|name| OBJECT_HEADERS.iter().any(|it| name.starts_with(it)));
+    if let Some(name) = unsupported.copied().or(of_object).or(encoded.then_some("content-encoding"))
+    {
         let message = format!("the header {name} is not supported");
         return Err(KvError::new(Kind::NotImplemented, message));
     }
@@ -101,7 +108,7 @@ fn check_bucket_operation(operation: Operation, parts: &RequestParts) -> Result<
     let has_prefix = || parts.query.get("prefix").is_some_and(|prefix| !prefix.is_empty());
     let message = match operation {
         Operation::CreateBucket if !parts.query.has("kv") => {
-            "PUT requires a key; to create a bucket, add ?kv=siblings or ?kv=strong"
+            "PUT requires a key; to create a bucket, add ?kv=auto, ?kv=siblings or ?kv=strong"
         }
         Operation::DeletePrefix => match (parts.query.get("all"), has_prefix()) {
             (None, true) | (Some("true"), false) => return Ok(()),
@@ -196,8 +203,8 @@ fn strong_level(parts: &RequestParts, named: Option<&str>) -> Result<Level, KvEr
         None => Ok(Level::Strong),
         Some((name, requested)) => {
             let message = format!(
-                "{name}={requested} is not allowed: the bucket was created with --kv strong and \
-                 supports only level=strong"
+                "{name}={requested} is not allowed: the bucket has strong registers, which support \
+                 only level=strong; omit it, or use a bucket that was created with --kv siblings"
             );
             Err(KvError::new(Kind::InvalidLevel, message))
         }

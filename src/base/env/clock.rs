@@ -48,6 +48,17 @@ pub trait Clock: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Returns the monotonic time including suspensions, for the lifetimes of credentials.
+    fn uptime(&self) -> Monotonic {
+        self.monotonic() + self.suspended()
+    }
+
+    /// Returns the most time that can have passed since a time service synchronized the wall clock,
+    /// or `None` if the kernel does not report that clock as synchronized.
+    fn sync_age(&self) -> Option<Duration> {
+        None
+    }
+
     /// Sleeps until `deadline`. Completes immediately if that time has passed.
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()>;
 

@@ -26,8 +26,10 @@ mod node_slot;
 mod pacer;
 pub mod probe;
 mod real;
+mod syscall_filter;
 mod task_scope;
 mod tasks;
+mod time_sync;
 pub mod timeline;
 mod workers;
 
@@ -48,6 +50,7 @@ pub use idleness::Idleness;
 pub use node_slot::{NodeSlot, PerNode};
 pub use pacer::{Backlog, BacklogReport, BacklogStatus, Pacer};
 pub use real::{OsClock, OsEntropy, TokioTasks};
+pub use syscall_filter::survives_filtered_calls;
 pub use task_scope::TaskScope;
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
 pub use workers::{

@@ -52,6 +52,10 @@ impl Clock for OsClock {
         since_boot.saturating_sub(read(ClockId::Monotonic))
     }
 
+    fn sync_age(&self) -> Option<Duration> {
+        super::time_sync::sync_age(self.wall())
+    }
+
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {
         // Cap the deadline at a century, which is effectively never but does not overflow in Tokio.
         let horizon = Duration::from_secs(100 * 365 * 86_400);

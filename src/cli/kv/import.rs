@@ -224,7 +224,7 @@ impl Importer<'_> {
         if self.mode == KvMode::Strong && writes.len() > 1 {
             return Err(format!(
                 "the key {:?} has {} siblings, but a strong bucket stores one value per key; merge \
-                 them first",
+                 them first, or import into a bucket that was created with --kv siblings",
                 record.key,
                 writes.len()
             ));

@@ -141,7 +141,8 @@ pub(super) struct WriteArgs {
     /// context covers
     #[arg(long, allow_hyphen_values = true)]
     context: Option<String>,
-    /// Write only if the key has this entity tag, or with "*", only if it exists
+    /// Write only if the key has this entity tag, or with "*", only if it exists; a bucket with
+    /// siblings rejects this, so use --context there
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
     /// Consistency level: eventual, quorum, strict, all, or explicit quorums such as r=1,w=2

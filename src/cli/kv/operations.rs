@@ -123,9 +123,10 @@ pub(crate) struct BatchArgs {
 pub(crate) struct CreateBucketArgs {
     /// Bucket name
     bucket: String,
-    /// Handling of concurrent writes, which cannot be changed later
-    #[arg(long, value_enum, default_value = "siblings")]
-    kv: KvModeArg,
+    /// Handling of concurrent writes, which cannot be changed later [default: strong, unless the
+    /// cluster's configured level is sloppy]
+    #[arg(long, value_enum)]
+    kv: Option<KvModeArg>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -323,9 +324,11 @@ pub(super) async fn create_bucket(
     CreateBucketArgs { bucket, kv, client }: CreateBucketArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let mode = if KvMode::from(kv) == KvMode::Strong { "strong" } else { "siblings" };
+    let mode = kv.map_or("auto", |kv| KvMode::from(kv).name());
     let request = bucket_request(Method::PUT, &bucket, vec![("kv", mode.to_owned())], Bytes::new());
-    let created = KvClient::new(&client)?.send(request).await?.status == StatusCode::CREATED;
+    let response = KvClient::new(&client)?.send(request).await?;
+    let created = response.status == StatusCode::CREATED;
+    let mode = response.header("x-quorate-kv").unwrap_or_else(|| mode.to_owned());
     Report::formatted(output, &json!({ "bucket": bucket, "kv": mode, "created": created }), |_| {
         let state = if created { "was created" } else { "already exists" };
         format!("Bucket {bucket} {state} ({mode}).\nNext: quorate kv put {bucket} KEY VALUE\n")

@@ -10,6 +10,8 @@
 //! - *The node is cut off.* Its time continues, and the confirmation lapses.
 //! - *The node starts with a wrong date.* The stored time exposes the date, and the node timestamps
 //!   nothing until a peer responds.
+//! - *The node was off for days.* Its time is unknown until a peer, an operator or the kernel's report
+//!   of a synchronized clock supports it.
 //! - *The machine was suspended.* The kernel reports for how long, and the time advances by up to a day.
 //! - *A virtual machine was paused.* Its time is behind until the next round, which only delays
 //!   deletions. Retention periods and TTLs wait for that round once there is a sign of the gap.
@@ -84,11 +86,22 @@ struct State {
     compared_at: Monotonic,
     /// The machine's suspensions that the estimate includes, in milliseconds.
     suspended: i64,
+    /// The instant at which the last suspension was noticed.
+    resumed_at: Option<Monotonic>,
     /// The instant until which a node of a sole server waits for the first readings of the others.
     siblings_due: Option<Monotonic>,
 }
 
 impl State {
+    /// Asks the kernel about a clock that is implausible. Its report survives a suspension, so only a
+    /// later synchronization counts.
+    fn consult_kernel(&mut self, clock: &dyn Clock, system: i64, now: Monotonic) {
+        let is_recent = |age| self.resumed_at.is_none_or(|resumed| now.since(resumed) > age);
+        if self.estimate.basis == Basis::Unknown && clock.sync_age().is_some_and(is_recent) {
+            self.estimate.follow_synchronized(system);
+        }
+    }
+
     fn count_votes(&mut self, system: i64, votes: &MachineVotes) -> Verdict {
         let (MachineVotes { siblings, others, size }, estimate) = (votes, &mut self.estimate);
         let machines = match size {
@@ -175,6 +188,12 @@ impl Snapshot {
         self.time_at(self.origin() - lead)
     }
 
+    fn has_unchecked_jump(&self) -> bool {
+        !self.state.estimate.is_sole
+            && self.system_error() > TOLERANCE_MS
+            && self.system - self.state.compared_system > TOLERANCE_MS
+    }
+
     fn awaits_siblings(&self) -> bool {
         self.state.siblings_due > Some(self.now)
     }
@@ -226,16 +245,20 @@ impl ClusterClock {
         let compared_system = origin_of(system.wall(), started);
         let stored = stored.map(|(time, error)| (origin_of(time, started), error));
         let has_only_siblings = size.machines == 1 && size.members > 1;
-        let state = RwLock::new(State {
+        let suspended = millis(system.suspended());
+        let mut state = State {
             estimate: Estimate::at_start(compared_system, stored, size.machines),
             confirmed_until: None,
             is_disputed: false,
             is_vouched: false,
             compared_system,
             compared_at: started,
-            suspended: millis(system.suspended()),
+            suspended,
+            resumed_at: (suspended > PRECISION_MS).then_some(started),
             siblings_due: has_only_siblings.then_some(started + STARTUP_PERIOD),
-        });
+        };
+        state.consult_kernel(&*system, compared_system, started);
+        let state = RwLock::new(state);
         let (peers, future_timestamps) = Default::default();
         Arc::new(Self { system, started, state, peers, future_timestamps })
     }
@@ -253,7 +276,7 @@ impl ClusterClock {
             if slept > PRECISION_MS {
                 state.compared_system += state.estimate.resume(slept);
                 state.suspended += slept;
-                state.confirmed_until = None;
+                (state.confirmed_until, state.resumed_at) = (None, Some(now));
             }
         }
         state.estimate.follow_system(system);
@@ -310,10 +333,17 @@ impl ClusterClock {
     /// Returns whether the system clock has jumped ahead since the last round, as it does when a
     /// paused virtual machine resumes.
     pub(crate) fn has_unchecked_jump(&self) -> bool {
+        self.snapshot().has_unchecked_jump()
+    }
+
+    /// Returns the latest time that may have come, by everything that this node knows.
+    pub(crate) fn latest(&self) -> UnixMillis {
         let snapshot = self.snapshot();
-        !snapshot.state.estimate.is_sole
-            && snapshot.system_error() > TOLERANCE_MS
-            && snapshot.system - snapshot.state.compared_system > TOLERANCE_MS
+        match snapshot.state.estimate.lacks_downtime(snapshot.system) {
+            true => UnixMillis(u64::MAX),
+            false if snapshot.has_unchecked_jump() => snapshot.time_at(snapshot.system),
+            false => snapshot.time_at(snapshot.origin()),
+        }
     }
 
     /// Records that `peer` has sent a timestamp from the future.
@@ -386,6 +416,7 @@ impl ClusterClock {
         let Snapshot { mut state, now, system } = self.snapshot_of(*shared);
         state.suspended = state.suspended.max(millis(self.system.suspended()));
         let verdict = state.count_votes(system, votes);
+        state.consult_kernel(&*self.system, system, now);
         state.estimate.rehabilitate(system);
         invariant!(
             verdict != Verdict::Confirmed || is_sole || state.estimate.basis == Basis::Agreed,
@@ -438,7 +469,7 @@ impl Clock for ClusterClock {
 }
 
 /// Cluster time, except that a sole node always follows its system clock. A jump that was a
-/// correction would otherwise lock out all clients.
+/// correction would otherwise lock out all clients. Presigned requests expire by cluster time.
 struct ClientClock(Arc<ClusterClock>);
 
 impl Clock for ClientClock {
@@ -450,6 +481,10 @@ impl Clock for ClientClock {
         let snapshot = self.0.snapshot();
         let is_sole = snapshot.state.estimate.is_sole;
         snapshot.time_at(if is_sole { snapshot.system } else { snapshot.origin() })
+    }
+
+    fn suspended(&self) -> Duration {
+        self.0.system.suspended()
     }
 
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {

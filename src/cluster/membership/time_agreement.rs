@@ -8,7 +8,7 @@
 //! 1. Once a node with peers has agreed time, only a majority or an operator changes that time.
 //! 2. A node with peers never confirms its time without a peer or an operator.
 //! 3. A node trusts its system clock alone only if that clock plausibly continues the last known
-//!    time.
+//!    time. A time service makes a larger step plausible, but is no witness for a node with peers.
 //! 4. A machine has one vote, however many nodes it runs (I20).
 //! 5. A system clock that started long before the last known time has been reset, and has no vote.
 
@@ -29,6 +29,9 @@ const DRIFT_MAX_MS: i64 = 5 * 60_000;
 const SOLE_DOWNTIME_MAX_MS: i64 = 24 * 3_600_000;
 /// The longest downtime that a member believes without a peer, in milliseconds.
 const MEMBER_DOWNTIME_MAX_MS: i64 = 3_600_000;
+/// The largest step for which a time service can vouch, in milliseconds. Such a service can be wrong
+/// by decades, as after the rollover of a GPS receiver.
+const SYNCHRONIZED_STEP_MAX_MS: i64 = 366 * 24 * 3_600_000;
 
 /// The largest amount by which a clock may start before the last known time, in milliseconds.
 const SETBACK_MAX_MS: i64 = 3_600_000;
@@ -138,6 +141,20 @@ impl Estimate {
             true => self.set(system, if self.is_sole { Basis::Agreed } else { Basis::Assumed }),
             false => self.basis = Basis::Unknown,
         }
+    }
+
+    /// Replaces an unknown time with a system clock that a time service has synchronized. A node with
+    /// peers only moves forward, and still needs them to confirm its time.
+    pub(super) fn follow_synchronized(&mut self, system: i64) {
+        let earliest = if self.is_sole { -SYNCHRONIZED_STEP_MAX_MS } else { 0 };
+        if (earliest..=SYNCHRONIZED_STEP_MAX_MS).contains(&(system - self.origin)) {
+            self.set(system, if self.is_sole { Basis::Agreed } else { Basis::Assumed });
+        }
+    }
+
+    /// Returns whether the node started with a clock that says nothing about its downtime.
+    pub(super) fn lacks_downtime(&self, system: i64) -> bool {
+        self.basis == Basis::Unknown && self.downtime_max > 0 && system < self.origin
     }
 
     /// Replaces the time.

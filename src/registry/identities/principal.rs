@@ -9,6 +9,7 @@
 
 mod administrator;
 mod decision;
+mod entries;
 mod explanation;
 mod minio_facts;
 

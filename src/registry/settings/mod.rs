@@ -155,6 +155,22 @@ pub enum KvMode {
 }
 
 impl KvMode {
+    /// Returns the mode of a new bucket whose creator names none. Siblings use fallback nodes, so
+    /// only a sloppy level selects them.
+    #[must_use]
+    pub const fn for_level(level: quorate_cluster::tables::Level) -> Self {
+        if level.is_sloppy() { Self::Siblings } else { Self::Strong }
+    }
+
+    /// Returns `siblings` or `strong`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Siblings => "siblings",
+            Self::Strong => "strong",
+        }
+    }
+
     /// Parses `siblings` or `strong`.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {

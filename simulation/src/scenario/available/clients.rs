@@ -94,7 +94,7 @@ impl<'a> Clients<'a> {
             if level == "strong" {
                 check(client.kv((Method::PUT, "strong?kv=strong"), &[], "").await)?;
             } else {
-                client.s3_ok(level, create).await?;
+                client.s3_ok(level, create.header("x-quorate-kv", "siblings")).await?;
             }
             client.s3_ok(level, put("shared", 1)).await?;
             check(client.kv((Method::PUT, &format!("{level}/value")), &[], "0").await)?;

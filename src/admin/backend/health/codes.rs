@@ -459,8 +459,8 @@ health_codes! {
         meaning: "A node has paused lifecycle rules, expiry and garbage collection, because no peer \
             confirms its time, or because its machine is the only one and its clock has jumped. \
             The finding is critical if the responding node rejects writes for that reason.",
-        action: "Correct the clocks, and start the members that are down. If the clock of a sole \
-            node or server is right, run `quorate cluster confirm-time`.";
+        action: "Correct the clocks, and start the members that are down. On a sole node or \
+            server, run a time service, or `quorate cluster confirm-time` if its clock is right.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",

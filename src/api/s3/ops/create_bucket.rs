@@ -97,8 +97,7 @@ impl CreateBucket {
             let message = "A new bucket blocks public access, so it cannot have a public ACL.";
             return Err(S3Error::with(Code::AccessDenied, message));
         }
-        let kv = self.kv.unwrap_or_default();
-        Ok(BucketSettings { acl, ownership: self.ownership, kv, ..BucketSettings::default() })
+        Ok(BucketSettings { acl, ownership: self.ownership, ..BucketSettings::default() })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
@@ -117,15 +116,16 @@ impl CreateBucket {
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.registry())?;
-        let settings = Arc::new(BucketSettings { tags, placement, ..settings });
+        let chosen = self.level.unwrap_or(call.shared.default_level);
+        let kv = self.kv.unwrap_or(KvMode::for_level(chosen));
+        let settings = Arc::new(BucketSettings { tags, placement, kv, ..settings });
         let Self { name, level, n, locking, kv, .. } = self;
         let location = format!("/{name}");
-        let chosen = Some(level.unwrap_or(call.shared.default_level));
         let (name, settings) = (&name, &settings);
         let requested = BucketRequest {
             name: name.clone(),
             owner,
-            level: chosen,
+            level: Some(chosen),
             n,
             locking,
             settings: Arc::clone(settings),

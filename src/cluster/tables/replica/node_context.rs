@@ -225,31 +225,26 @@ impl NodeContext {
     /// Returns the time by which a read judges values whose first expiry time is `expiry`.
     ///
     /// # Errors
-    /// Returns [`ReplicationError::ClockSkew`] if a value seems expired and only another node can
-    /// tell. A sole node keeps serving such a value.
+    /// Returns [`ReplicationError::ClockSkew`] if a value may have expired, and this node cannot tell.
     pub fn time_for_read(
         &self,
         expiry: impl FnOnce() -> Option<UnixMillis>,
     ) -> Result<ConfirmedTime, ReplicationError> {
-        match self.time.confirmed() {
+        let (confirmed, expiry) = (self.time.confirmed(), expiry());
+        let may_have_expired = || expiry.is_some_and(|it| it <= self.time.latest());
+        match confirmed {
+            // The time of a virtual machine that was paused is behind until the next round.
+            Ok(now)
+                if expiry > Some(now.get())
+                    && self.time.has_unchecked_jump()
+                    && may_have_expired() =>
+            {
+                self.activity().note();
+                Err(time_error(TimeFault::Unconfirmed))
+            }
             Ok(now) => Ok(now),
-            Err(TimeFault::Jumped(_)) => Ok(ConfirmedTime::EPOCH),
-            Err(_) => self.time_for_update(expiry),
-        }
-    }
-
-    /// Works like [`NodeContext::time_for_read`] for an update that inherits the expiry time.
-    ///
-    /// # Errors
-    /// Fails on a sole node too, because the update would vanish once the time is confirmed.
-    pub fn time_for_update(
-        &self,
-        expiry: impl FnOnce() -> Option<UnixMillis>,
-    ) -> Result<ConfirmedTime, ReplicationError> {
-        match self.time.confirmed() {
-            Ok(now) => Ok(now),
-            Err(_) if expiry().is_none_or(|it| it > self.clock.wall()) => Ok(ConfirmedTime::EPOCH),
-            Err(fault) => Err(time_error(fault)),
+            Err(fault) if may_have_expired() => Err(time_error(fault)),
+            Err(_) => Ok(ConfirmedTime::EPOCH),
         }
     }
 

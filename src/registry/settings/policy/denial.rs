@@ -8,6 +8,17 @@ use super::minio_statement::{Fields, MinioStatement};
 use super::statement::{Effect, PolicyKind, Statement};
 use super::{IdentityPolicy, Policy, PolicyQuery, TrustPolicy, parse_document};
 
+/// A policy's denial of the S3 action that corresponds to a `kv:` action.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EntryDenial {
+    /// The bucket policy denies this action.
+    #[error("the bucket policy denies {0}, which also covers key-value entries")]
+    Bucket(&'static str),
+    /// A policy of the user, the role, the key or the session denies this action.
+    #[error("a policy of the caller denies {0}, which also covers key-value entries")]
+    Identity(&'static str),
+}
+
 impl Policy {
     /// Returns the first statement that denies the request, in the form `statement 2 (Sid)`.
     #[must_use]

@@ -205,6 +205,18 @@ impl IdentityPolicy {
             || self.has_statement(|it| it.effect == Effect::Deny)
     }
 
+    /// Returns whether a `Deny` that lists the action applies. A `NotAction` lists nothing.
+    pub(crate) fn lists_denial(&self, query: &PolicyQuery<'_>) -> bool {
+        let (name, action) = (minio_action(query.action), query.action.to_ascii_lowercase());
+        let query = PolicyQuery { action: &action, ..*query };
+        let is_listing = |it: &Statement| it.effect == Effect::Deny && !it.actions.is_inverted;
+        if !self.is_minio() {
+            return self.has_statement(|it| is_listing(it) && it.applies(&query));
+        }
+        let mut statements = self.0.as_minio().into_iter().flat_map(|it| &it.statements);
+        statements.any(|it| is_listing(&it.base) && it.applies(&query, name))
+    }
+
     /// Returns whether an `Allow` expressly leaves out `action` on a resource that starts with `prefix`.
     pub(crate) fn excepts(&self, action: &str, prefix: &str) -> bool {
         let action = action.to_ascii_lowercase();

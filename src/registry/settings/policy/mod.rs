@@ -36,6 +36,7 @@ pub(crate) use condition_key::GROUPS_KEY;
 pub(crate) use minio_actions::minio_action;
 
 pub use condition_key::{ConditionContext, ConditionKey, LOCATION_KEY, TLS_VERSION_KEY};
+pub use denial::EntryDenial;
 pub use identity::{IdentityPolicy, TrustPolicy};
 pub use json::describe_syntax_error;
 pub use principal::PrincipalRef;
