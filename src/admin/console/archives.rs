@@ -203,7 +203,7 @@ pub(super) async fn create(
         )));
     }
     let clock = Arc::clone(&state.config.clock);
-    let slot = state.archives.reserve(&principal, clock.monotonic())?;
+    let slot = state.archives.reserve(&principal, clock.uptime())?;
     let reader = S3Reader::new(&state, &parts, bucket)?;
     let mut contents = Contents::default();
     objects.into_iter().try_for_each(|object| contents.add(object))?;
@@ -211,7 +211,7 @@ pub(super) async fn create(
         contents.add_folder(&reader, folder).await?;
     }
     let members = contents.into_members(&prefix);
-    let (objects, expires) = (members.len() - 1, clock.monotonic() + TICKET_LIFETIME);
+    let (objects, expires) = (members.len() - 1, clock.uptime() + TICKET_LIFETIME);
     let entropy = &state.config.entropy;
     let id = hex::encode([entropy.next_id(), entropy.next_id()].concat());
     let ticket = Ticket { reader, members, slot, expires };
@@ -226,7 +226,7 @@ pub(super) async fn download(
 ) -> Result<Response, ConsoleError> {
     audit::operation(Api::Console, "DownloadArchive");
     let ticket = state.archives.tickets.lock().remove(&SecretHash::of(&id));
-    let ticket = ticket.filter(|ticket| ticket.expires > state.config.clock.monotonic());
+    let ticket = ticket.filter(|ticket| ticket.expires > state.config.clock.uptime());
     let Ticket { reader, members, slot, .. } = ticket.ok_or(ConsoleError::NoTicket)?;
     audit::object(reader.bucket(), "");
     state.note_principal(&reader.principal()?);

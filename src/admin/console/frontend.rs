@@ -219,7 +219,7 @@ impl ConsoleState {
 
     /// Returns the identity of a session, unless it has expired or is that of a revoked operator.
     pub(super) fn session(&self, token: &str) -> Option<Principal> {
-        let principal = self.sessions.principal(token, self.config.clock.monotonic())?;
+        let principal = self.sessions.principal(token, self.config.clock.uptime())?;
         match &principal {
             Principal::Operator(Some(it)) if self.config.catalog.registry().is_revoked(it) => None,
             _ => Some(principal),
@@ -343,7 +343,7 @@ impl ConsoleState {
         let session_info = self.session_info(&principal);
         let ConsoleConfig { clock, entropy, .. } = &self.config;
         let session =
-            self.sessions.create(principal, clock.monotonic(), &**entropy).ok_or_else(|| {
+            self.sessions.create(principal, clock.uptime(), &**entropy).ok_or_else(|| {
                 ConsoleError::Unavailable(
                     "this node has too many console sessions; sign in on another node".to_owned(),
                 )
@@ -363,7 +363,7 @@ async fn describe(
 async fn sign_out(State(state): State<Arc<ConsoleState>>, headers: HeaderMap) -> StatusCode {
     audit::operation(AuditedApi::Console, "SignOut");
     if let Some(token) = token(&headers) {
-        if let Some(principal) = state.sessions.principal(token, state.config.clock.monotonic()) {
+        if let Some(principal) = state.sessions.principal(token, state.config.clock.uptime()) {
             state.note_principal(&principal);
         }
         state.sessions.remove(token);

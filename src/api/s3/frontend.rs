@@ -386,7 +386,7 @@ impl S3Frontend {
                     find,
                 )?;
                 audit::principal(&signer);
-                let now = dates::seconds(shared.clock.wall());
+                let now = dates::seconds(shared.catalog.coordinator().context().clock.wall());
                 (
                     Caller::Signed(signer),
                     Some(form.check_policy(policy, form_request.bucket()?, now)?),
@@ -525,7 +525,11 @@ impl S3Frontend {
             return Ok((Caller::Anonymous, payload));
         }
         let find = self.shared.catalog.registry().principals();
-        let now = dates::seconds(now);
+        // A clock that was set back must not revive a presigned URL.
+        let now = dates::seconds(match request.headers.contains_key(http::header::AUTHORIZATION) {
+            true => now,
+            false => self.shared.catalog.coordinator().context().clock.wall(),
+        });
         let Authenticated { credential, payload } =
             self.shared.authenticator.authenticate(request, now, find)?;
         audit::principal(&credential);
