@@ -235,6 +235,8 @@ fn torn_write_ahead_log_is_truncated() {
     assert!(contents.len() > 100_000, "the rows must be in the write-ahead log");
 
     std::fs::write(&log, &contents[..contents.len() - 10]).unwrap();
+    // A write that a power failure tears is not in the sync record yet.
+    std::fs::remove_file(directory.path().join("SYNCED")).unwrap();
     let rocks = open_rocks(directory.path());
     assert!(rocks.get(Family::Objects, &[98]).unwrap().is_some());
     assert_eq!(rocks.get(Family::Objects, &[99]).unwrap(), None);

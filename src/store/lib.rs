@@ -31,6 +31,7 @@ mod private_directory;
 mod read_batches;
 mod record_reads;
 mod rocks;
+mod rocks_files;
 mod rocks_messages;
 mod rocks_opener;
 mod rocks_options;
@@ -40,6 +41,7 @@ mod rocks_stats;
 mod rocks_tuner;
 mod row_changes;
 mod row_expiry;
+mod sync_record;
 mod wal_markers;
 
 mod agenda;
@@ -70,6 +72,7 @@ pub use offline_meta::{OfflineMeta, RowPage};
 pub use os_disk::{OsDisk, OsMounts, inherit_directory_locks};
 pub use private_directory::create_private_directory;
 pub use rocks::RocksMeta;
+pub use rocks_opener::REBUILD_ADVICE;
 pub use rocks_options::{InlineStorage, MetaOptions};
 pub use rocks_shared::SharedRocks;
 pub use row_expiry::RowExpiry;
@@ -82,7 +85,7 @@ pub use segment::{
     SealedExtent, SegmentLog, SegmentOptions, SegmentStats, StoredExtent, SuspectSegments,
     TornTail, UnregisteredExtent, VerifiedExtent, has_unflagged_missing_extents, note_boot,
 };
-pub use segment::{FoundChunks, OfflineSegments};
+pub use segment::{FoundChunks, LostSegments, OfflineSegments};
 
 #[cfg(test)]
 mod rocks_options_tests;

@@ -5,6 +5,7 @@
 //!   records were never acknowledged and are dropped.
 //! - *A synced WAL record is corrupt.* Opening fails. RocksDB's default recovery mode would
 //!   silently roll back instead.
+//! - *A file is missing or truncated.* Opening fails, and deletes nothing (`sync_record.rs`).
 //! - *A sync fails.* Every later write is rejected. The WAL may exist only in the page cache, so
 //!   the next start writes its rows to synced SST files before it serves any of them.
 //! - *A block of an SST file is corrupt.* Its rows are not served. Once a compaction reaches the
@@ -44,6 +45,7 @@ use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::rocks_tuner::Tuner;
 use super::row_changes::{RowChange, net_changes};
 use super::row_expiry::{ExpiryFilter, RowExpiry};
+use super::sync_record::{SyncRecorder, SyncedWrite};
 use super::wal_markers::WalMarkers;
 use quorate_base::env::{is_async_thread, leave_runtime, log, note_disk_call};
 use quorate_base::types::ByteCount;
@@ -61,6 +63,7 @@ pub struct RocksMeta {
     /// Disk space in bytes for a flush of the initial write buffers plus a WAL of the same size.
     working_room: u64,
     markers: WalMarkers,
+    recorder: SyncRecorder,
     /// The options of a read that must not access the disk.
     memory_only: ReadOptions,
     /// The options of a read that must not add blocks to the cache.
@@ -77,11 +80,11 @@ pub struct RocksMeta {
 }
 
 impl RocksMeta {
-    /// Opens the database in `path`, creating it if it is missing.
+    /// Opens the database in `path`, creating it if the directory has never held one.
     ///
     /// # Errors
     /// Returns [`StoreError::Io`] if another process has the database open or a system call fails,
-    /// and [`StoreError::Damaged`] if a file fails its checksum.
+    /// and [`StoreError::Damaged`] if a file is missing, is truncated or fails its checksum.
     pub fn open(path: &Path, options: MetaOptions) -> Result<Self, StoreError> {
         Self::open_with(path, options, InlineStorage::Tables)
     }
@@ -147,6 +150,7 @@ impl RocksMeta {
             tuner: Mutex::new(tuner),
             working_room: options.write_buffers.0.saturating_mul(2),
             markers,
+            recorder: SyncRecorder::start(path, markers),
             memory_only,
             uncached,
             inline_reads: InlineReads::default(),
@@ -374,8 +378,9 @@ impl MetaStore for RocksMeta {
         let changes = net_changes(batches);
         let bytes: usize = batches.iter().map(Batch::weight).sum();
         let mut all = WriteBatch::with_capacity_bytes(bytes + (changes.len() + 1) * FRAMING_BYTES);
+        let marker = self.synced.load(Ordering::Acquire);
         if durability == Durability::Synced {
-            all.put_log_data(self.markers.encode(self.synced.load(Ordering::Acquire)));
+            all.put_log_data(self.markers.encode(marker));
         }
         for ((family, key), change) in changes {
             let family = self.family(family)?;
@@ -397,6 +402,7 @@ impl MetaStore for RocksMeta {
             .map_err(|error| self.write_error(error.into_string()))?;
         if durability == Durability::Synced {
             self.synced.fetch_max(through, Ordering::AcqRel);
+            self.recorder.note(SyncedWrite { through, marker });
         }
         Ok(())
     }
@@ -407,6 +413,7 @@ impl MetaStore for RocksMeta {
         let through = self.database.latest_sequence_number();
         self.database.flush_wal(true).map_err(|error| self.write_error(error.into_string()))?;
         self.synced.fetch_max(through, Ordering::AcqRel);
+        self.recorder.refresh();
         Ok(())
     }
 
@@ -449,6 +456,7 @@ impl MetaStore for RocksMeta {
     }
 
     fn tune(&self) {
+        self.recorder.refresh();
         if let (Ok(()), Some(free)) = (self.check_running(), self.free_bytes()) {
             self.tuner.lock().adjust(self, free);
         }
@@ -519,6 +527,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::{MetaOptions, RocksMeta};
+    use crate::sync_record::RECORD_FILE;
     use crate::{Batch, Durability, Family, MetaStore, StoreError};
 
     const ROWS: [&str; 3] = ["first row", "second row", "third row"];
@@ -599,9 +608,26 @@ mod tests {
         for (index, tear) in tears.into_iter().enumerate() {
             let crashed = copy(&meta);
             change_log(crashed.path(), tear);
+            // A write that a power failure tears is not in the record yet.
+            std::fs::remove_file(crashed.path().join(RECORD_FILE)).unwrap();
 
             let found = open(crashed.path()).unwrap();
             assert_eq!(rows_in(&found), [true, true, false], "tear {index}");
+        }
+    }
+
+    #[test]
+    fn lost_end_of_the_log_fails_open() {
+        let directory = tempfile::tempdir().unwrap();
+        let meta = filled(directory.path(), Durability::Synced);
+        meta.sync().unwrap();
+        let cuts: [fn(&mut Vec<u8>); 2] = [Vec::clear, |log| log.truncate(log.len() - 1)];
+
+        for cut in cuts {
+            let stopped = copy(&meta);
+            change_log(stopped.path(), cut);
+
+            assert!(matches!(open(stopped.path()), Err(StoreError::Damaged { .. })));
         }
     }
 

@@ -12,6 +12,11 @@ pub(super) fn is_corruption(message: &str) -> bool {
     message.starts_with("Corruption: ")
 }
 
+/// Returns whether the message reports a missing file.
+pub(super) fn is_missing_file(message: &str) -> bool {
+    message.ends_with(": No such file or directory")
+}
+
 /// Returns whether the message reports that the database is already open, in another process or in
 /// this one.
 pub(super) fn is_lock_conflict(message: &str) -> bool {

@@ -7,17 +7,20 @@ use rocksdb::{Cache, ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind, Writ
 
 use super::error::StoreError;
 use super::meta::Family;
-use super::rocks_messages::is_lock_conflict;
+use super::rocks_files::{check_after_open, check_before_open, sizes_of};
+use super::rocks_messages::{is_lock_conflict, is_missing_file};
 use super::rocks_options::{
     InlineStorage, MetaOptions, database_options, family_options, recovery_buffer,
 };
 use super::row_expiry::ExpiryFilter;
+use super::sync_record::SyncRecord;
 use super::wal_markers::WalMarkers;
 use quorate_base::env::log;
 
 /// The remedy that is appended to corruption errors.
-pub(super) const REBUILD_ADVICE: &str = "Keep this node's directories, because 'quorate salvage' can export their data. \
-     Only if other nodes hold replicas, start it once with --rebuild on empty directories";
+pub const REBUILD_ADVICE: &str = "Put back any file that was moved or cut, and keep this node's directories, because \
+     'quorate salvage' can export their data. Only if other nodes hold replicas, start it once with \
+     --rebuild on empty directories, or run 'quorate disk replace' for the disk of a server";
 
 /// The parameters for opening the database.
 pub(super) struct DatabaseOpener<'a> {
@@ -30,18 +33,35 @@ pub(super) struct DatabaseOpener<'a> {
 }
 
 impl DatabaseOpener<'_> {
+    /// Opens the database if it has all its files and all its synced writes.
+    pub(super) fn database(&self) -> Result<DB, StoreError> {
+        let record = SyncRecord::read(self.path);
+        check_before_open(self.path, record)?;
+        let through = record.map_or(0, |it| it.write.through);
+        // The WAL also lacks the marker of the last write once its rows are in table files.
+        if let Some(SyncRecord { markers, write, .. }) = record
+            && synced_through(self.path, markers)? < write.marker
+            && !self.has_all_synced(DBRecoveryMode::PointInTime, through)?
+        {
+            let cause = "the write-ahead log (*.log) is missing or truncated";
+            return Err(corruption_error(self.path, cause));
+        }
+        let database = self.recover_synced(through)?;
+        check_after_open(self.path, &database).map(|()| database)
+    }
+
     /// Opens the database, and drops the tail of the WAL if a power failure tore it.
     ///
     /// No single RocksDB recovery mode does this. One mode rejects a torn tail that contains zeros,
     /// and another mode drops everything after the first corrupt record, including acknowledged
-    /// writes.
-    pub(super) fn database(&self) -> Result<DB, StoreError> {
+    /// writes. The rows up to the sequence number `through` are known to be synced.
+    fn recover_synced(&self, through: u64) -> Result<DB, StoreError> {
         let open_failure = match self.recover(DBRecoveryMode::AbsoluteConsistency) {
             Err(error) if error.kind() == ErrorKind::Corruption => error,
             other => return other.map_err(|error| open_error(self.path, &error)),
         };
         for mode in [DBRecoveryMode::PointInTime, DBRecoveryMode::TolerateCorruptedTailRecords] {
-            match self.has_all_synced(mode) {
+            match self.has_all_synced(mode, through) {
                 Ok(true) => {
                     let path = self.path.display();
                     log::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
@@ -54,7 +74,8 @@ impl DatabaseOpener<'_> {
             }
         }
         let cause = format!(
-            "cannot read acknowledged writes from the metadata store's write-ahead log ({open_failure})"
+            "cannot read acknowledged writes from the metadata store's write-ahead log or its other \
+             files ({open_failure})"
         );
         Err(corruption_error(self.path, &cause))
     }
@@ -65,9 +86,9 @@ impl DatabaseOpener<'_> {
     }
 
     /// Returns whether recovery in `mode` retains every row that the sync markers report as synced,
-    /// either in SST files or before the first corrupt WAL record. The last synced write is not
-    /// checked, because no marker covers it. This check changes no rows on disk.
-    fn has_all_synced(&self, mode: DBRecoveryMode) -> Result<bool, StoreError> {
+    /// either in SST files or before the first corrupt WAL record. No marker covers the last
+    /// synced write, but `through` may. This check changes no rows on disk.
+    fn has_all_synced(&self, mode: DBRecoveryMode, through: u64) -> Result<bool, StoreError> {
         let to_store_error = |error: rocksdb::Error| open_error(self.path, &error);
         let options = database_options(self.buffers, mode);
         // A read-only open accepts only existing column families, and a newer release may define
@@ -80,7 +101,7 @@ impl DatabaseOpener<'_> {
         let view = DB::open_cf_descriptors_read_only(&options, self.path, families, false)
             .map_err(to_store_error)?;
         let markers = markers_of(&view).map_err(to_store_error)?;
-        Ok(synced_through(self.path, markers)? <= view.latest_sequence_number())
+        Ok(synced_through(self.path, markers)?.max(through) <= view.latest_sequence_number())
     }
 
     fn family(&self, family: Family) -> ColumnFamilyDescriptor {
@@ -96,9 +117,7 @@ impl DatabaseOpener<'_> {
 }
 
 pub(super) fn log_bytes_in(directory: &Path) -> u64 {
-    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
-    logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+    sizes_of(directory, "log").into_iter().sum()
 }
 
 pub(super) fn markers_of(database: &DB) -> Result<WalMarkers, rocksdb::Error> {
@@ -132,12 +151,13 @@ pub(super) fn open_error(path: &Path, error: &rocksdb::Error) -> StoreError {
     }
     match error.kind() {
         ErrorKind::Corruption => corruption_error(&path, &reason),
+        _ if is_missing_file(&reason) => corruption_error(&path, &reason),
         _ => StoreError::Io { action: "open the metadata store in", path, reason },
     }
 }
 
 /// Builds the error for a database that cannot be opened without losing data.
-fn corruption_error(path: &Path, cause: &str) -> StoreError {
+pub(super) fn corruption_error(path: &Path, cause: &str) -> StoreError {
     let reason = format!("{cause}. No data was discarded. {REBUILD_ADVICE}");
     StoreError::Damaged { path: path.to_owned(), reason }
 }

@@ -24,9 +24,9 @@ const MARKER_MAGIC: [u8; 8] = *b"\xffsynced:";
 const MARKER_BYTES: usize = MARKER_MAGIC.len() + 8 + 4;
 
 /// The encoder and scanner for the sync markers of one database.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct WalMarkers {
-    key: Crc32c,
+    pub(super) key: Crc32c,
 }
 
 impl WalMarkers {

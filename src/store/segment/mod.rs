@@ -101,6 +101,7 @@ mod index;
 mod inventory;
 mod locations;
 mod log;
+mod lost_files;
 mod offline;
 mod padding;
 mod reader;
@@ -133,6 +134,7 @@ pub use disks::{
 };
 pub use inventory::{StoredExtent, UnregisteredExtent, VerifiedExtent};
 pub use log::SegmentLog;
+pub use lost_files::LostSegments;
 pub use offline::{FoundChunks, OfflineSegments};
 pub use reader::{CachedExtent, CheckedChunk};
 pub use recovery::{CorruptSpan, RecoveryReport, TornTail};

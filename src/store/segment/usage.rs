@@ -364,7 +364,10 @@ impl UsageTracker {
     }
 }
 
-fn read_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<RecordAddress>, StoreError> {
+pub(super) fn read_position(
+    meta: &dyn MetaStore,
+    disk: DiskId,
+) -> Result<Option<RecordAddress>, StoreError> {
     let Some(row) = meta.get(Family::Local, &position_key(disk))? else { return Ok(None) };
     decode_position(&row).map(Some).ok_or_else(|| StoreError::Damaged {
         path: Family::Local.name().into(),
