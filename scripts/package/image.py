@@ -67,6 +67,8 @@ def main():
     for number in range(1, 17):
         layer.folder(f"data{number}", 0o775)
     layer.folder("tmp", 0o1777)
+    # A container that restarts finds here on which file systems its volumes were.
+    layer.folder("var/lib/quorate-state", 0o775)
     for mounted in ("dev", "proc", "sys"):
         layer.folder(mounted)
     write(options.to, layer.close(), config, "compat" if options.compat else "latest", options.compression)
@@ -142,7 +144,12 @@ def configuration(options, moment):
         "os": "linux",
         "config": {
             "User": f"{USER}:0",
-            "Env": ["PATH=/usr/bin", "QUORATE_NODE__DATA_DIR=/data", "QUORATE_ADMIN__LISTEN=:9001"],
+            "Env": [
+                "PATH=/usr/bin",
+                "QUORATE_NODE__DATA_DIR=/data",
+                "QUORATE_ADMIN__LISTEN=:9001",
+                "XDG_STATE_HOME=/var/lib/quorate-state",
+            ],
             "Entrypoint": ["/usr/bin/quorate"],
             "Cmd": ["server"],
             "WorkingDir": "/data",

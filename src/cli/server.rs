@@ -22,7 +22,7 @@ use quorate_node::config::{
     Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
 };
 use quorate_node::supervision::Supervision;
-use quorate_node::{InitialSetup, Reloader, ServeOptions};
+use quorate_node::{InitialSetup, Reloader, SegmentLoss, ServeOptions};
 use quorate_store::raise_descriptor_limit;
 use quorate_supervisor::{
     Deployment, Ending, ExistingNode, NodeOptions, Outcome, ResolvedConfig, Role, ServerProcess,
@@ -49,6 +49,10 @@ pub(super) struct ServerArgs {
     /// its disk was lost
     #[arg(long, env = "QUORATE_REBUILD", value_parser = value_parsers::boolean)]
     rebuild: bool,
+    /// Start a sole node or server although segment files are missing or truncated; the objects in
+    /// them are then reported as lost
+    #[arg(long, env = "QUORATE_ACCEPT_LOSS", value_parser = value_parsers::boolean)]
+    accept_loss: bool,
     /// Keep the formats of the previous release until 'quorate upgrade finalize'; prefer the
     /// variable, because the previous release ignores it but may reject the flag
     #[arg(long, env = "QUORATE_UPGRADE_HOLD", value_parser = value_parsers::boolean)]
@@ -81,6 +85,7 @@ impl ServerArgs {
             setup: InitialSetup::new(file.transpose()?, relevant_variables(std::env::vars_os())?),
             source,
             rebuild: self.rebuild,
+            loss: if self.accept_loss { SegmentLoss::Accept } else { SegmentLoss::Reject },
             upgrade_hold: self.upgrade_hold,
             take_over,
         })
@@ -262,7 +267,7 @@ async fn serve(
     tasks: Arc<dyn Tasks>,
 ) -> anyhow::Result<Outcome> {
     let (empty, is_dev) = (options.empty_directory(), options.source.is_development());
-    let NodeOptions { source, upgrade_hold, take_over, setup, .. } = options.clone();
+    let NodeOptions { source, loss, upgrade_hold, take_over, setup, .. } = options.clone();
     let reloader = Reloader::new(resolved.config.clone(), move || source.reload());
     reloader.subscribe(start_logging(&resolved.config.log)?);
     let message = args.announce(&options, &resolved)?;
@@ -273,6 +278,7 @@ async fn serve(
         config,
         generated,
         empty,
+        loss,
         initial_resources,
         webhooks,
         reloader: Some(reloader),

@@ -34,6 +34,7 @@ mod trace;
 mod vault;
 mod workers;
 
+pub use cluster::addresses::is_local_address;
 pub use cluster::join::PeerLinks;
 pub use cluster::siblings::Siblings;
 pub use monitoring::server_metrics;
@@ -47,6 +48,7 @@ pub use quorate_admin::backend::cipher_of_secret;
 pub use serve::{ServeOptions, serve, serve_disk};
 pub use services::Services;
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
+pub use startup::completeness::SegmentLoss;
 pub use startup::minio_volume::{drive_of, minio_drive_fault};
 pub use startup::preflight::preflight;
 pub use startup::provisioning::InitialSetup;

@@ -6,6 +6,7 @@ use anyhow::Context;
 
 use quorate_admin::backend::STORED_SECRETS;
 use quorate_base::env::blocking;
+use quorate_cluster::membership::Identity;
 use quorate_store::{
     Disk, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
     create_private_directory,
@@ -15,6 +16,7 @@ use super::cluster::join::PeerLinks;
 use super::process::secrets::Secrets;
 use super::serve::ServeOptions;
 use super::start::{NodeEnvironment, StoredState};
+use super::startup::completeness::{check_files, check_segments};
 use super::startup::rejoin::{ProcessEnvironment, adopt_identity, find_former_member};
 use super::storage::sizes;
 
@@ -65,6 +67,7 @@ async fn open_storage(
     let ProcessEnvironment { clock, entropy, tasks } = environment;
     let (config, generated) = (&options.config, options.generated.clone());
     let (directory, supervision) = (config.node.data_dir.clone(), options.supervision.clone());
+    let (disks, loss) = (config.node.disks.clone(), options.loss);
     let (defaults, buffers_max) = (MetaOptions::default(), config.store.write_buffers);
     let options = MetaOptions {
         block_cache: config.store.block_cache.unwrap_or(defaults.block_cache),
@@ -77,21 +80,25 @@ async fn open_storage(
         if config.store.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
         let unusable = || format!("cannot use the data directory '{}'", directory.display());
+        let disk: Arc<dyn Disk> = supervision.hold(OsDisk::open(&directory)?);
+        check_files(&directory, &disks)?;
+        let identity = Identity::peek(&disk).context("cannot start the node")?;
         super::storage::reserve::adjust(&directory).with_context(unusable)?;
-        let disk = supervision.hold(OsDisk::open(&directory)?);
-        for name in ["meta", "segments"] {
-            create_private_directory(&directory.join(name)).with_context(unusable)?;
-        }
+        create_private_directory(&directory.join("meta")).with_context(unusable)?;
         // A failure recurs, and is reported, at the next backup.
         drop(super::metadata_backups::remove_checkpoint(&directory));
-        let segments = supervision.hold(OsDisk::open(&directory.join("segments"))?);
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
         let (options, path) = (MetaOptions { write_buffers, ..options }, directory.join("meta"));
         let meta = match supervision.shared() {
             Some(shared) => RocksMeta::open_shared(&path, options, inline, &shared.rocks)?,
             None => RocksMeta::open_with(&path, options, inline)?,
         };
-        let meta = supervision.hold(meta.growing_to(buffers_max));
+        let meta: Arc<dyn MetaStore> = supervision.hold(meta.growing_to(buffers_max));
+        if let Some(identity) = &identity {
+            check_segments(&directory, identity, &meta, supervision.shared(), loss)?;
+        }
+        create_private_directory(&directory.join("segments")).with_context(unusable)?;
+        let segments = supervision.hold(OsDisk::open(&directory.join("segments"))?);
         // This process now holds the lock on the data directory.
         generated.map_or(Ok(()), |generated| generated.keep(&directory))?;
         Ok((disk, segments, meta))
@@ -101,9 +108,9 @@ async fn open_storage(
         clock,
         entropy,
         tasks,
-        disk: disk as Arc<dyn Disk>,
+        disk,
         segments: segments as Arc<dyn Disk>,
         mounts: Arc::new(OsMounts),
-        meta: meta as Arc<dyn MetaStore>,
+        meta,
     })
 }

@@ -35,6 +35,8 @@ pub struct ServeOptions {
     /// The way in which this node treats an empty data directory if the peers know the node as a
     /// member.
     pub empty: EmptyDirectory,
+    /// The treatment of lost segment files that no other disk can restore.
+    pub loss: super::SegmentLoss,
     /// The root credential and the buckets to create once the cluster is serving.
     pub initial_resources: InitialResources,
     /// The channel that is notified once the node is ready and those resources exist.

@@ -19,8 +19,9 @@ use quorate_node::config::{
 use quorate_node::drive_of;
 
 use super::assignment::DiskAssignment;
-use super::directory::reject_server_disk;
+use super::directory::{check_node_location, reject_server_disk};
 use super::near_misses::{reject_as_data_directory, reject_near_misses};
+use super::place_record::remember;
 use super::startup::{ExistingNode, ServerPlan};
 use super::volumes::{Volumes, names_server};
 
@@ -82,7 +83,10 @@ impl Deployment {
     /// Returns an error if the service could not start on these directories.
     pub fn checked(self, existing: ExistingNode) -> anyhow::Result<Self> {
         match &self {
-            Self::Node(resolved) => reject_server_disk(&resolved.config.node.data_dir)?,
+            Self::Node(resolved) => {
+                reject_server_disk(&resolved.config.node.data_dir)?;
+                check_node_location(&resolved.config.node.data_dir)?;
+            }
             Self::Server(plan) => plan.check(existing)?,
         }
         Ok(self)
@@ -293,7 +297,9 @@ impl ConfigSource {
             return Ok(Role::Supervisor(loaded.log));
         }
         let deployment = self.complete_for_start(loaded)?.checked(ExistingNode::Reject)?;
-        Ok(Role::Node(Box::new(deployment.into_config())))
+        let resolved = deployment.into_config();
+        remember(&std::path::absolute(drive_of(&resolved.config.node.data_dir))?);
+        Ok(Role::Node(Box::new(resolved)))
     }
 
     fn read_for_start(&self) -> anyhow::Result<Config> {

@@ -21,7 +21,8 @@ use quorate_node::{drive_of, minio_drive_fault};
 
 use super::label::{Label, ServerRecord, Stage};
 use super::mounts::reject_unmounted;
-use super::state_files::{Certificate, Directory, LABEL_FILE};
+use super::place_record::reject_displaced;
+use super::state_files::{Certificate, Directory, LABEL_COPY_FILE, LABEL_FILE};
 
 const PROBE_FILE: &str = ".server.probe";
 /// A file that exists once a node has opened its metadata store.
@@ -66,7 +67,7 @@ pub struct Inspection {
     pub label: Option<Label>,
     /// The evidence that the label is intact.
     pub evidence: LabelEvidence,
-    /// The self-signed certificate and its key, if the directory has both.
+    /// The self-signed certificate and its key, if the directory has either. A missing file is empty.
     pub certificate: Option<[String; 2]>,
     /// The device number and the inode number of the directory.
     pub inode: Option<(u64, u64)>,
@@ -155,9 +156,23 @@ pub(super) fn check_location(path: &Path, disks: &[PathBuf]) -> anyhow::Result<(
         Some(reason) => bail!("{reason}"),
         None => {
             let drives: Vec<PathBuf> = disks.iter().map(|it| drive_of(it).to_owned()).collect();
-            reject_unmounted(drive_of(path), &drives)
+            reject_bare_mount_point(drive_of(path), &drives)
         }
     }
+}
+
+fn reject_bare_mount_point(path: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
+    reject_displaced(path)?;
+    reject_unmounted(path, disks)
+}
+
+/// Fails if a separate node would create its store in `path` although its disk is not mounted.
+pub(super) fn check_node_location(path: &Path) -> anyhow::Result<()> {
+    if [IDENTITY_FILE, "meta"].iter().any(|name| path.join(name).exists()) {
+        return Ok(());
+    }
+    reject_bare_mount_point(&std::path::absolute(drive_of(path))?, &[])
+        .with_context(|| format!("cannot start a new node on '{}'", path.display()))
 }
 
 /// Labels a disk at the first start of its server.
@@ -197,10 +212,14 @@ pub(super) fn prepare_for_node(path: &Path, stage: Stage) -> anyhow::Result<()> 
     }
     ensure!(
         stage == Stage::New,
-        "the disk has lost {IDENTITY_FILE} or {METADATA_FILE}; if 'quorate status' shows that all \
-         data is readable, empty the disk and run: quorate disk replace {}",
+        "the disk has lost {IDENTITY_FILE} or {METADATA_FILE}; put the file back, or if 'quorate \
+         status' shows that all data is readable, empty the disk and run: quorate disk replace {}",
         path.display()
     );
+    // The node rejects the remains of a store.
+    if ["meta", "segments"].iter().any(|name| path.join(name).exists()) {
+        return Ok(());
+    }
     // With its identity but without its data, a member would count toward quorums.
     match fs::remove_file(path.join(IDENTITY_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
@@ -219,8 +238,19 @@ pub(super) fn probe(path: &Path) -> io::Result<()> {
     written
 }
 
+/// Fails if `path`, which holds the data of a node, was a disk of a server and has lost its label.
+pub(super) fn reject_lost_label(path: &Path) -> anyhow::Result<()> {
+    ensure!(
+        path.join(LABEL_FILE).exists() || !path.join(LABEL_COPY_FILE).exists(),
+        "the disk '{}' has lost its label; put {LABEL_FILE} back, or copy {LABEL_COPY_FILE} to it",
+        path.display()
+    );
+    Ok(())
+}
+
 /// Fails if `path` is a disk of a server, which must not run as a separate node.
 pub(super) fn reject_server_disk(path: &Path) -> anyhow::Result<()> {
+    reject_lost_label(path)?;
     let Some(label) = inspect(path).label.filter(|it| it.server.generation > 0) else {
         return Ok(());
     };

@@ -29,6 +29,7 @@ mod near_misses;
 mod node_log;
 mod os_machine;
 mod peering;
+mod place_record;
 mod process;
 mod report;
 mod shutdown;

@@ -1,7 +1,13 @@
-//! Detection of a mount point whose disk is not mounted, before a new disk is labelled.
+//! Detection of a mount point whose disk is not mounted, before a new store is created there.
 //!
-//! In a container or a sandbox, every volume is a mount point. If the host has mounted no disk there,
-//! the volume is a bind mount of the host's bare mount point, which the kernel names as its root.
+//! The checks compare the *places* of directories: their file systems, and their paths inside them. A
+//! container's volume is a bind mount, whose place is the host's directory. Four kinds of evidence show
+//! that a place is a bare mount point, whatever its name:
+//!
+//! 1. The directory had another place when it last held a store (`place_record.rs`).
+//! 2. `/etc/fstab` lists a mount point between the directory and its file system.
+//! 3. The disks beside it are mounted at a level at which it is a plain directory.
+//! 4. Most disks of a new server share one file system.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +16,8 @@ use anyhow::bail;
 
 /// One line of `/proc/self/mountinfo`.
 struct Mount {
+    id: String,
+    parent: String,
     device: String,
     /// The directory of the device's file system that is mounted.
     root: PathBuf,
@@ -17,16 +25,21 @@ struct Mount {
 }
 
 /// The mounts that this process sees, in the order in which they were made.
-struct MountTable(Vec<Mount>);
+pub(super) struct MountTable(Vec<Mount>);
+
+/// The place of a directory.
+pub(super) struct Place {
+    /// The major and minor number of its file system.
+    pub(super) device: String,
+    /// The path from the root of that file system.
+    pub(super) inner: PathBuf,
+    /// The mount point through which this process reaches it.
+    point: PathBuf,
+    /// The number of directories from that mount point.
+    depth: usize,
+}
 
 impl Mount {
-    /// Returns whether the mount shows a directory in which hosts usually mount a disk.
-    fn shows_mount_point(&self) -> bool {
-        let names: Vec<_> = self.root.iter().skip(1).map(|it| it.to_string_lossy()).collect();
-        let is_parent = |name: &str| ["mnt", "media", "export", "disks"].contains(&name);
-        names.iter().rev().skip(1).any(|name| is_parent(name))
-    }
-
     /// Returns whether this mount shows only what `parent` has at the same place, as when a sandbox
     /// makes a directory writable.
     fn repeats(&self, parent: &Self) -> bool {
@@ -35,98 +48,143 @@ impl Mount {
     }
 }
 
+impl Place {
+    /// Returns whether Docker, Podman or Kubernetes has created the directory as a volume, so that no
+    /// disk belongs there.
+    fn is_managed_volume(&self) -> bool {
+        let names: Vec<_> = self.inner.iter().map(|it| it.to_string_lossy()).collect();
+        names.windows(3).any(|it| it[0] == "volumes" && it[2] == "_data")
+            || names.iter().any(|it| it.contains("pvc-") || it == "kubernetes.io~empty-dir")
+    }
+
+    /// Returns whether `other` has a file system at a level at which this place has a plain directory.
+    fn lacks_mount_of(&self, other: &Self) -> bool {
+        let ending = other.inner.strip_prefix("/").unwrap_or(&other.inner);
+        let is_nested = self.inner != other.inner && self.inner.ends_with(ending);
+        self.depth > other.depth || (self.device != other.device && is_nested)
+    }
+}
+
 impl MountTable {
-    fn read() -> Self {
+    pub(super) fn read() -> Self {
         Self::parse(&read_table("/proc/self/mountinfo"))
     }
 
     /// Parses a table in the format of proc_pid_mountinfo(5).
     fn parse(table: &str) -> Self {
         let mounts = table.lines().filter_map(|line| {
-            let mut fields = line.split(' ').skip(2);
-            let device = fields.next()?.to_owned();
-            Some(Mount { device, root: unescape(fields.next()?), point: unescape(fields.next()?) })
+            let mut fields = line.split(' ');
+            let mut next = || fields.next().map(str::to_owned);
+            let (id, parent, device) = (next()?, next()?, next()?);
+            Some(Mount { id, parent, device, root: unescape(&next()?), point: unescape(&next()?) })
         });
         Self(mounts.collect())
     }
 
-    /// Returns the mount of a file system on exactly `path`.
-    fn on(&self, path: &Path) -> Option<&Mount> {
-        let top = |point: &Path| self.0.iter().rev().find(|it| it.point == point);
-        let parent = path.ancestors().skip(1).find_map(top);
-        top(path).filter(|mount| !parent.is_some_and(|parent| mount.repeats(parent)))
-    }
-
-    fn containing(&self, path: &Path) -> Option<&Mount> {
-        resolve(path).ancestors().find_map(|it| self.on(it))
+    /// Returns the place of an absolute path without symbolic links. Like the kernel, this follows the
+    /// mounts from the root, and so skips those that a later mount has covered.
+    pub(super) fn place(&self, path: &Path) -> Option<Place> {
+        let is_first =
+            |it: &Mount| it.parent == it.id || self.0.iter().all(|to| to.id != it.parent);
+        let (mut top, mut origin): (Option<&Mount>, Option<&Mount>) = (None, None);
+        for point in path.ancestors().collect::<Vec<_>>().into_iter().rev() {
+            while let Some(mount) = self.0.iter().rfind(|it| {
+                it.point == point
+                    && top
+                        .map_or_else(|| is_first(it), |top| it.parent == top.id && it.id != top.id)
+            }) {
+                top = Some(mount);
+                origin = origin.filter(|it| mount.repeats(it)).or(top);
+            }
+        }
+        let Mount { device, root, point, .. } = origin?;
+        let below = path.strip_prefix(point).ok()?;
+        let (inner, depth) = (root.iter().chain(below).collect(), below.iter().count());
+        Some(Place { device: device.clone(), inner, point: point.clone(), depth })
     }
 
     /// Works like [`reject_unmounted`], with a table in the format of fstab(5).
     fn check(&self, path: &Path, disks: &[PathBuf], fstab: &str) -> anyhow::Result<()> {
         let resolved = resolve(path);
+        let Some(place) = self.place(&resolved) else { return Ok(()) };
         for point in declared_points(fstab) {
             // The mount point of another disk may hang, so only its parent is resolved.
-            let parts = point.parent().zip(point.file_name());
-            let target =
-                parts.map_or_else(|| point.clone(), |(parent, name)| resolve(parent).join(name));
-            let is_above = resolved.starts_with(&target) || path.starts_with(&point);
-            if parts.is_some() && is_above && self.on(&resolve(&point)).is_none() {
+            let target = match point.parent().zip(point.file_name()) {
+                _ if path.starts_with(&point) => resolve(&point),
+                Some((parent, name)) => resolve(parent).join(name),
+                None => continue,
+            };
+            if resolved.starts_with(&target) && !place.point.starts_with(&target) {
                 bail!("/etc/fstab lists '{}', but it is not mounted; mount it", point.display());
             }
         }
-        let siblings =
-            || disks.iter().filter(|it| it.as_path() != path && it.parent() == path.parent());
+        let siblings: Vec<_> = disks.iter().filter(|it| are_siblings(it, path)).collect();
         // The siblings are not resolved, because one of them may hang.
-        let is_disk = |it: &Path| self.on(it).is_some_and(|mount| !mount.shows_mount_point());
-        let count = siblings().filter(|it| is_disk(it)).count();
-        if count > 0 && count * 2 >= siblings().count() && !is_disk(&resolved) {
-            let host = self.on(&resolved).map(|it| format!(" ({} on the host)", it.root.display()));
+        let places = siblings.iter().filter_map(|it| self.place(it));
+        let own = self.place(path).filter(|_| resolved == path || place.depth > 0);
+        let count = own.map_or(0, |own| places.filter(|it| own.lacks_mount_of(it)).count());
+        if count > 0 && count * 2 >= siblings.len() && !place.is_managed_volume() {
             bail!(
-                "nothing is mounted on '{}'{}, unlike on the disks beside it; mount its disk, or name \
-                 a subdirectory to use the file system below",
+                "no disk is mounted for '{}', unlike for the directories beside it: it is '{}' of \
+                 another file system; mount its disk, or name a subdirectory to use that file system",
                 path.display(),
-                host.unwrap_or_default()
+                place.inner.display()
             );
         }
         Ok(())
     }
 
-    /// Describes the one file system that holds all of several `disks`, if they may be bare mount points.
-    fn common_mount(&self, disks: &[PathBuf]) -> Option<String> {
-        let mounts: Vec<&Mount> =
-            disks.iter().map(|it| self.containing(it)).collect::<Option<_>>()?;
-        let [first, _, ..] = mounts[..] else { return None };
-        if mounts.iter().all(|it| it.point == first.point) {
-            return Some(format!("the file system at '{}'", first.point.display()));
-        }
-        let are_bare = mounts.iter().all(|it| it.device == first.device && it.shows_mount_point());
-        are_bare.then(|| format!("the host's file system that contains '{}'", first.root.display()))
+    /// Returns the places of those `disks` that share a file system, if they are the majority.
+    fn crowded(&self, disks: &[PathBuf]) -> Option<Vec<Place>> {
+        let places = disks.iter().filter_map(|it| self.place(&resolve(it)));
+        let mut places: Vec<Place> = places.filter(|it| !it.is_managed_volume()).collect();
+        let count = |device: &str| places.iter().filter(|it| it.device == device).count();
+        let device = places.iter().map(|it| &it.device).max_by_key(|it| count(it))?.clone();
+        places.retain(|it| it.device == device);
+        (places.len() > 1 && places.len() * 2 > disks.len()).then_some(places)
     }
 }
 
-/// Fails if `path` appears to be on a disk that is not mounted. `disks` lists the server's disks.
+/// Returns whether two paths differ in exactly one name, as the disks of one range do.
+fn are_siblings(one: &Path, other: &Path) -> bool {
+    one.iter().count() == other.iter().count()
+        && one.iter().zip(other).filter(|(one, other)| one != other).count() == 1
+}
+
+/// Fails if the absolute `path` appears to be on a disk that is not mounted. `disks` lists the
+/// server's disks.
 pub(super) fn reject_unmounted(path: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
-    let mounts = MountTable::read();
-    if mounts.0.is_empty() {
-        return Ok(());
-    }
-    mounts.check(path, disks, &read_table("/etc/fstab"))
+    MountTable::read().check(path, disks, &read_table("/etc/fstab"))
 }
 
-/// Fails if all disks of a new server are on one mount, as bare mount points are. Temporary
-/// directories are accepted, so that a trial needs no setting.
-pub(super) fn reject_single_mount(disks: &[PathBuf]) -> anyhow::Result<()> {
+/// The way in which an operator has named the disks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Naming {
+    Absolute,
+    Relative,
+}
+
+/// Fails if most disks of a new server share a file system, as bare mount points do. Plain directories
+/// are accepted if they are relative or temporary, so that a trial needs no setting.
+pub(super) fn reject_shared_file_system(disks: &[PathBuf], naming: Naming) -> anyhow::Result<()> {
+    let crowded = MountTable::read().crowded(disks).unwrap_or_default();
+    let [first, second, ..] = &crowded[..] else { return Ok(()) };
     let is_temporary =
         |it: &PathBuf| it.starts_with("/tmp") || it.starts_with(std::env::temp_dir());
-    match MountTable::read().common_mount(disks) {
-        Some(common) if !disks.iter().all(is_temporary) => bail!(
-            "cannot start a new server: all its directories are on {common}, so its disks may not \
-             be mounted; mount them, or to try Quorate on plain directories, use relative paths or \
-             start once with QUORATE_NODE__ACCEPT_NO_REDUNDANCY=true, which also hides the notice \
-             about the shared device while it is set"
-        ),
-        _ => Ok(()),
+    let is_trial = naming == Naming::Relative || disks.iter().all(is_temporary);
+    if is_trial && first.point == second.point {
+        return Ok(());
     }
+    bail!(
+        "cannot start a new server: {} of its {} directories are on one file system (as '{}' and \
+         '{}'), so its disks may not be mounted; mount them, or to try Quorate on plain directories, \
+         start once with QUORATE_NODE__ACCEPT_NO_REDUNDANCY=true, which also hides the notice about \
+         the shared device while it is set",
+        crowded.len(),
+        disks.len(),
+        first.inner.display(),
+        second.inner.display()
+    )
 }
 
 /// Reads a table, whose comments may have any encoding. A missing table is empty.
@@ -144,7 +202,7 @@ fn declared_points(fstab: &str) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Follows the symbolic links in the part of `path` that exists.
-fn resolve(path: &Path) -> PathBuf {
+pub(super) fn resolve(path: &Path) -> PathBuf {
     let resolved = |it: &Path| Some(fs::canonicalize(it).ok()?.join(path.strip_prefix(it).ok()?));
     path.ancestors().find_map(resolved).unwrap_or_else(|| path.to_owned())
 }
@@ -160,10 +218,17 @@ mod tests {
 
     use super::MountTable;
 
-    /// Builds a table from the root file system and lines of a device, a root and a mount point.
+    /// Builds a table from the root file system and lines of a device, a root and a mount point. The
+    /// mounts are made in this order.
     fn table(mounts: &[&str]) -> MountTable {
-        let line = |mount: &&str| format!("36 35 {mount} rw,noatime master:1 - ext4 /dev/sda rw\n");
-        MountTable::parse(&["8:1 / /"].iter().chain(mounts).map(line).collect::<String>())
+        let (mut lines, mut points) = (Vec::new(), Vec::<&Path>::new());
+        for (id, mount) in ["8:1 / /"].iter().chain(mounts).enumerate() {
+            let point = Path::new(mount.rsplit(' ').next().unwrap());
+            let parent = points.iter().rposition(|it| point.starts_with(it)).unwrap_or(99);
+            lines.push(format!("{id} {parent} {mount} rw,noatime master:1 - ext4 /dev/sda rw"));
+            points.push(point);
+        }
+        MountTable::parse(&lines.join("\n"))
     }
 
     fn disks() -> [PathBuf; 3] {
@@ -180,12 +245,27 @@ mod tests {
     fn directory_beside_mounted_disks_needs_a_mount() {
         assert!(accepts(&TWO, "/nowhere/a", "") && accepts(&[], "/nowhere/a", ""));
         assert!(!accepts(&TWO, "/nowhere/c", "") && accepts(&TWO, "/nowhere/c/data", ""));
-        for (third, is_disk) in
-            [("8:1 /mnt/d3", false), ("8:1 /nowhere/c", false), ("8:48 /data", true)]
-        {
+        for (third, is_disk) in [
+            ("8:1 /srv/quorate/d3", false),
+            ("8:2 /d3", false),
+            ("8:1 /nowhere/c", false),
+            ("8:48 /", true),
+            ("8:1 /var/lib/docker/volumes/c/_data", true),
+        ] {
             let mounts = [TWO[0], TWO[1], &format!("{third} /nowhere/c")];
             assert_eq!(accepts(&mounts, "/nowhere/c", ""), is_disk, "{third}");
         }
+    }
+
+    #[test]
+    fn subdirectories_of_mount_points_are_compared_too() {
+        let below = disks().map(|it| it.join("data"));
+        assert!(table(&TWO).check(&below[0], &below, "").is_ok());
+        assert!(table(&TWO).check(&below[2], &below, "").is_err());
+
+        let volumes = |third| ["8:16 /data /nowhere/a", "8:32 /data /nowhere/b", third];
+        assert!(accepts(&volumes("8:48 /data /nowhere/c"), "/nowhere/c", ""));
+        assert!(!accepts(&volumes("8:1 /srv/d3/data /nowhere/c"), "/nowhere/c", ""));
     }
 
     #[test]
@@ -207,6 +287,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_nearest_mount_matters() {
+        let fstab = "LABEL=p /nowhere xfs nofail\nLABEL=a /nowhere/a xfs nofail\n";
+
+        assert!(accepts(&TWO, "/nowhere/a", fstab) && !accepts(&TWO, "/nowhere/x/y", fstab));
+        // The parent was mounted last, and covers the disks.
+        assert!(!accepts(&[TWO[0], TWO[1], "8:2 / /nowhere"], "/nowhere/a", fstab));
+    }
+
+    #[test]
     fn link_into_an_unmounted_mount_point_is_followed() {
         let root = tempfile::tempdir().unwrap();
         let (point, link) = (root.path().join("point"), root.path().join("link"));
@@ -219,18 +308,20 @@ mod tests {
     }
 
     #[test]
-    fn volumes_of_bare_mount_points_count_as_one_mount() {
+    fn volumes_on_one_file_system_may_be_bare_mount_points() {
         let share = |device: fn(u8) -> u8, root: &str| {
-            let volume =
-                |(number, name)| format!("8:{} {root}{number} /nowhere/{name}", device(number));
+            let volume = |(number, name): (u8, &str)| {
+                format!("8:{} {} /nowhere/{name}", device(number), root.replace('N', name))
+            };
             let mounts = [(1, "a"), (2, "b"), (3, "c")].map(volume);
-            table(&mounts.each_ref().map(String::as_str)).common_mount(&disks()).is_some()
+            table(&mounts.each_ref().map(String::as_str)).crowded(&disks()).is_some()
         };
 
-        assert!(share(|_| 1, "/mnt/d") && share(|_| 1, "/@/media/ada/disk"));
-        assert!(!share(|number| number, "/mnt/d") && !share(|_| 1, "/var/lib/docker/volumes/data"));
-        assert!(table(&[]).common_mount(&disks()).is_some());
-        assert!(table(&TWO).common_mount(&disks()).is_none());
-        assert!(table(&[]).common_mount(&disks()[..1]).is_none());
+        assert!(share(|_| 1, "/srv/quorate/N") && share(|_| 1, "/N"));
+        assert!(!share(|number| number, "/mnt/N") && share(|number| number.min(2), "/mnt/N"));
+        assert!(!share(|_| 1, "/var/lib/docker/volumes/N/_data") && !share(|_| 1, "/opt/pvc-N"));
+        assert!(table(&[]).crowded(&disks()).is_some());
+        assert!(table(&TWO).crowded(&disks()).is_none());
+        assert!(table(&[]).crowded(&disks()[..1]).is_none());
     }
 }

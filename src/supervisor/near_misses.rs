@@ -1,11 +1,13 @@
 //! Detection of directory names that were meant as a list of disks. Taken literally, they would start
 //! a node without redundancy, or a server on directories with odd names.
 
+use std::ffi::OsStr;
 use std::path::Path;
 
 use anyhow::bail;
 
 use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_migration::OWN_DIRECTORY;
 
 use super::state_files::LABEL_FILE;
 use super::volumes::expand;
@@ -33,6 +35,38 @@ pub(super) fn reject_as_data_directory(path: &Path) -> anyhow::Result<()> {
         bail!("node.data_dir names one directory; list the disks '{name}' in node.volumes instead");
     }
     reject_near_misses(&[name])
+}
+
+/// Fails if the new disk `path` differs only in leading zeros from a directory that holds data.
+pub(super) fn reject_other_padding(path: &Path) -> anyhow::Result<()> {
+    for directory in path.ancestors() {
+        let Some((parent, name)) = directory.parent().zip(directory.file_name()) else { break };
+        let entries = std::fs::read_dir(parent).into_iter().flatten().flatten();
+        let twins = entries.map(|it| it.file_name()).filter(|it| it.as_os_str() != name);
+        for twin in twins.filter(|it| unpadded(it) == unpadded(name)) {
+            let twin = parent.join(twin).join(path.strip_prefix(directory)?);
+            let marks = [IDENTITY_FILE, LABEL_FILE, OWN_DIRECTORY];
+            if marks.iter().any(|it| twin.join(it).exists()) {
+                bail!(
+                    "'{}' holds data, and its name differs only in leading zeros; write both ends of \
+                     the range with as many digits as the directories have",
+                    twin.display()
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns `name` without the zeros at the start of each number.
+fn unpadded(name: &OsStr) -> Vec<u8> {
+    let mut kept: Vec<u8> = Vec::new();
+    for byte in name.as_encoded_bytes() {
+        if *byte != b'0' || kept.last().is_some_and(u8::is_ascii_digit) {
+            kept.push(*byte);
+        }
+    }
+    kept
 }
 
 fn holds_data(name: &str) -> bool {

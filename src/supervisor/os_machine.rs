@@ -33,6 +33,8 @@ pub struct NodeOptions {
     pub source: ConfigSource,
     /// Whether the node rebuilds an empty data directory from the other members.
     pub rebuild: bool,
+    /// The treatment of lost segment files that no other disk can restore.
+    pub loss: quorate_node::SegmentLoss,
     /// Whether the node keeps the formats of the previous release.
     pub upgrade_hold: bool,
     /// The request to migrate from the drives on which the nodes run.
@@ -81,6 +83,7 @@ impl OsMachine {
         take_over(&disk.path, &tasks).await?;
         let prepare = move || {
             directory::prepare_for_node(&disk.path, disk.stage)?;
+            super::place_record::remember(quorate_node::drive_of(&disk.path));
             // The node's own first write reports a full or failed disk.
             drop(directory::probe(&disk.path));
             let webhooks =
@@ -100,6 +103,7 @@ impl OsMachine {
             config,
             generated,
             empty,
+            loss: self.options.loss,
             initial_resources,
             // The event loop judges the readiness of the server.
             ready: oneshot::channel().0,

@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use rustix::system::uname;
 
 use quorate_node::config::{Config, HostPort};
+use quorate_node::is_local_address;
 
 use super::label::Stage;
 use super::volumes::Volumes;
@@ -35,10 +36,6 @@ fn resolve(host: &str, port: u16) -> impl Iterator<Item = SocketAddr> + use<> {
     (host, port).to_socket_addrs().unwrap_or_default()
 }
 
-fn is_local(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
-}
-
 /// Returns whether `endpoint` leads to a listener of this machine on `listen`.
 pub(super) fn is_own_endpoint(endpoint: &HostPort, listen: SocketAddr) -> bool {
     if endpoint.port != listen.port() {
@@ -48,7 +45,7 @@ pub(super) fn is_own_endpoint(endpoint: &HostPort, listen: SocketAddr) -> bool {
     match listen.ip().is_unspecified() {
         // A container may start before its name is in DNS.
         _ if found.is_empty() => endpoint.host.split('.').next() == host_name().split('.').next(),
-        true => found.iter().any(|address| is_local(address.ip())),
+        true => found.iter().any(|address| is_local_address(address.ip())),
         false => found.contains(&listen),
     }
 }
@@ -132,7 +129,7 @@ impl Peering {
     /// a loopback address and remote seeds.
     pub(super) fn follow_address(&mut self) -> bool {
         let before = self.detected;
-        if !self.destinations.is_empty() && (before.is_loopback() || !is_local(before)) {
+        if !self.destinations.is_empty() && (before.is_loopback() || !is_local_address(before)) {
             let found = detect(&self.destinations);
             if !found.is_loopback() || !self.has_seeds {
                 self.detected = found;

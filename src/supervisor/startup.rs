@@ -20,7 +20,8 @@ use super::config_source::{ConfigSource, ResolvedConfig};
 use super::directory::{self, Contents, Inspection, in_parallel, inspect};
 use super::label::{DiskEntry, ServerRecord, Stage, random_id};
 use super::label_vote::stored_record;
-use super::mounts::reject_single_mount;
+use super::mounts::{Naming, reject_shared_file_system};
+use super::near_misses::reject_other_padding;
 use super::peering::{Peering, host_name, peer_port};
 use super::state_files::Certificate;
 use super::volumes::Volumes;
@@ -145,10 +146,11 @@ impl ServerPlan {
             && config.node.volumes.iter().all(|it| Path::new(it).is_relative());
         // MinIO's files show that the directories are not bare mount points.
         let is_taken_over = self.volumes.local.iter().any(|it| it.ends_with(OWN_DIRECTORY));
-        if is_relative || is_taken_over || config.node.accept_no_redundancy {
+        if is_taken_over || config.node.accept_no_redundancy {
             return Ok(());
         }
-        reject_single_mount(&self.volumes.local)
+        let naming = if is_relative { Naming::Relative } else { Naming::Absolute };
+        reject_shared_file_system(&self.volumes.local, naming)
     }
 
     fn check_new_disk(&self, entry: &DiskEntry, existing: ExistingNode) -> anyhow::Result<()> {
@@ -160,6 +162,7 @@ impl ServerPlan {
             bail!("it is the same directory as '{}'", other.display());
         }
         if entry.stage == Stage::Joined {
+            directory::reject_lost_label(&entry.path)?;
             let disks = OfflineMeta::open(&entry.path.join("meta"))?.data_disks()?;
             ensure!(
                 disks.is_empty(),
@@ -176,6 +179,7 @@ impl ServerPlan {
             return Ok(());
         }
         directory::check_location(&entry.path, &self.volumes.local)?;
+        reject_other_padding(drive_of(&entry.path))?;
         match &found.contents {
             Contents::Empty | Contents::Missing => Ok(()),
             other => bail!("{}", other.describe()),
@@ -221,7 +225,13 @@ impl ServerPlan {
         let common = stored.iter().max_by_key(|it| (Tls::from_generated(it).is_ok(), votes(it)));
         let domains = [&config.s3.root_domains[..], &config.website.root_domains[..]].concat();
         Ok(Some(match common {
-            Some(&certificate) => certificate.clone(),
+            Some(&certificate) => {
+                Tls::from_generated(certificate).context(
+                    "no disk has an intact tls/cert.pem and tls/key.pem; restore them, or delete \
+                     tls/ on every disk to renew the certificate",
+                )?;
+                certificate.clone()
+            }
             None => Tls::generate_pem(&domains)?,
         }))
     }

@@ -22,7 +22,7 @@ use super::label::{FORMAT, Label, ServerRecord};
 
 pub(super) const LABEL_FILE: &str = "server.json";
 /// Earlier releases ignore every name that starts with that of the label.
-const LABEL_COPY_FILE: &str = "server.json.copy";
+pub(super) const LABEL_COPY_FILE: &str = "server.json.copy";
 const SETTINGS_FILE: &str = "node.toml";
 const TEMPORARY_FILE: &str = ".server.new";
 const CERTIFICATE_FILES: [&str; 2] = ["tls/cert.pem", "tls/key.pem"];
@@ -140,8 +140,8 @@ impl Directory {
 
     pub(super) fn certificate(&self) -> Option<Certificate> {
         let text = |name| Some(String::from_utf8_lossy(&self.read(name).ok()??).into_owned());
-        let [certificate, key] = CERTIFICATE_FILES.map(text);
-        Some([certificate?, key?])
+        let files = CERTIFICATE_FILES.map(text);
+        files.iter().any(Option::is_some).then(|| files.map(Option::unwrap_or_default))
     }
 
     /// Brings the files up to date, if this is a disk of `server`.

@@ -39,8 +39,28 @@ pub(super) fn absences(inventory: &Inventory) -> Vec<Option<ServerDiskState>> {
 #[test]
 fn ranges_are_expanded_and_bounded() {
     assert_eq!(expand("/{a...b}/{09...10}x").unwrap(), ["/a/09x", "/a/10x", "/b/09x", "/b/10x"]);
+    for (pattern, values) in [
+        ("{08...010}", "008 009 010"),
+        ("{9...010}", "009 010"),
+        ("{099...100}", "099 100"),
+        ("{001...02}", "01 02"),
+        ("{0...2}", "0 1 2"),
+        ("{9...b}", "9 a b"),
+        ("{0f...0f}", "0f"),
+        ("{65535...65536}", "65535 65536"),
+        ("{f...h}", "f g h"),
+    ] {
+        assert_eq!(expand(pattern).unwrap().join(" "), values, "{pattern}");
+    }
     assert!(!names_server(&["a...b".to_owned()]));
-    for invalid in ["/d{4...1}", "/d{1..4}", "/d{1...4", "/{1...99}{1...99}"] {
+    for invalid in [
+        "/d{4...1}",
+        "/d{1..4}",
+        "/d{1...4",
+        "/d{+1...4}",
+        "/{0...99999999999}",
+        "/{1...99}{1...99}",
+    ] {
         assert!(expand(invalid).is_err(), "{invalid}");
     }
 }

@@ -12,6 +12,8 @@ use super::peering::is_own_endpoint;
 
 /// The maximum number of values of one pattern. It exceeds the size of any cluster.
 const EXPANSION_MAX: usize = 4_096;
+/// The maximum number of digits of a value, which is the longest name of a file.
+const WIDTH_MAX: usize = 255;
 
 /// Returns whether `arguments` describe a server, rather than the data directory of one node.
 pub(super) fn names_server(arguments: &[String]) -> bool {
@@ -42,13 +44,28 @@ pub fn expand(pattern: &str) -> anyhow::Result<Vec<String>> {
     Ok(expanded.into_iter().map(|start| start + rest).collect())
 }
 
+/// Returns the values of a range, of which it lists at most one more than [`EXPANSION_MAX`].
+///
+/// As in MinIO, the values are hexadecimal if either end is not decimal, and a leading zero at either
+/// end pads them to the width of the last. MinIO has no letters after `f`.
 fn range_values(range: &str) -> Option<Vec<String>> {
     let (first, last) = range.split_once("...")?;
-    let width = if first.starts_with('0') { first.len() } else { 0 };
+    let is_padded = (first.len() > 1 && first.starts_with('0')) || last.starts_with('0');
+    let width = if is_padded { last.len() } else { 0 };
+    let is_decimal = |text: &str| text.bytes().all(|it| it.is_ascii_digit());
+    let number = |text: &str| {
+        let is_plain = text.bytes().all(|it| it.is_ascii_digit() || it.is_ascii_lowercase());
+        u64::from_str_radix(text, if is_decimal(text) { 10 } else { 16 }).ok().filter(|_| is_plain)
+    };
+    let spell = |value: u64| match is_decimal(first) && is_decimal(last) {
+        true => format!("{value:0width$}"),
+        false => format!("{value:0width$x}"),
+    };
     let letter = |text: &str| text.parse::<char>().ok().filter(char::is_ascii_lowercase);
-    let values: Vec<String> = match (first.parse::<u16>(), last.parse::<u16>()) {
-        (Ok(first), Ok(last)) => (first..=last).map(|it| format!("{it:0width$}")).collect(),
-        _ => (letter(first)?..=letter(last)?).map(String::from).collect(),
+    let values: Vec<String> = match number(first).zip(number(last)) {
+        _ if width > WIDTH_MAX => return None,
+        Some((first, last)) => (first..=last).take(EXPANSION_MAX + 1).map(spell).collect(),
+        None => (letter(first)?..=letter(last)?).map(String::from).collect(),
     };
     (!values.is_empty()).then_some(values)
 }

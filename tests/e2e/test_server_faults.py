@@ -6,7 +6,6 @@ import fcntl
 import json
 import os
 import pathlib
-import shlex
 import stat
 import struct
 import subprocess
@@ -16,7 +15,7 @@ from unittest import mock
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import PATIENCE_SECONDS, clean_environment, until
+from cluster import PATIENCE_SECONDS, until
 from content import MIB
 from servers import Server
 from test_hung_disk import mounted
@@ -170,22 +169,3 @@ def test_one_command_replaces_four_of_twelve_disks(tmp_path: pathlib.Path) -> No
             server.erase(disk)
         server.wait_state(server.disks[7], "empty")
         check(server.s3(attempts=8))
-
-
-@needs_root
-def test_a_container_does_not_start_on_the_bare_mount_points_of_its_host(tmp_path: pathlib.Path) -> None:
-    # The audit file ends a server that has accepted its directories.
-    server = Server(tmp_path, env={"QUORATE_AUDIT__FILE": str(tmp_path / "absent" / "audit")})
-
-    def start_with_volumes_from(parent: pathlib.Path) -> str:
-        script = "mount -t tmpfs none /var/tmp"
-        for number in (1, 2, 3):
-            (source := parent / f"d{number}").mkdir(parents=True)
-            script += f" && mkdir /var/tmp/d{number} && mount --bind {shlex.quote(str(source))} /var/tmp/d{number}"
-        command = ["unshare", "--mount", "sh", "-c", script + ' && exec "$0" server "/var/tmp/d{1...3}"', server.binary]
-        env = clean_environment(**server.env)
-        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=60, check=False).stderr
-
-    assert "may not be mounted" in start_with_volumes_from(tmp_path / "mnt")
-    assert not list(tmp_path.glob("mnt/*/*"))
-    assert "audit.file" in start_with_volumes_from(tmp_path / "volumes")

@@ -144,7 +144,10 @@ impl Identity {
         let read = file.read_at(0, &mut bytes)?;
         bytes.truncate(read);
         let damaged = |cause: &dyn std::fmt::Display| {
-            corrupt_identity(format!("{cause}; rebuild the node, or replace the disk of a server"))
+            corrupt_identity(format!(
+                "{cause}; put the intact file back. Otherwise, run 'quorate salvage' on a sole node, \
+                 or rebuild the node, or replace the disk of a server"
+            ))
         };
         TextSyntax::Json.verify(&bytes).map_err(|error| damaged(&error))?;
         let identity: Self = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;

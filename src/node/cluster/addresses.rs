@@ -92,6 +92,20 @@ async fn detect_local_address(config: &Config, peers: &[SocketAddr]) -> anyhow::
     })
 }
 
+/// Returns whether `ip` is an address of this machine. No packet is sent.
+///
+/// With `ip_nonlocal_bind`, a socket can bind any address. However, IPv4 finds no route from a foreign
+/// address, and IPv6 chooses an own address as the source for reaching itself.
+#[must_use]
+pub fn is_local_address(ip: IpAddr) -> bool {
+    let own = SocketAddr::new(ip.to_canonical(), 9);
+    match own.ip() {
+        ip if ip.is_unspecified() => true,
+        IpAddr::V4(ip) => UdpSocket::bind((ip, 0)).and_then(|it| it.connect(own)).is_ok(),
+        IpAddr::V6(_) => source_address_for(own).is_ok_and(|it| it == ip),
+    }
+}
+
 /// Returns the source address that this machine would use to reach `peer`. No packet is sent.
 fn source_address_for(peer: SocketAddr) -> std::io::Result<IpAddr> {
     let any: IpAddr = match peer {

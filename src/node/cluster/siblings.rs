@@ -2,7 +2,7 @@
 //! tell those siblings from the nodes of other servers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use quorate_network::net::{
     TransportEnvironment,
 };
 
+use super::addresses::is_local_address;
 use super::join::PeerLinks;
 use super::peer_ports::{EndpointPlan, PeerPorts};
 use crate::config::{Config, HostPort};
@@ -114,8 +115,7 @@ impl Siblings {
 
     /// Returns whether `address` is on this machine, and has the port of the server's endpoint.
     pub(super) fn holds(&self, address: SocketAddr) -> bool {
-        self.peer_ports.lock().is_first(address.port())
-            && UdpSocket::bind((address.ip(), 0)).is_ok()
+        self.peer_ports.lock().is_first(address.port()) && is_local_address(address.ip())
     }
 
     /// Opens the own transport of a node that advertises `host`.
@@ -230,7 +230,7 @@ impl Siblings {
                 let previous = std::mem::replace(&mut address, moved);
                 let deadline = deadline_in(&*clock, SEARCH_TIMEOUT);
                 if hub.has_other_servers()
-                    && UdpSocket::bind((previous.ip(), 0)).is_err()
+                    && !is_local_address(previous.ip())
                     && transport.identify(previous, deadline).await.is_ok_and(|it| it == node)
                 {
                     report.send_replace(Some(clone_message(previous)));

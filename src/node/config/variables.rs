@@ -19,10 +19,11 @@ const PREFIX: &str = "QUORATE_";
 
 /// The names of Quorate's variables that do not correspond to a configuration key. The names omit
 /// the `QUORATE_` prefix.
-const NON_CONFIG_VARIABLES: [&str; 16] = [
+const NON_CONFIG_VARIABLES: [&str; 17] = [
     "ADMIN_CA_FILE",
     "ADMIN_TOKEN",
     "ADMIN_URL",
+    "ACCEPT_LOSS",
     "ADOPT",
     "BUCKETS",
     "BUCKETS_FILE",

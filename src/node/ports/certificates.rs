@@ -6,8 +6,10 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
+
 use quorate_base::env::log;
-use quorate_network::http::{Tls, TlsError};
+use quorate_network::http::Tls;
 
 use crate::config::Config;
 
@@ -18,23 +20,35 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(3_600);
 ///
 /// # Errors
 /// Returns an error if the certificate cannot be read or generated.
-pub(crate) fn open(config: &Config) -> Result<Option<Tls>, TlsError> {
+pub(crate) fn open(config: &Config) -> anyhow::Result<Option<Tls>> {
     config.serves_https().then(|| read(config)).transpose()
 }
 
 /// Loads the configured certificate, or else loads or generates a self-signed one.
-pub(crate) fn read(config: &Config) -> Result<Tls, TlsError> {
+pub(crate) fn read(config: &Config) -> anyhow::Result<Tls> {
     match (&config.s3.tls_cert, &config.s3.tls_key) {
-        (Some(certificate), Some(key)) => Tls::from_files(certificate, key),
+        (Some(certificate), Some(key)) => Ok(Tls::from_files(certificate, key)?),
         _ => {
             let domains = [&config.s3.root_domains[..], &config.website.root_domains[..]].concat();
-            Tls::self_signed(&config.node.data_dir.join("tls"), &domains)
+            let directory = config.node.data_dir.join("tls");
+            let [certificate, key] = ["cert.pem", "key.pem"].map(|name| directory.join(name));
+            // A new pair would overwrite the file that is left.
+            let loaded = match certificate.exists() || key.exists() {
+                true => Tls::from_files(&certificate, &key),
+                false => return Ok(Tls::self_signed(&directory, &domains)?),
+            };
+            loaded.with_context(|| {
+                let directory = directory.display();
+                format!(
+                    "restore the certificate in '{directory}', or delete that directory to renew it"
+                )
+            })
         }
     }
 }
 
 /// Reloads the certificate files for new connections, and returns whether the certificate changed.
-fn reload(config: &Config, current: &Tls) -> Result<bool, TlsError> {
+fn reload(config: &Config, current: &Tls) -> anyhow::Result<bool> {
     Ok(current.replace_with(&read(config)?))
 }
 
@@ -45,6 +59,7 @@ pub(crate) fn renew(config: &Config, current: &Tls) -> bool {
         Ok(true) => log::info!("loaded a new TLS certificate for new connections"),
         Ok(false) => {}
         Err(error) => {
+            let error = format!("{error:#}");
             log::error!(%error, "failed to reload the TLS certificate; kept the previous certificate");
         }
     }

@@ -133,7 +133,7 @@ impl ProcessControl for NodeProcess {
     fn check_configuration(&self) -> Result<(), String> {
         self.reloader.check()?;
         if self.node.certificate.get().is_some() {
-            certificates::read(&self.reloader.initial).map_err(|error| error.to_string())?;
+            certificates::read(&self.reloader.initial).map_err(|error| format!("{error:#}"))?;
         }
         Ok(())
     }

@@ -19,7 +19,9 @@ pub(crate) async fn write(node: &Node) {
     let (environment, mut batch) = (node.environment(), Batch::new());
     batch.put(Family::Local, KEY, node.membership.identity().boot.to_be_bytes().to_vec());
     let (meta, clock) = (Arc::clone(&environment.meta), &*environment.clock);
-    let written = blocking(&environment.tasks, move || meta.write(&[batch], Durability::Synced));
+    // The sync also records the final length of the store's logs.
+    let write = move || meta.write(&[batch], Durability::Synced).and_then(|()| meta.sync());
+    let written = blocking(&environment.tasks, write);
     if let Some(Some(Err(error))) = timeout_at(clock, deadline_in(clock, HUNG_AFTER), written).await
     {
         log::warn!(%error, "failed to record the clean shutdown");

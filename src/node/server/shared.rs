@@ -1,5 +1,10 @@
 //! The caches, budgets and links that all nodes of a server share.
 
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+
+use quorate_base::types::NodeId;
 use quorate_blob::SharedReadCache;
 use quorate_catalog::SharedBodies;
 use quorate_network::http::Tls;
@@ -19,6 +24,8 @@ pub struct SharedResources {
     pub(crate) read_cache: SharedReadCache,
     pub(crate) bodies: SharedBodies,
     pub(crate) bodies_max: usize,
+    /// The members that had all their segment files when they last started.
+    pub(crate) complete_disks: Mutex<BTreeSet<NodeId>>,
 }
 
 impl SharedResources {
@@ -35,6 +42,7 @@ impl SharedResources {
             read_cache: SharedReadCache::new(config.limits.read_cache.unwrap_or_default()),
             bodies: SharedBodies::new(bodies_max),
             bodies_max,
+            complete_disks: Mutex::default(),
         }
     }
 }

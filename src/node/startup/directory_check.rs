@@ -12,6 +12,7 @@ use quorate_cluster::membership::{Identity, StartupState, Witness, clone_message
 use quorate_store::{Batch, CommitHistory, Durability, Family, MetaStore, StoreError};
 
 use super::rejoin::{ProcessEnvironment, temporary_transport};
+use crate::cluster::addresses::is_local_address;
 use crate::config::Config;
 use crate::process::secrets::Secrets;
 use crate::start::{Node, NodeEnvironment, StoredState};
@@ -71,7 +72,7 @@ pub(crate) async fn reject_clone(
     previous: SocketAddr,
 ) -> anyhow::Result<()> {
     // In an ordinary restart, the address belongs to this machine and is free.
-    if UdpSocket::bind(previous).is_ok() {
+    if is_local_address(previous.ip()) && UdpSocket::bind(previous).is_ok() {
         return Ok(());
     }
     let NodeEnvironment { clock, entropy, tasks, .. } = stored_state.environment.clone();

@@ -109,6 +109,7 @@ impl Server {
             config: config.with_memory_shares(),
             generated: None,
             empty: EmptyDirectory::Unmounted,
+            loss: <_>::default(),
             initial_resources: InitialResources { root, buckets, encrypts_all: false },
             ready: oneshot::channel().0,
             tasks: launch.tasks,

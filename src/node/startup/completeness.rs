@@ -1,0 +1,122 @@
+//! The checks that a data directory is either new or complete. They run before the node changes its
+//! data, so a directory that they reject works again once its files are back.
+//!
+//! # Invariants
+//! 1. The first start creates the metadata store, then the identity, and only then a layout or a
+//!    segment. Each of these therefore proves that the earlier ones have existed.
+//! 2. A node starts without some of its segments only if other disks can restore them, or if an
+//!    operator has accepted the loss.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{bail, ensure};
+
+use quorate_base::ring::Layout;
+use quorate_cluster::membership::{IDENTITY_FILE, Identity, LAYOUT_KEY, LayoutHolder};
+use quorate_store::{Family, LostSegments, MetaStore, OfflineMeta, REBUILD_ADVICE, StoreError};
+
+use crate::server::SharedResources;
+
+/// The treatment of lost segment files that no other disk can restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SegmentLoss {
+    /// The node does not start.
+    #[default]
+    Reject,
+    /// The node starts, and reports the objects in those files as lost.
+    Accept,
+}
+
+fn has_file(directory: &Path, extension: &str) -> Result<bool, StoreError> {
+    match fs::read_dir(directory) {
+        Ok(files) => {
+            let wanted = Some(OsStr::new(extension));
+            Ok(files.flatten().any(|file| file.path().extension() == wanted))
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(StoreError::io("read", directory, &error)),
+    }
+}
+
+/// Fails if `directory` has lost its identity or its metadata store, which a start would replace with
+/// new ones. `disks` are the node's further disks. Blocks the calling thread.
+pub(crate) fn check_files(directory: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
+    let exists = |name: &str| {
+        let path = directory.join(name);
+        path.try_exists().map_err(|error| StoreError::io("read", path, &error))
+    };
+    let (meta, has_store) = (directory.join("meta"), exists("meta/CURRENT")?);
+    let has_layout = || {
+        let layout = OfflineMeta::open(&meta).and_then(|it| it.get(Family::Local, LAYOUT_KEY));
+        // The creation of a store may have been interrupted before it had all column families.
+        layout.map(|it| it.is_some()).or_else(|_| has_file(&meta, "sst"))
+    };
+    let lost = match exists(IDENTITY_FILE)? {
+        true if !has_store => "meta/CURRENT",
+        true if !has_file(&meta, "log")? => "its write-ahead log (meta/*.log)",
+        true => return Ok(()),
+        false if has_file(&directory.join("segments"), "seg")? => IDENTITY_FILE,
+        false if has_store && has_layout()? => IDENTITY_FILE,
+        false => return check_new(directory, disks),
+    };
+    bail!(
+        "the data directory '{}' has lost {lost}, and nothing was changed. {REBUILD_ADVICE}",
+        directory.display()
+    )
+}
+
+/// Fails if one of `disks` shows that the empty `directory` has had a store.
+fn check_new(directory: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
+    match disks.iter().find(|disk| has_file(disk, "seg").unwrap_or_default()) {
+        Some(disk) => bail!(
+            "the data directory '{}' is empty, but the disk '{}' holds objects; mount the data \
+             directory. If it is lost, run 'quorate salvage' on a sole node, and then empty the disks",
+            directory.display(),
+            disk.display()
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Fails if the only node or server of a cluster has lost segments in `directory` that it cannot
+/// restore. `server` is the node's server. Blocks the calling thread.
+pub(crate) fn check_segments(
+    directory: &Path,
+    identity: &Identity,
+    meta: &Arc<dyn MetaStore>,
+    server: Option<&SharedResources>,
+    loss: SegmentLoss,
+) -> anyhow::Result<()> {
+    let layout = LayoutHolder::open(Arc::clone(meta))?.current();
+    let Some(layout) = layout.filter(|it| it.storage_nodes() == 1 || it.is_sole_server()) else {
+        return Ok(());
+    };
+    let found = LostSegments::find(&**meta, identity.disk, &directory.join("segments"))?;
+    let stores_data = layout.member(identity.node).is_some_and(|it| it.capacity.owns());
+    let complete = server.map_or(0, |server| {
+        let mut complete = server.complete_disks.lock();
+        match found.is_none() && stores_data && !identity.rebuilding {
+            true => complete.insert(identity.node),
+            false => complete.remove(&identity.node),
+        };
+        complete.len()
+    });
+    let Some(lost) = found.filter(|_| !can_restore(&layout, complete)) else { return Ok(()) };
+    ensure!(
+        loss == SegmentLoss::Accept,
+        "found missing or truncated files with stored objects, and too few intact disks to restore \
+         them: {lost}. No data was discarded. Put the files back, or start once with --accept-loss \
+         (or QUORATE_ACCEPT_LOSS=1) to serve the other objects, and run 'quorate object list --lost'"
+    );
+    Ok(lost.accept(&**meta)?)
+}
+
+/// Returns whether `complete` disks of a sole server hold all its data. The server starts a rejected
+/// node again, by when the other disks have been counted.
+fn can_restore(layout: &Layout, complete: usize) -> bool {
+    let tolerated = layout.server_replicas_needed().map_or(1, |replicas| usize::from(replicas / 2));
+    complete > 0 && complete + tolerated >= layout.storage_nodes()
+}
