@@ -10,7 +10,7 @@ use quorate_base::types::{ByteCount, counted};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::settings::{
-    AccessLogging, KvMode, LogKeyFormat, RateLimits, StorageAmount, StorageClass,
+    AccessLogging, Exposure, KvMode, LogKeyFormat, RateLimits, StorageAmount, StorageClass,
 };
 
 use super::OutputFormat;
@@ -51,7 +51,7 @@ pub(super) enum BucketCommand {
         /// Bucket name
         name: String,
     },
-    /// Change a bucket's consistency level, storage class, compression, quota, rate limits or sites
+    /// Change a bucket's consistency level, storage class, compression, ACLs, quota, rate limits or sites
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
         /// Bucket name
@@ -66,6 +66,10 @@ pub(super) enum BucketCommand {
         /// Compression of new objects with Zstandard; existing objects stay as they are
         #[arg(long, group = "changes", value_enum, value_name = "MODE")]
         compression: Option<CompressionArg>,
+        /// Whether the ACLs of objects take effect, and can make them public. While they are off,
+        /// uploads succeed but their ACLs are discarded
+        #[arg(long, group = "changes", value_enum, value_name = "STATE")]
+        acls: Option<AclsArg>,
         #[command(flatten)]
         quota: QuotaArgs,
         #[command(flatten)]
@@ -87,6 +91,8 @@ pub(super) enum BucketCommand {
         options: SwitchArgs,
     },
     /// Transfer a bucket to another account; the previous owner loses its access
+    ///
+    /// The command also deletes the notification and replication rules, but keeps backups.
     SetOwner {
         /// Bucket name
         name: String,
@@ -106,6 +112,13 @@ pub(super) enum BucketCommand {
         /// Bucket name
         name: String,
     },
+}
+
+/// The state of a bucket's object ACLs.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AclsArg {
+    On,
+    Off,
 }
 
 /// Quota flags for a bucket or an account.
@@ -183,9 +196,19 @@ pub(super) async fn run(
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => info(admin, &name, output).await,
-        BucketCommand::Set { name, level, class, compression: mode, quota, rate_limits, sites } => {
+        BucketCommand::Set {
+            name,
+            level,
+            class,
+            compression: mode,
+            acls,
+            quota,
+            rate_limits,
+            sites,
+        } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
-            let request = SetBucketRequest { level, class, max_bytes, max_objects };
+            let object_acls = acls.map(|it| it == AclsArg::On);
+            let request = SetBucketRequest { level, class, max_bytes, max_objects, object_acls };
             let change = rate_limits.change()?;
             let mut summary = admin.call(endpoints::SET_BUCKET, [&name], &request).await?;
             if !change.is_empty() {
@@ -280,6 +303,14 @@ const fn describe_kv_mode(kv: KvMode) -> &'static str {
     }
 }
 
+const fn describe_exposure(access: Exposure) -> &'static str {
+    match access {
+        Exposure::Private => "no",
+        Exposure::PerObject => "individual objects may be, through their ACLs",
+        Exposure::Public => "yes, through its policy or ACL",
+    }
+}
+
 /// Renders the details of one bucket.
 pub(super) fn render_bucket(
     bucket: &BucketInfo,
@@ -332,7 +363,8 @@ fn render_details(
         ("Index shards", bucket.index_shards.to_string()),
         ("Created", format_time(bucket.created_unix_ms)),
         ("Owner", bucket.owner_id.clone()),
-        ("Public", if bucket.public { "yes, through its policy or ACL" } else { "no" }.into()),
+        ("Public", describe_exposure(bucket.access).to_owned()),
+        ("Object ACLs", if bucket.object_acls { "on" } else { "off" }.to_owned()),
         ("ID", bucket.id.to_string()),
     ];
     let lines = storage.map(line).concat()
@@ -357,8 +389,9 @@ fn render_details(
         format!("  {:<13} {} to {name} ({key})\n", "Granted", format_rights(&grant.rights))
     });
     let grants: String = grants.collect();
-    let is_unused =
-        bucket.owner_id == OPERATOR_OWNER_ID && bucket.grants.is_empty() && !bucket.public;
+    let is_unused = bucket.owner_id == OPERATOR_OWNER_ID
+        && bucket.grants.is_empty()
+        && bucket.access != Exposure::Public;
     let next = match is_unused {
         true => format!(
             "The bucket has no owner, so no credential can use it yet.\n\

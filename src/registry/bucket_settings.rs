@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_base::types::BucketId;
+use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, TableId};
 use quorate_macros::boxed;
 
@@ -11,11 +12,17 @@ use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::lock_rule::LockRule;
 use super::rate_limits::check_rate_limits;
-use super::records::{BucketName, BucketRecord, Versioning};
+use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
 use super::replicated_tables::Propagation;
 use super::rows::BucketRow;
 use super::service::Registry;
-use super::settings::SettingsChange;
+use super::settings::{BucketSettings, Ownership, SettingsChange};
+
+/// The number of attempts for an edit that conflicts with changes on other nodes.
+const ATTEMPTS_MAX: usize = 8;
+
+/// A function that returns the next settings of a bucket with this owner, if they differ.
+type SettingsEdit<'a> = dyn Fn(&BucketSettings, &OwnerId) -> Option<BucketSettings> + Sync + 'a;
 
 impl Registry {
     /// Applies a change to `bucket` and returns the updated bucket.
@@ -65,9 +72,73 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let _row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
         let current = self.active_bucket_row(name, id)?;
-        let settings = Arc::new(current.settings.changed(change));
-        let row = BucketRow { settings, ..current.clone() };
+        let restores_default = change == SettingsChange::Ownership(None);
+        let mut settings = current.settings.changed(change);
+        settings.object_acls_opt_in |= restores_default && self.can_turn_off_object_acls().is_ok();
+        let row = BucketRow { settings: Arc::new(settings), ..current.clone() };
         self.replace(Some(&current), &row, Propagation::Quorum).await.map(drop)
+    }
+
+    /// Applies `edit` to the current settings of a bucket, unless the bucket has been deleted.
+    #[boxed]
+    pub(super) async fn edit_settings(
+        &self,
+        bucket: &BucketRecord,
+        edit: &SettingsEdit<'_>,
+    ) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Buckets, bucket.name.as_str()).await;
+        for _ in 0..ATTEMPTS_MAX {
+            let current = match self.active_bucket_row(&bucket.name, bucket.id) {
+                Err(RegistryError::NoSuchBucket) => return Ok(()),
+                current => current?,
+            };
+            let Some(settings) = edit(&current.settings, &current.owner) else { return Ok(()) };
+            let row = BucketRow { settings: Arc::new(settings), ..current.clone() };
+            match self.replace(Some(&current), &row, Propagation::Quorum).await {
+                Err(RegistryError::Superseded | RegistryError::Overtaken) => {}
+                result => return result.map(drop),
+            }
+        }
+        Err(RegistryError::BucketChanging)
+    }
+
+    pub(super) fn can_turn_off_object_acls(&self) -> Result<(), RegistryError> {
+        self.require(Feature::SafeDefaults, "buckets that ignore object ACLs")
+    }
+
+    /// Turns the object ACLs of a bucket on, unless they are on.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Registry::change_settings`].
+    #[boxed]
+    pub async fn enable_object_acls(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let bucket = self.bucket_at_principal(bucket).await?;
+        if bucket.settings.heeds_object_acls() {
+            return Ok(bucket);
+        }
+        let ownership = Some(Ownership::BucketOwnerPreferred);
+        self.change_settings(&bucket, SettingsChange::Ownership(ownership)).await
+    }
+
+    /// Turns the object ACLs of a bucket off. `BucketOwnerEnforced` stays, because it is stricter.
+    ///
+    /// # Errors
+    /// Also returns [`RegistryError::Unavailable`] during an upgrade.
+    #[boxed]
+    pub async fn disable_object_acls(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let bucket = self.bucket_at_principal(bucket).await?;
+        let ownership =
+            bucket.settings.ownership.filter(|it| *it == Ownership::BucketOwnerEnforced);
+        if ownership.is_none() {
+            self.can_turn_off_object_acls()?;
+        }
+        self.change_settings(&bucket, SettingsChange::Ownership(ownership)).await
     }
 
     /// Enables or suspends versioning. When this returns, no write that started before the change

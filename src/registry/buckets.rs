@@ -133,6 +133,7 @@ impl Registry {
 
     /// Fills in the access settings that a request for a new bucket left open.
     pub fn apply_bucket_defaults(&self, settings: &mut BucketSettings) {
+        settings.object_acls_opt_in = self.can_turn_off_object_acls().is_ok();
         if self.private_buckets.load(Ordering::Relaxed) {
             settings.ownership.get_or_insert(Ownership::BucketOwnerEnforced);
             settings.public_access.get_or_insert(PublicAccessBlock {

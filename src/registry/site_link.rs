@@ -14,13 +14,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, ready};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
+use quorate_base::consensus::majority;
+use quorate_base::types::NodeId;
 use quorate_cluster::tables::Outcome;
 use quorate_macros::boxed;
 
 use super::entries::{Entry, EntryDigest, EntryKey, PortableRow, StoredEntry};
 use super::error::RegistryError;
+use super::exchange::established_voters;
 use super::named_keys::{KeyName, id_of};
 use super::records::BucketRecord;
 use super::replicated_tables::{MissedMembers, Propagation};
@@ -84,6 +88,19 @@ pub trait SiteLink: Send + Sync {
         Ok(())
     }
 
+    /// Fetches the entries in which this site differs from the principal.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the principal is unreachable.
+    async fn refresh_all(&self) -> Result<(), RegistryError> {
+        Ok(())
+    }
+
+    /// Returns a site that has reported a feature revision below `revision` to this node.
+    fn site_below(&self, _revision: u32) -> Option<String> {
+        None
+    }
+
     /// Returns the name of this site.
     fn local_name(&self) -> Option<String>;
 
@@ -142,6 +159,26 @@ impl Registry {
         match comparison.await {
             Err(RegistryError::Superseded) => link.refresh(key).await,
             result => result.map(drop),
+        }
+    }
+
+    /// Fetches the changes that a majority of the metadata voters or the principal site has and this
+    /// node lacks.
+    #[boxed]
+    pub(super) async fn fetch_missed_changes(&self) -> Result<(), RegistryError> {
+        let voters = established_voters(&*self.coordinator.layout()?);
+        let own = self.coordinator.context().node;
+        let exchange =
+            |voter: NodeId| async move { voter == own || self.exchange_all(voter).await.is_ok() };
+        let exchanges: FuturesUnordered<_> = voters.iter().copied().map(exchange).collect();
+        let needed = majority(voters.len());
+        if exchanges.filter(|is_done| ready(*is_done)).take(needed).count().await < needed {
+            let reason = "a majority of the metadata voters did not respond".to_owned();
+            return Err(RegistryError::Unavailable { outcome: Outcome::None, reason });
+        }
+        match self.site_link()? {
+            Some(link) => link.refresh_all().await,
+            None => Ok(()),
         }
     }
 

@@ -85,16 +85,19 @@ impl Registry {
         self.change_document(DOCUMENT, change).await
     }
 
-    /// Rejects a request until every member allows `feature` and no hold excludes it. `usage` names
+    /// Rejects a request until every member and site allows `feature` and no hold excludes it. `usage` names
     /// the rejected use in the error.
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] with the remedy.
     pub fn require(&self, feature: Feature, usage: &str) -> Result<(), RegistryError> {
         self.require_no_hold(feature.revision(), usage)?;
-        let Some(older) = self.coordinator.member_without(feature)? else { return Ok(()) };
+        let node = self.coordinator.member_without(feature)?.map(|name| format!("node {name}"));
+        let site =
+            || Some(format!("site {}", self.cache.sites().link()?.site_below(feature.revision())?));
+        let Some(older) = node.or_else(site) else { return Ok(()) };
         let reason =
-            format!("node {older} runs a release that does not support {usage}; upgrade it first");
+            format!("{older} runs a release that does not support {usage}; upgrade it first");
         Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
     }
 

@@ -50,6 +50,11 @@ def trust(principal: str, **more: Any) -> str:
     return policy({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": principal}, **more})
 
 
+def enable_acls(s3: Any, bucket: str) -> None:
+    """Turns the object ACLs of a bucket on."""
+    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+
+
 def session_key(response: dict[str, Any]) -> Key:
     """Returns the temporary credentials in an STS response."""
     credentials = response["Credentials"]

@@ -10,6 +10,7 @@ import zlib
 import pytest
 from botocore.exceptions import ClientError
 
+from iam_accounts import enable_acls
 from cluster import REGION, until
 from content import KIB, MIB, data
 from programs import run
@@ -99,6 +100,7 @@ def test_invalid_requests_change_nothing(cluster, s3, bucket):
 
 
 def test_attributes_are_retained_and_cannot_be_changed(s3, bucket):
+    enable_acls(s3, bucket)
     attributes = {"Metadata": {"a": "1"}, "Tagging": "t=1", "ACL": "public-read", "StorageClass": "STANDARD_IA"}
     append(s3, bucket, 0, b"1", ContentType="text/plain", **attributes)
 

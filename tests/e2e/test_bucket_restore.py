@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from iam_accounts import enable_acls
 from cluster import BINARY, Cluster, clean_environment
 from content import MIB, data
 from site_pair import read
@@ -152,6 +153,7 @@ def test_copies_keep_their_attributes_and_customer_keys_are_reported(new_cluster
         head, grants = s3.head_object(**name), sorted(map(str, s3.get_object_acl(**name)["Grants"]))
         return [*(head[it] for it in headers), head["Metadata"]["a"], s3.get_object_tagging(**name)["TagSet"], grants]
 
+    enable_acls(s3, "attributes")
     for key, body in bodies.items():
         versioned.put(key, body, Metadata={"a": "b  c"}, Tagging="t=a%2Bb%20c", ACL="public-read", **headers)
     versioned.put("full", b"good", Metadata={"a": "x" * 2040})

@@ -14,6 +14,7 @@ import zipfile
 import pytest
 from playwright.sync_api import expect
 
+from iam_accounts import enable_acls
 from cluster import REGION, clean_environment, until
 from content import MIB, data
 from membership import wait_until_down
@@ -203,6 +204,7 @@ def test_risky_settings_are_saved_only_after_a_confirmation(operator, cluster, s
 
 
 def test_presets_make_a_prefix_public_and_the_bucket_private_again(owner, cluster, s3, bucket):
+    enable_acls(s3, bucket)
     s3.put_object(Bucket=bucket, Key="a*/k", Body=b"x")
     s3.put_object(Bucket=bucket, Key="ab/k", Body=b"x")
     s3.put_object(Bucket=bucket, Key="acl", Body=b"x", ACL="public-read")

@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 import replicas
+from iam_accounts import enable_acls
 from cluster import Cluster
 from content import MIB, data
 from test_bucket_restore import Bucket, end_second
@@ -73,6 +74,7 @@ def state(bucket: Bucket) -> Any:
 def test_the_console_and_the_command_give_the_same_result(tab: Any, cluster: Cluster) -> None:
     twins, tls = [new_bucket(cluster), new_bucket(cluster)], cluster.nodes[0].s3(tls=True)
     for bucket in twins:
+        enable_acls(bucket.s3, bucket.name)
         for key in ("a/same", "a/deleted", "a/revived", ODD, f"a/{MARKUP}", "b/outside"):
             bucket.put(key, b"early")
             bucket.put(key, b"good")

@@ -3,6 +3,7 @@ manage buckets compare one with the other, and wait until both are the same."""
 
 import json
 
+from iam_accounts import enable_acls
 from refusals import refused
 from test_policies import owner_id
 
@@ -108,6 +109,7 @@ def test_each_document_comes_back_as_it_was_sent(cluster, s3):
         found.pop("TransitionDefaultMinimumObjectSize", None)
         assert found in (document, {payload: document}), get
     # The policy names the credential, and means its owner.
+    enable_acls(s3, bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", GrantRead=f"id={others['ID']}")
     with refused("AccessDenied", status=403):
         cluster.nodes[1].s3(ann).get_object(Bucket=bucket, Key="k")

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster import FEW_PARTITIONS, until
-from iam_accounts import Account, allow, deny, policy
+from iam_accounts import enable_acls, Account, allow, deny, policy
 from refusals import refused, send
 from replicas import (
     ENABLED,
@@ -178,6 +178,7 @@ def test_each_kind_of_change_needs_its_own_action(pair):
         actions.append(action)
         account.iam.put_user_policy(UserName="sender", PolicyName="main", PolicyDocument=policy(allow(actions)))
 
+    enable_acls(it.s3, it.bucket)
     it.s3.put_object(Bucket=it.bucket, Key="k", Body=b"x", Tagging="a=1", ACL="public-read")
     fails_without("s3:ReplicateObject", "AccessDenied")
     fails_without("s3:ReplicateTags", "s3:ReplicateTags")

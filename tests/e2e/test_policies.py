@@ -10,6 +10,7 @@ import pytest
 from botocore import UNSIGNED
 from botocore.config import Config
 
+from iam_accounts import enable_acls
 from cluster import REGION, until
 from refusals import refused, send
 from test_forms import post
@@ -198,6 +199,7 @@ def test_a_policy_that_is_not_understood_is_refused_and_the_old_one_stays(s3, bu
 
 
 def test_anybody_reads_lists_and_writes_where_lists_say_so(cluster, s3, bucket):
+    enable_acls(s3, bucket)
     s3.put_object(Bucket=bucket, Key="shown", Body=b"x", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="hidden", Body=b"y")
     anybody = unsigned(cluster.nodes[1])
@@ -227,6 +229,7 @@ def test_anybody_reads_lists_and_writes_where_lists_say_so(cluster, s3, bucket):
 
 
 def test_lists_grant_to_owners_by_id(cluster, s3, bucket, ann, bob):
+    enable_acls(s3, bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", GrantRead=f"id={ann[1]}")
     hers, his = cluster.nodes[1].s3(ann[0]), cluster.nodes[1].s3(bob[0])
 
@@ -245,6 +248,7 @@ def test_lists_grant_to_owners_by_id(cluster, s3, bucket, ann, bob):
 
 
 def test_what_others_write_is_theirs_until_ownership_is_enforced(cluster, s3, bucket, ann):
+    enable_acls(s3, bucket)
     s3.put_bucket_policy(Bucket=bucket, Policy=policy(allow(bucket, "s3:PutObject*")))
     hers = cluster.nodes[2].s3(ann[0])
     hers.put_object(Bucket=bucket, Key="hers", Body=b"x")
@@ -312,6 +316,7 @@ def test_a_policy_can_forbid_forms(s3, bucket):
 
 
 def test_public_access_is_blocked_as_each_part_of_the_block_says(cluster, s3, bucket):
+    enable_acls(s3, bucket)
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", ACL="public-read")
     anybody = unsigned(cluster.nodes[0])
     names = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]

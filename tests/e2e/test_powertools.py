@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import urllib3
 
+from iam_accounts import enable_acls
 from cluster import Cluster, until
 from identity_servers import INSTALLED
 from programs import run
@@ -39,6 +40,7 @@ def make_requests(s3: Any, bucket: str) -> None:
     where = {"Bucket": bucket, "Key": KEY}
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
+    enable_acls(s3, bucket)
     first = s3.put_object(**where, Body=b"")["VersionId"]
     s3.copy_object(**where, CopySource=where, MetadataDirective="REPLACE")
     form = s3.generate_presigned_post(bucket, KEY)

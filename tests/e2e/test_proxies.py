@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 import pytest
 
+from iam_accounts import enable_acls
 from cluster import FEW_PARTITIONS, Cluster, until
 from content import MIB, data
 from programs import run
@@ -66,9 +67,7 @@ def proxy(request, proxies):
 def get(proxy, path, source="127.0.0.1", **headers):
     """What is answered to a request as it is written here, from an address of this machine."""
     context = ssl.create_default_context(cafile=proxy.certificate)
-    peer = http.client.HTTPSConnection(
-        "127.0.0.1", proxy.port, timeout=30, source_address=(source, 0), context=context
-    )
+    peer = http.client.HTTPSConnection("127.0.0.1", proxy.port, timeout=30, source_address=(source, 0), context=context)
     with contextlib.closing(peer):
         peer.putrequest("GET", path, skip_host=True, skip_accept_encoding=True)
         for name, value in {"Host": f"{DOMAIN}:{proxy.port}", **headers}.items():
@@ -120,6 +119,7 @@ def test_caddy_does_not_ask_for_the_body_of_a_rejected_upload(proxies: dict[str,
 
 def test_what_is_stored_packed_stays_packed_behind_a_proxy(cluster, bucket, proxy):
     client, body = proxy.client(cluster), gzip.compress(b"x" * 9999)
+    enable_acls(client, bucket)
     client.put_object(Bucket=bucket, Key="k", Body=body, ContentEncoding="gzip", ACL="public-read")
 
     assert get(proxy, f"/{bucket}/k") == (200, body)

@@ -18,6 +18,7 @@ import urllib3
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
 
+from iam_accounts import enable_acls
 from cluster import REGION, clean_environment, until
 from content import KIB, MIB, data
 from kv import Kv
@@ -132,6 +133,7 @@ def test_denied_requests_do_not_use_the_limit_of_a_bucket(tenant, other):
 
 
 def test_reads_that_an_object_acl_allows_use_the_limit_of_the_bucket(tenant, other):
+    enable_acls(tenant.s3, tenant.bucket)
     tenant.put("shared", b"x", ACL="public-read")
     tenant.limit_bucket("--read-rate", "1")
 
@@ -259,8 +261,12 @@ def test_the_aws_cli_retries_until_its_files_are_stored(tenant, tmp_path):
         (tmp_path / f"file-{number}").write_bytes(b"x")
     tenant.limit_account("--write-rate", "4")
     environment = clean_environment(
-        AWS_ACCESS_KEY_ID=tenant.key[0], AWS_SECRET_ACCESS_KEY=tenant.key[1], AWS_DEFAULT_REGION=REGION,
-        AWS_ENDPOINT_URL=tenant.node.endpoint, AWS_RETRY_MODE="standard", AWS_MAX_ATTEMPTS="30",
+        AWS_ACCESS_KEY_ID=tenant.key[0],
+        AWS_SECRET_ACCESS_KEY=tenant.key[1],
+        AWS_DEFAULT_REGION=REGION,
+        AWS_ENDPOINT_URL=tenant.node.endpoint,
+        AWS_RETRY_MODE="standard",
+        AWS_MAX_ATTEMPTS="30",
     )
 
     with paced(12, 4):

@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 import pytest
 
+from iam_accounts import enable_acls
 from cluster import REGION, Cluster, free_port, until
 from programs import run
 from refusals import presigned, refused, send, sign
@@ -134,6 +135,7 @@ def test_the_aws_cli_publishes_a_site(node, tmp_path):
     (tmp_path / "start.html").write_text("<p>start")
     aws = ["aws", "--endpoint-url", node.endpoint, "s3"]
 
+    enable_acls(site.s3, site.name)
     run([*aws, "website", "s3://from-the-cli", "--index-document", "start.html"], **credentials)
     run([*aws, "sync", tmp_path, "s3://from-the-cli", "--acl", "public-read"], **credentials)
 
@@ -194,6 +196,7 @@ def test_a_website_grants_no_access(node, private):
         status, _, body = private.visit(target, headers=headers)
         assert status == 403 and b"AccessDenied" in body, target
 
+    enable_acls(private.s3, private.name)
     private.s3.put_object_acl(Bucket=private.name, Key="index.html", ACL="public-read")
     assert private.page("/") == (200, b"home")
     private.s3.put_public_access_block(Bucket=private.name, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})

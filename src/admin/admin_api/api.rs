@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use quorate_base::types::{BucketId, ClusterId, Code};
 use quorate_catalog::PackingStatus;
 use quorate_cluster::tables::Level;
-use quorate_registry::settings::{KvMode, OpenUploads, Quota, Right, StorageAmount, StorageClass};
+use quorate_registry::settings::{
+    Exposure, KvMode, OpenUploads, Quota, Right, StorageAmount, StorageClass,
+};
 
 /// The body of `POST /v1/cluster/init`, which creates the first layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +94,9 @@ pub struct SetBucketRequest {
     /// The new quota in objects, where each version counts as one object. 0 removes the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_objects: Option<u64>,
+    /// Whether the ACLs of objects take effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_acls: Option<bool>,
 }
 
 /// The body of `PATCH /v1/keys/{id}`, which sets the combined quota of all buckets that the
@@ -189,8 +194,14 @@ pub struct BucketInfo {
     pub packing: Option<PackingStatus>,
     /// The permissions granted to credentials other than the bucket owner's.
     pub grants: Vec<GrantInfo>,
-    /// Whether the bucket policy or ACL allows public access.
+    /// Whether `access` is anything but `private`.
     pub public: bool,
+    /// The public access. Only the request for one bucket searches its objects for public ACLs.
+    #[serde(default)]
+    pub access: Exposure,
+    /// Whether the ACLs of objects take effect.
+    #[serde(default)]
+    pub object_acls: bool,
 }
 
 /// The query parameters of `GET /v1/object/history` and `GET /v1/object/bytes`.

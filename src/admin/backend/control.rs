@@ -19,7 +19,7 @@ use quorate_catalog::ReplicaContents;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::Level;
 use quorate_registry::Registry;
-use quorate_registry::settings::{BucketSettings, KvMode, Rights, SettingsChange};
+use quorate_registry::settings::{BucketSettings, Exposure, KvMode, Rights, SettingsChange};
 use quorate_registry::{
     BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError,
 };
@@ -116,7 +116,9 @@ impl AdminBackend {
             to_reencode: None,
             packing: None,
             grants: self.grants(bucket),
-            public: bucket.settings.is_open(),
+            public: bucket.settings.exposure() != Exposure::Private,
+            access: bucket.settings.exposure(),
+            object_acls: bucket.settings.heeds_object_acls(),
         }
     }
 
@@ -219,7 +221,10 @@ impl AdminBackend {
         let usage = self.node.catalog.usage_of(&bucket).await;
         let (current_usage, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
         let to_reencode = Some(self.node.catalog.reencoding().reencoding_left(&bucket).await);
+        let access = self.node.catalog.exposure_of(&bucket).await;
         Ok(BucketInfo {
+            public: access != Exposure::Private,
+            access,
             holds: current_usage,
             open_uploads,
             to_reencode,
@@ -228,7 +233,7 @@ impl AdminBackend {
         })
     }
 
-    /// Changes a bucket's consistency level, default storage class or quota.
+    /// Changes a bucket's consistency level, default storage class, quota or object ACLs.
     pub(super) async fn set_bucket(
         &self,
         name: &str,
@@ -243,6 +248,13 @@ impl AdminBackend {
         }
         if request.max_bytes.is_some() || request.max_objects.is_some() {
             let changed = self.change_bucket_quota(&bucket, &request).await;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
+        }
+        if let Some(are_on) = request.object_acls {
+            let changed = match are_on {
+                true => registry.enable_object_acls(&bucket).await,
+                false => registry.disable_object_acls(&bucket).await,
+            };
             bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         if let Some(level) = request.level {

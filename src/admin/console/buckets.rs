@@ -16,7 +16,7 @@ use serde::Serialize;
 use quorate_catalog::BucketCounts;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
-    KvMode, OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
+    Exposure, KvMode, OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
 };
 use quorate_registry::{BucketRecord, Registry, Versioning};
 
@@ -42,7 +42,10 @@ pub(super) struct BucketView {
     /// The S3 versioning status, or `None` if versioning was never enabled.
     versioning: Option<&'static str>,
     is_locked: bool,
+    /// Whether `access` is anything but private.
     is_public: bool,
+    access: Exposure,
+    object_acls: bool,
     quota: Quota,
     rate_limits: RateLimits,
     /// Current usage. It is returned for a single bucket but not in listings.
@@ -123,7 +126,9 @@ impl ConsoleState {
                 Versioning::Suspended => Some("Suspended"),
             },
             is_locked: bucket.lock.is_some(),
-            is_public: bucket.settings.is_open(),
+            is_public: bucket.settings.exposure() != Exposure::Private,
+            access: bucket.settings.exposure(),
+            object_acls: bucket.settings.heeds_object_acls(),
             quota: bucket.settings.quota,
             rate_limits: bucket.settings.rate_limits,
             usage: UsageView::default(),

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_access::audit::{self, Api};
 use quorate_network::signature::percent;
+use quorate_registry::settings::Right;
 
 use super::error::ConsoleError;
 use super::frontend::ConsoleState;
@@ -83,7 +84,17 @@ pub(super) async fn create_link(
         if request.share.is_some() { "ShareObject" } else { "CreateDownloadLink" },
     );
     audit::object(&request.bucket, &request.key);
-    let credential = state.credential_for(&principal, &request.bucket)?;
+    let bucket = state.config.catalog.registry().bucket(&request.bucket);
+    let credential = match &principal {
+        // A link that the administrator's own key signs ends with that administrator's access.
+        Principal::Administrator(key)
+            if request.share.is_some()
+                && bucket.is_some_and(|it| it.allows(&key.account, Right::Read)) =>
+        {
+            Arc::clone(key)
+        }
+        _ => state.credential_for(&principal, &request.bucket)?,
+    };
     let object = format!("{}/{}", request.bucket, request.key);
     let mut target = "/".to_owned();
     let (start, host, expiry) = match &request.share {

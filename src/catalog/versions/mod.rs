@@ -49,6 +49,7 @@ mod absent;
 mod add;
 mod amend;
 mod cursor;
+mod exposure;
 mod fence;
 mod find;
 mod list;

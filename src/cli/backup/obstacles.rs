@@ -52,7 +52,13 @@ const RETURN_ORDER: [&str; 4] = ["object-lock", "notification", "policy", "publi
 impl Pair {
     async fn set_quota(&self, bucket: &str, quota: Quota) -> anyhow::Result<()> {
         let (max_bytes, max_objects) = (quota.bytes.or(Some(0)), quota.objects.or(Some(0)));
-        let request = SetBucketRequest { level: None, class: None, max_bytes, max_objects };
+        let request = SetBucketRequest {
+            level: None,
+            class: None,
+            max_bytes,
+            max_objects,
+            object_acls: None,
+        };
         self.local.admin.call(endpoints::SET_BUCKET, [bucket], &request).await.map(drop)
     }
 

@@ -194,6 +194,16 @@ impl TargetRole {
 }
 
 impl Registry {
+    /// Returns whether the cluster manages the target `name` itself, for a backup or a restore.
+    #[must_use]
+    pub fn is_internal_target(&self, name: &str) -> bool {
+        let is_of_backup = name.starts_with("backup-")
+            && self
+                .backup_plan()
+                .is_some_and(|it| it.copies.keys().any(|it| backup_label(it) == name));
+        is_of_backup || self.target(name).is_some_and(|it| it.connection.role.is_some())
+    }
+
     /// Returns the backup plan, if the cluster has a readable one.
     #[must_use]
     pub fn backup_plan(&self) -> Option<Arc<BackupPlan>> {

@@ -77,6 +77,11 @@ impl IdentityIndex {
         self.accounts.read().by_owner.get(owner).map(|(_, account)| account.clone())
     }
 
+    /// Returns the accounts that have a readable row.
+    pub(super) fn all(&self) -> Vec<Arc<Account>> {
+        self.accounts.read().by_owner.values().filter_map(|(_, account)| account.clone()).collect()
+    }
+
     /// Returns the accounts that have a key with this ID.
     pub(super) fn with_key(&self, id: &str) -> Vec<Arc<Account>> {
         let accounts = self.accounts.read();

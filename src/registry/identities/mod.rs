@@ -19,6 +19,7 @@ mod builtin;
 mod context;
 mod edit;
 mod error;
+mod freed_names;
 mod identity_changes;
 mod index;
 mod named_objects;

@@ -261,11 +261,12 @@ impl Principal {
     pub fn requester(&self) -> Requester<'_> {
         let Credential { access_key_id, owner, name, .. } = &*self.root;
         let (root, name) = (CallerIdentity { owner: &owner.0, name, access_key_id }, self.name());
-        match self.subject {
+        match &self.subject {
             Subject::Root => Requester::Root(root),
-            Subject::User(_) => Requester::User { root, name },
-            Subject::Role(_) => {
-                Requester::Role { root, name, session: self.session_name().unwrap_or_default() }
+            Subject::User(user) => Requester::User { root, name, unique_id: &user.id },
+            Subject::Role(role) => {
+                let session = self.session_name().unwrap_or_default();
+                Requester::Role { root, name, unique_id: &role.id, session }
             }
             Subject::External => Requester::External { root },
         }
@@ -274,7 +275,10 @@ impl Principal {
     /// Returns a user under each of its former names, for which a `Deny` still applies.
     pub fn former_requesters(&self) -> impl Iterator<Item = Requester<'_>> {
         let names = self.identity().into_iter().flat_map(|user| &user.former_names);
-        names.filter_map(move |name| Some(Requester::User { root: self.requester().root()?, name }))
+        names.filter_map(move |name| {
+            let (root, unique_id) = (self.requester().root()?, &self.identity()?.id);
+            Some(Requester::User { root, name, unique_id })
+        })
     }
 
     /// Works like [`Principal::condition_values`] for the bucket policy of another account. Such a policy

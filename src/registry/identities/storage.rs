@@ -42,6 +42,7 @@ use quorate_cluster::tables::{Outcome, TableId};
 use super::account::Account;
 use super::edit::AccountEdit;
 use super::error::IamError;
+use super::freed_names::FreedNames;
 use super::limits::ACCOUNT_BYTES_MAX;
 
 pub(super) use delta_log::AccountText;
@@ -212,17 +213,18 @@ impl Registry {
 
     /// Stores the account that `change` produces, and calls `change` again after a conflict.
     #[boxed]
-    async fn swap_account(
+    pub(super) async fn swap_account(
         &self,
         owner: &OwnerId,
         change: &mut (dyn FnMut(&mut AccountEdit<'_>) -> Result<(), IamError> + Send),
     ) -> Result<(), IamError> {
         let (id, context) = (row_id(owner), self.coordinator.context());
-        let _row_lock = self.lock_row(TableId::Credentials, &id).await;
+        let mut row_lock = self.lock_row(TableId::Credentials, &id).await;
+        let mut pinned = None;
         for attempt in 1..=ATTEMPTS_MAX {
             self.complete_account_log(&id).await?;
             let existing = self.cache.credential_row(&id);
-            let text = match self.edited_text(owner, existing.as_ref(), change) {
+            let (text, freed) = match self.edited_text(owner, existing.as_ref(), change) {
                 // Clients take "no such key" for a completed revocation, so it must not come from
                 // a stale copy of the account.
                 Err(_) if attempt == 1 && self.has_sites() => {
@@ -231,6 +233,13 @@ impl Registry {
                 }
                 edited => edited?,
             };
+            if !freed.is_within(pinned.as_ref()) {
+                drop(row_lock);
+                self.pin_policies(&freed).await?;
+                pinned = Some(freed);
+                row_lock = self.lock_row(TableId::Credentials, &id).await;
+                continue;
+            }
             match self.store_account(owner, existing.as_ref(), &text).await {
                 Ok(()) => return Ok(()),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
@@ -258,12 +267,13 @@ impl Registry {
     }
 
     /// Applies `change` to the account in `existing`, which is the row that the swap will expect.
+    /// Returns the new text, and the names that the change frees.
     fn edited_text(
         &self,
         owner: &OwnerId,
         existing: Option<&CredentialRow>,
         change: &mut dyn FnMut(&mut AccountEdit<'_>) -> Result<(), IamError>,
-    ) -> Result<String, IamError> {
+    ) -> Result<(String, FreedNames), IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
         let (old, old_bytes) = self.cache.open_account(owner, existing)?;
         let account = self.with_next_revision(&old);
@@ -293,7 +303,7 @@ impl Registry {
                 ACCOUNT_BYTES_MAX >> 20
             )));
         }
-        Ok(text)
+        Ok((text, FreedNames::between(&old, &edit.account)))
     }
 
     /// Deletes the identities of an account whose credential was deleted. The root account keeps them,

@@ -18,6 +18,7 @@ mod grants;
 pub mod lifecycle;
 mod logging;
 mod notification;
+mod object_access;
 mod placement;
 mod placement_change;
 pub mod policy;
@@ -48,6 +49,7 @@ pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use logging::{AccessLogging, LogKeyFormat};
 pub use notification::{DestinationKind, EventSupport, NotificationRule};
+pub use object_access::Exposure;
 pub use placement::{Freeze, Placement, PlacementMode, SiteAccess, Verification};
 pub use placement_change::{PlacementChange, PlacementConflict};
 pub use policy::Policy;
@@ -97,6 +99,13 @@ pub struct BucketSettings {
     /// Ownership rule for objects that other accounts write to the bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ownership: Option<Ownership>,
+    /// Whether object ACLs are off unless `ownership` turns them on. It is false for a bucket of an
+    /// earlier release until its ownership rule is deleted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub object_acls_opt_in: bool,
+    /// The number of times that each account has lost the bucket in a transfer.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_owners: BTreeMap<OwnerId, u32>,
     /// Permissions that the operator granted to other accounts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub grants: BTreeMap<OwnerId, Rights>,
@@ -194,7 +203,7 @@ pub enum Ownership {
     /// The bucket owner owns an object if the writer grants the bucket owner full control.
     /// Otherwise the writer owns the object.
     BucketOwnerPreferred,
-    /// The writer owns the object. This is the default.
+    /// The writer owns the object.
     ObjectWriter,
 }
 
@@ -302,7 +311,7 @@ impl BucketSettings {
         self.grants.get(owner).copied().unwrap_or_default()
     }
 
-    /// Returns whether ACLs are in effect.
+    /// Returns whether the bucket ACL is in effect, and requests may specify ACLs.
     #[must_use]
     pub fn heeds_acls(&self) -> bool {
         self.ownership != Some(Ownership::BucketOwnerEnforced)

@@ -223,9 +223,10 @@ pub(super) const UNREADABLE: &str =
 /// Returns whether the owner of `bucket` can obtain the data of `record`.
 pub(super) fn is_readable_by_owner(bucket: &BucketRecord, record: &ObjectRecord) -> bool {
     let grants = |acl: &Acl| acl.grants(Some(&bucket.owner), Permission::Read, GroupGrants::Heeded);
+    let owner = record.settings.owner.as_ref();
     !has_foreign_objects(bucket)
-        || record.settings.owner.as_ref().is_none_or(|owner| *owner == bucket.owner)
-        || record.settings.acl.as_ref().is_some_and(grants)
+        || *bucket.object_owner(owner) == bucket.owner
+        || bucket.object_acl(owner, record.settings.acl.as_ref()).as_deref().is_some_and(grants)
 }
 
 #[boxed]

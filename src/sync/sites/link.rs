@@ -168,6 +168,21 @@ impl Sites {
         }
     }
 
+    /// Fetches the buckets and identities in which this site differs from the principal.
+    async fn refresh_all(&self) -> Result<(), SiteError> {
+        let own = self.current_membership().await?;
+        let Some(source) = own.list.source_of(&own.local) else { return Ok(()) };
+        let keys = Box::pin(self.differences(&own, source)).await?;
+        for key in keys.iter().filter(|it| !it.is_encryption_key()) {
+            match Box::pin(self.refresh(key)).await {
+                // The principal has deleted the bucket, so its settings no longer matter.
+                Err(SiteError::Registry(RegistryError::BucketNotEmpty)) => {}
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
     async fn commit_remotely(
         &self,
         own: &Membership,
@@ -348,6 +363,14 @@ impl SiteLink for SitesState {
             );
             RegistryError::Unavailable { outcome: Outcome::None, reason }
         })
+    }
+
+    async fn refresh_all(&self) -> Result<(), RegistryError> {
+        Ok(Box::pin(self.handle()?.refresh_all()).await.map_err(frozen)?)
+    }
+
+    fn site_below(&self, revision: u32) -> Option<String> {
+        self.handle().ok()?.site_below(revision)
     }
 
     fn local_name(&self) -> Option<String> {

@@ -67,6 +67,8 @@ pub(super) struct Verdict {
     /// Whether the site runs a release before the previous one, if that is known.
     is_older: Option<bool>,
     refusal: Option<Refusal>,
+    /// The feature revision of the site.
+    revision: u32,
 }
 
 fn is_below_previous(hold: UpgradeHold) -> bool {
@@ -85,6 +87,15 @@ impl Sites {
     pub(super) fn revision(&self) -> u32 {
         let limit = self.registry().upgrade_hold().ok().and_then(|hold| hold.limit);
         limit.unwrap_or(CURRENT_REVISION).clamp(PREVIOUS_REVISION, CURRENT_REVISION)
+    }
+
+    /// Returns a listed site that has reported a feature revision below `revision`.
+    pub(super) fn site_below(&self, revision: u32) -> Option<String> {
+        let own = self.membership().ok()?;
+        let state = self.state.sync.lock();
+        let is_below =
+            |site: &&Site| state.verdicts.get(&site.name).is_some_and(|it| it.revision < revision);
+        own.others().find(is_below).map(|site| site.name.clone())
     }
 
     /// Fails if this node has refused the site `name`.
@@ -110,7 +121,8 @@ impl Sites {
             };
             let is_held = revision.is_none() && self.is_held(own, site).await;
             let refusal = Refusal::if_older(is_older).or(is_held.then_some(Refusal::Held));
-            let verdict = Verdict { time, is_older, refusal };
+            let revision = revision.unwrap_or(PREVIOUS_REVISION);
+            let verdict = Verdict { time, is_older, refusal, revision };
             self.state.sync.lock().verdicts.insert(site.name.clone(), verdict);
         }
         self.require_supported(&site.name)

@@ -1,25 +1,29 @@
 //! The handlers for the transfer of a bucket to another account.
 
 use quorate_access::audit;
+use quorate_registry::settings::Exposure;
 use quorate_registry::{BucketRecord, OwnerId, Registry, RegistryError};
 
-use crate::admin_api::{
-    AdminError, ApiResult, ErrorKind, OPERATOR_OWNER_ID, OwnerReport, SetOwnerRequest, endpoints,
-};
+use crate::admin_api::{AdminError, ApiResult, ErrorKind, OwnerReport, SetOwnerRequest, endpoints};
 use crate::backend::dispatch::{Call, Routes};
 
 pub(super) fn routes() -> Routes {
     Routes::default().serve(endpoints::SET_BUCKET_OWNER, set_owner)
 }
 
-/// Describes the settings of a transferred bucket that still depend on the previous owner.
-fn warnings(registry: &Registry, bucket: &BucketRecord, previous: &OwnerId) -> Vec<String> {
+/// Describes the settings that a transfer has removed, and those that the new owner should review.
+fn warnings(registry: &Registry, bucket: &BucketRecord, before: &BucketRecord) -> Vec<String> {
     let mut warnings = Vec::new();
-    if bucket.settings.policy.is_some() && previous.0 != OPERATOR_OWNER_ID {
-        warnings.push(
-            "the bucket policy is unchanged, so it may still give access to the previous owner"
-                .to_owned(),
-        );
+    if bucket.settings.policy != before.settings.policy {
+        warnings.push("the bucket policy no longer allows the previous owner anything".to_owned());
+    }
+    let subscriptions = before.settings.subscriptions.iter();
+    for removed in subscriptions.filter(|it| bucket.settings.subscriptions.get(it.id).is_none()) {
+        let (purpose, target) = (removed.purpose().name(), &removed.target);
+        warnings.push(format!("the {purpose} rules for the target {target} were deleted"));
+    }
+    if bucket.settings.exposure() == Exposure::Public {
+        warnings.push("the bucket is still public".to_owned());
     }
     for source in registry.buckets() {
         let logging = source.settings.logging.as_ref();
@@ -57,7 +61,7 @@ async fn set_owner(
         }
     })?;
     Ok(OwnerReport {
-        warnings: warnings(&registry, &after, &before.owner),
+        warnings: warnings(&registry, &after, &before),
         bucket: name,
         owner_id: key.owner_id,
         owner_name: key.name,

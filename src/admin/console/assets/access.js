@@ -10,6 +10,9 @@ import { toast } from './widgets.js';
 
 /** @typedef {{ preset: string, prefix: string, confirmed?: boolean }} Choice */
 
+/** @type {Record<string, string>} */
+export const ACCESS = { private: 'private', per_object: 'individual objects may be public through their ACLs', public: 'public' };
+
 const PRESETS = [
   { value: 'private', label: 'Private' },
   { value: 'download', label: 'Public: download' },
@@ -75,5 +78,21 @@ export async function askForAccess({ name: bucket }) {
     fields: [{ label: 'Access', name: 'preset', options: PRESETS },
       { label: 'Public prefix', name: 'prefix', placeholder: 'All objects', 'data-for': 'public' },
       { label: 'I understand that these objects become public', name: 'confirmed', type: 'checkbox', 'data-for': 'public' }],
+  });
+}
+
+/**
+ * Opens the dialog that turns the object ACLs of a bucket on or off.
+ * @param {{ name: string, object_acls: boolean }} bucket
+ */
+export function askForObjectAcls({ name: bucket, object_acls: areOn }) {
+  const [at, content] = [{ bucket, query: { ownershipControls: '' } }, { Rules: [{ ObjectOwnership: 'BucketOwnerPreferred' }] }];
+  return ask({
+    title: `Turn the object ACLs of ${bucket} ${areOn ? 'off' : 'on'}`, action: areOn ? 'Turn off' : 'Turn on', isDangerous: true,
+    text: areOn ? 'Objects that only their ACL shares become private. Uploads with an ACL still succeed.'
+      : 'An ACL can then make an object public. ACLs that were sent while they were off stay without effect, but earlier ones apply again.',
+    line: () => (areOn ? sh`aws s3api delete-bucket-ownership-controls --bucket ${bucket}`
+      : sh`aws s3api put-bucket-ownership-controls --bucket ${bucket} --ownership-controls ${JSON.stringify(content)}`),
+    run: () => (areOn ? request('DELETE', at) : call('PUT', { ...at, root: 'OwnershipControls', content })),
   });
 }

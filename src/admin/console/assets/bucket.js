@@ -30,7 +30,7 @@ export function permissions(bucket, ofObjects = bucket.rights.join(', ')) {
 
 export function traits(bucket) {
   return h('span.badges', null, bucket.versioning && badge(bucket.versioning === 'Enabled' ? 'versioning enabled' : 'versioning suspended'),
-    bucket.is_locked && badge('Object Lock'), bucket.is_public && badge('public', 'warn'));
+    bucket.is_locked && badge('Object Lock'), bucket.is_public && badge(bucket.access === 'public' ? 'public' : 'object ACLs on', 'warn'));
 }
 
 /** Links to the bucket and to each folder of `prefix`. */

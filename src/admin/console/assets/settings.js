@@ -1,6 +1,6 @@
 // A bucket's settings, and its end.
 
-import { askForAccess } from './access.js';
+import { ACCESS, askForAccess, askForObjectAcls } from './access.js';
 import { admin, session } from './api.js';
 import { bucketHeading, loadBucket, may, mayUseValues, permissions } from './bucket.js';
 import { sh } from './commands.js';
@@ -37,7 +37,7 @@ async function changeOwner({ name }, keys, owner) {
   const options = keys.filter((key) => key.owner_id !== owner).map((key) => ({ value: key.access_key_id, label: `${key.name} (${key.access_key_id})` }));
   const done = await ask({
     title: `Change the owner of ${name}`, action: 'Change owner', isDangerous: true,
-    text: 'The new owner gets full control of the bucket, and the bucket counts toward its quota. The current owner and its users lose their access, unless the bucket policy or an object ACL names them.',
+    text: 'The new owner gets full control of the bucket, and the bucket counts toward its quota. The current owner and its users lose their access, and the notification and replication rules are deleted.',
     fields: [{ label: 'New owner', name: 'key', prompt: 'Choose an access key', options }],
     line: ({ key }) => sh`quorate bucket set-owner ${name} ${key || 'KEYID'}`,
     run: ({ key }) => admin('POST', `buckets/${name}/owner`, { access_key_id: key }),
@@ -75,7 +75,8 @@ async function generalCard(bucket, changed) {
   return card('General', { line: told && sh`quorate bucket info ${bucket.name}` }, facts({
     Created: moment(bucket.created_unix_ms),
     Owner: told && [keys.find((key) => key.owner_id === told.owner_id)?.name ?? 'none', ' ', does('Change owner', () => changeOwner(bucket, keys, told.owner_id))],
-    Access: [bucket.is_public ? 'public' : 'private', ' ', may(bucket, 'owner') && does('Change access', () => askForAccess(bucket))],
+    Access: [ACCESS[bucket.access], ' ', may(bucket, 'owner') && does('Change access', () => askForAccess(bucket))],
+    'Object ACLs': [bucket.object_acls ? 'on' : 'off', ' ', may(bucket, 'owner') && does(bucket.object_acls ? 'Turn ACLs off' : 'Turn ACLs on', () => askForObjectAcls(bucket))],
     'Consistency level': bucket.level,
     'Key-value mode': bucket.kv,
     Guarantee: told?.label,

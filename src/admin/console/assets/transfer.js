@@ -18,7 +18,7 @@ import { call, inParallel, list, request } from './s3.js';
 import { actions, bar, button, note, sentence, table, toast } from './widgets.js';
 
 /**
- * @typedef {{ name: string, level: string, rights: string[], used_as: ?string, versioning: ?string, is_public: boolean }} Bucket
+ * @typedef {{ name: string, level: string, rights: string[], used_as: ?string, versioning: ?string, is_public: boolean, access: string }} Bucket
  * @typedef {{ key: string, version?: string, size?: number, isFolder?: boolean }} Row An object or a folder of a listing.
  * @typedef {{ key: string, version?: string, size: number, destination: string }} Item One object to copy.
  * @typedef {{ bucket: string, key: string, query?: object }} Location
@@ -375,7 +375,7 @@ function folderField(prefix) {
 function caveats(mode, source, target) {
   const isOtherAccount = session.is_operator && target.used_as !== source.used_as;
   return [isOtherAccount && `The copy is made with the key of ${target.used_as}, which needs permission to read ${source.name}. You can grant it on the page “Access keys”.`,
-    target.is_public && target.name !== source.name && `${target.name} is public, so anyone may be able to read the copies.`,
+    target.access === 'public' && target.name !== source.name && `${target.name} is public, so anyone may be able to read the copies.`,
     mode.deletesSource && source.versioning && `Previous versions stay in ${source.name}.`,
     mode.deletesSource && source.level !== 'strong' && `${source.name} has no conditional deletes, so a write that arrives just before a source is deleted can be lost.`,
   ].filter(Boolean).map((text) => h('p.notice.info', null, text));

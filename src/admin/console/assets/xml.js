@@ -30,6 +30,7 @@ const LISTS = {
   'NotificationConfiguration/QueueConfiguration': 'QueueConfigurations',
   'NotificationConfiguration/TopicConfiguration': 'TopicConfigurations',
   'QueueConfiguration/Event': 'Events',
+  'OwnershipControls/Rule': 'Rules',
   'ReplicationConfiguration/Rule': 'Rules',
   'Rule/NoncurrentVersionTransition': 'NoncurrentVersionTransitions',
   'Rule/Transition': 'Transitions',

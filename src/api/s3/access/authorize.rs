@@ -10,6 +10,7 @@
 //! 3. A request on a multipart upload obtains its bucket only after [`Access::with_upload`] has
 //!    evaluated it against the request that created the upload.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::s3::error::{Code, S3Error};
@@ -22,8 +23,8 @@ use crate::s3::request::headers::LEVEL_HEADER;
 use quorate_access::audit;
 use quorate_catalog::{ObjectLock, ObjectSettings, VersionId};
 use quorate_cluster::tables::Level;
-use quorate_registry::settings::Tags;
 use quorate_registry::settings::policy::AccountNumber;
+use quorate_registry::settings::{Acl, Tags};
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 
 use super::account_actions::{self, AccountPermit};
@@ -150,10 +151,20 @@ impl Permit {
     }
 
     /// Returns the effective owner of the object.
-    pub(crate) fn owner_of<'a>(&'a self, found: &'a ObjectSettings) -> &'a OwnerId {
-        let bucket = &self.context.bucket;
-        let own = found.owner.as_ref().filter(|_| bucket.settings.heeds_acls());
-        own.unwrap_or(&bucket.owner)
+    pub(crate) fn owner_of<'a>(&'a self, found: &'a ObjectSettings) -> Cow<'a, OwnerId> {
+        self.context.bucket.object_owner(found.owner.as_ref())
+    }
+
+    /// Checks that the caller may give an existing object of `owner` this ACL. Having written the
+    /// object does not entitle another account to share it.
+    ///
+    /// # Errors
+    /// Returns `AccessDenied` if sharing is not allowed.
+    pub(crate) fn check_acl(&self, owner: &OwnerId, acl: Option<&Acl>) -> Result<(), S3Error> {
+        match *owner != self.context.bucket.owner && self.context.caller.writer() == *owner {
+            true => self.context.check_sharing(owner, acl),
+            false => Ok(()),
+        }
     }
 
     /// Returns the error for a missing object: `NoSuchKey` if the caller may list the bucket, and
@@ -433,6 +444,9 @@ fn new_object(registry: &Registry, context: &AccessContext) -> Result<ObjectSett
         writer,
         registry,
     )?;
+    context.check_sharing(&owner, acl.as_ref())?;
+    let (owner, acl) =
+        (bucket.owner_to_store(&owner), acl.map(|it| bucket.acl_to_store(&owner, it)));
     Ok(ObjectSettings { owner, acl, tags, written: None })
 }
 

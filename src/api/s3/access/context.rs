@@ -13,9 +13,10 @@
 //! 4. Owners have access to their own resources. The bucket owner may act on the bucket, its keys
 //!    and their tags, and an object owner may act on the object. The operator can also grant some
 //!    of the bucket owner's rights to another account (an *operator grant*).
-//! 5. ACLs grant the permissions that they list, unless ACLs are disabled.
+//! 5. ACLs grant the permissions that they list, unless they are off. Object ACLs are off by default.
 //! 6. Everything else is denied.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::s3::error::S3Error;
@@ -25,11 +26,11 @@ use crate::s3::request::router::{self, Route};
 use quorate_access::audit;
 use quorate_catalog::{ObjectSettings, VersionId};
 use quorate_registry::identities::PrincipalKind;
-use quorate_registry::settings::GroupGrants;
 use quorate_registry::settings::policy::{
     ConditionContext, ConditionKey, EvaluationStage, PolicyDecision, PolicyQuery, ResourceDecision,
     S3_ARN_PREFIX,
 };
+use quorate_registry::settings::{Acl, Grantee, GroupGrants};
 use quorate_registry::{BucketRecord, OwnerId, Principal};
 
 use super::attributes::{ConditionKeyValues, ObjectView, RequestAttributes, UploadState};
@@ -308,15 +309,17 @@ impl AccessContext {
 
     /// Returns the owner of the object if ACLs are enabled and the object does not belong to the
     /// bucket owner.
-    fn other_owner<'a>(&self, object: ObjectState<'a>) -> Option<&'a OwnerId> {
+    fn other_owner<'a>(&'a self, object: ObjectState<'a>) -> Option<Cow<'a, OwnerId>> {
         let ObjectState::Found(settings) = object else { return None };
-        let acls_enabled = self.bucket.settings.heeds_acls();
-        settings.owner.as_ref().filter(|owner| acls_enabled && **owner != self.bucket.owner)
+        let owner = self.bucket.object_owner(Some(settings.owner.as_ref()?));
+        (*owner != self.bucket.owner).then_some(owner)
     }
 
     fn may_have_other_owner(&self, object: ObjectState<'_>) -> bool {
         match object {
-            ObjectState::Any | ObjectState::AnyWithPrefix => self.bucket.settings.heeds_acls(),
+            ObjectState::Any | ObjectState::AnyWithPrefix => {
+                self.bucket.settings.heeds_object_acls()
+            }
             object => self.other_owner(object).is_some(),
         }
     }
@@ -324,10 +327,10 @@ impl AccessContext {
     /// Returns whether the object belongs to the caller or to the owner for whom the caller acts.
     fn owns(&self, action: Action, object: ObjectState<'_>) -> bool {
         if let Some(owner) = self.other_owner(object) {
-            return self.caller.owner() == Some(owner);
+            return self.caller.owner() == Some(&*owner);
         }
         let may_be_own = matches!(object, ObjectState::Unread)
-            && self.bucket.settings.heeds_acls()
+            && self.bucket.settings.heeds_object_acls()
             && self.caller.owner().is_some();
         may_be_own || self.acts_for_owner(action)
     }
@@ -352,10 +355,11 @@ impl AccessContext {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
             (GrantingAcl::OfObject(_), ObjectState::Unread) => {
-                caller.is_some() || groups == GroupGrants::Heeded
+                settings.heeds_object_acls() && (caller.is_some() || groups == GroupGrants::Heeded)
             }
-            (GrantingAcl::OfObject(permission), ObjectState::Found(settings)) => {
-                settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
+            (GrantingAcl::OfObject(permission), ObjectState::Found(found)) => {
+                let acl = self.bucket.object_acl(found.owner.as_ref(), found.acl.as_ref());
+                acl.is_some_and(|list| list.grants(caller, permission, groups))
             }
         }
     }
@@ -397,12 +401,19 @@ impl AccessContext {
         }
         let cause = if action.manages_policy() {
             "only the bucket's owner may manage its policy"
+        } else if action == Action::ShareNewObject {
+            "an ACL that shares an object needs an owner grant, or s3:PutObjectAcl in the bucket policy"
         } else if self.other_owner(object).is_some() {
             "the object belongs to another account than the bucket, and no ACL allows the action"
         } else if self.policy_decision(action, object) != ResourceDecision::Silent
             && settings.blocked().restrict_public_buckets
         {
             "the bucket policy is public, and RestrictPublicBuckets is set"
+        } else if self.caller.owner().is_none()
+            && action.target() == ActionTarget::OwnObject
+            && !settings.heeds_object_acls()
+        {
+            "the request is not signed, and no bucket policy or ACL allows it; the bucket's object ACLs are off"
         } else if self.caller.owner().is_none() {
             "the request is not signed, and no bucket policy or ACL allows it"
         } else {
@@ -422,7 +433,7 @@ impl AccessContext {
     }
 
     /// Rejects a write that has ACL headers if a policy denies setting an ACL. A caller with policies
-    /// of its own also needs an allow, unless the ACL shares the object with no other account.
+    /// of its own also needs an allow, unless the ACL is discarded or shares the object with no other account.
     pub(super) fn check_new_acl(&self) -> Result<(), S3Error> {
         let (action, object) = (Action::ShareNewObject, ObjectState::Unread);
         let request = &self.attributes.request;
@@ -430,6 +441,11 @@ impl AccessContext {
             return Ok(());
         }
         let is_allowed = |principal: &Principal| {
+            if !self.bucket.settings.heeds_object_acls() {
+                return !self.evaluate(principal.account(), action, object, |it| {
+                    principal.has_deny_for(it)
+                });
+            }
             self.own_decision(principal, action, object) == PolicyDecision::Allowed
                 || self.allows(action, object)
         };
@@ -437,6 +453,16 @@ impl AccessContext {
         match may_share && self.policy_decision(action, object) != ResourceDecision::Denied {
             true => Ok(()),
             false => Err(self.denial(action, object)),
+        }
+    }
+
+    /// Rejects an ACL for an object of `owner` that names anyone but the owners of the object and the
+    /// bucket, unless the bucket's owner allows the caller to share objects.
+    pub(super) fn check_sharing(&self, owner: &OwnerId, acl: Option<&Acl>) -> Result<(), S3Error> {
+        let is_owner = |it: &Grantee| matches!(it, Grantee::User(id) if id == owner || *id == self.bucket.owner);
+        match acl.is_none_or(|acl| acl.0.iter().all(|(grantee, _)| is_owner(grantee))) {
+            true => Ok(()),
+            false => self.check(Action::ShareNewObject, ObjectState::Unread),
         }
     }
 }

@@ -148,8 +148,8 @@ actions! {
     RetainNewObject "PutObjectRetention" Key Owner Neither;
     /// Sets the legal hold of a new object.
     HoldNewObject "PutObjectLegalHold" Key Owner Neither;
-    /// Sets the ACL of a new object. This action is allowed unless a policy denies it.
-    ShareNewObject "PutObjectAcl" Key Owner Neither;
+    /// Sets the ACL of a new object. An ACL that allows writing the object also allows sharing it.
+    ShareNewObject "PutObjectAcl" Key Owner OfBucket(Permission::Write);
 }
 
 impl Action {

@@ -139,6 +139,24 @@ impl RequestedAcl {
             _ => Ok(acl),
         }
     }
+
+    /// Works like [`RequestedAcl::resolve`] for an object. While object ACLs are off, the result is
+    /// private, and only a public access block rejects an ACL.
+    ///
+    /// # Errors
+    /// Returns the same errors.
+    pub(crate) fn for_object(
+        &self,
+        owner: &OwnerId,
+        bucket: &BucketRecord,
+        registry: &Registry,
+    ) -> Result<Option<Acl>, S3Error> {
+        let settings = &bucket.settings;
+        if !settings.heeds_object_acls() && !settings.blocked().block_public_acls {
+            return Ok(None);
+        }
+        Ok(self.resolve(owner, bucket, registry)?.filter(|_| settings.heeds_object_acls()))
+    }
 }
 
 /// Checks that every user in `grants` exists. The owners in `known` are not looked up.
@@ -161,30 +179,32 @@ pub(crate) fn check_grantees(
     Ok(())
 }
 
-/// Returns the owner and the ACL of a new object. The owner is `None` if it is the bucket owner.
+/// Returns the owner and the ACL of a new object. While object ACLs are off, the bucket owner owns
+/// the object, and the ACL is discarded.
 ///
 /// # Errors
 /// Returns `AccessControlListNotSupported` if the bucket has ACLs disabled, or an error from
-/// [`RequestedAcl::resolve`].
+/// [`RequestedAcl::for_object`].
 pub(crate) fn new_object_owner_and_acl(
     requested: &RequestedAcl,
     bucket: &BucketRecord,
     writer: OwnerId,
     registry: &Registry,
-) -> Result<(Option<OwnerId>, Option<Acl>), S3Error> {
+) -> Result<(OwnerId, Option<Acl>), S3Error> {
     let for_bucket_owner = *requested == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl);
     let owner = match bucket.settings.ownership {
         Some(Ownership::BucketOwnerEnforced) => {
             return match for_bucket_owner || *requested == RequestedAcl::Unspecified {
-                true => Ok((None, None)),
+                true => Ok((bucket.owner.clone(), None)),
                 false => Err(Code::AclNotSupported.into()),
             };
         }
+        None if !bucket.settings.heeds_object_acls() => bucket.owner.clone(),
         Some(Ownership::BucketOwnerPreferred) if for_bucket_owner => bucket.owner.clone(),
         Some(Ownership::BucketOwnerPreferred | Ownership::ObjectWriter) | None => writer,
     };
-    let acl = requested.resolve(&owner, bucket, registry)?;
-    Ok((Some(owner).filter(|owner| *owner != bucket.owner), acl))
+    let acl = requested.for_object(&owner, bucket, registry)?;
+    Ok((owner, acl))
 }
 
 fn check_count(grants: Vec<Grant>) -> Result<Vec<Grant>, S3Error> {

@@ -101,10 +101,13 @@ fn check_attributes(call: &Call, sent: &NewObject, stored: &ObjectRecord) -> Res
     let settings = &call.access.new_object;
     let mut names = call.request.headers.keys().map(http::HeaderName::as_str);
     let acl_header = names.find(|name| acl::is_header(name));
+    let bucket = call.access.target()?.bucket_for_lookup();
+    let [sent_acl, stored_acl] = [settings, &stored.settings]
+        .map(|it| bucket.object_acl(it.owner.as_ref(), it.acl.as_ref()));
     let has_other_tags = !settings.tags.is_empty() && settings.tags != stored.settings.tags;
     let differences = [
         header.map(|(name, _)| name.as_str()),
-        acl_header.filter(|_| settings.acl != stored.settings.acl),
+        acl_header.filter(|_| sent_acl != stored_acl),
         has_other_tags.then_some("x-amz-tagging"),
         sent.class
             .filter(|class| class.reported() != stored.class.reported())

@@ -8,8 +8,8 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_network::xml::Xml;
-use quorate_registry::settings::SettingsChange;
 use quorate_registry::settings::policy::{MAX_POLICY_BYTES, Policy};
+use quorate_registry::settings::{Exposure, SettingsChange};
 
 /// The GetBucketPolicy operation, which has no parameters.
 #[derive(Debug)]
@@ -22,9 +22,7 @@ impl GetBucketPolicy {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
-        let settings = &bucket.settings;
-        let resolved = || settings.policy.as_ref().map(Policy::text);
-        let text = settings.policy_as_given.as_deref().or_else(resolved);
+        let text = call.registry().policy_text(&bucket.settings);
         let text = text.ok_or_else(|| S3Error::for_bucket(Code::NoSuchBucketPolicy, bucket))?;
         Ok(reply::json(text.to_owned()))
     }
@@ -83,10 +81,13 @@ impl GetBucketPolicyStatus {
         Ok(Self)
     }
 
-    /// Reports a bucket as public if either its policy or its ACL is public.
+    /// Reports a bucket as public if its policy or its ACL is public, or if the ACL of an object may be.
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let mut xml = Xml::document("PolicyStatus");
-        xml.value("IsPublic", call.bucket()?.settings.is_public());
+        let bucket = call.bucket()?;
+        let is_public = bucket.settings.is_public()
+            || call.catalog().exposure_of(bucket).await == Exposure::PerObject;
+        xml.value("IsPublic", is_public);
         Ok(reply::xml(xml))
     }
 }

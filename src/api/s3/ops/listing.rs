@@ -210,7 +210,7 @@ pub(super) fn owner(
     settings: &ObjectSettings,
 ) -> Result<(), S3Error> {
     let owner = call.access.target()?.owner_of(settings);
-    acl::owner_element(xml, element, owner, call.registry());
+    acl::owner_element(xml, element, &owner, call.registry());
     Ok(())
 }
 

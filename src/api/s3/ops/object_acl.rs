@@ -28,9 +28,9 @@ impl GetObjectAcl {
         let permit = call.access.target()?;
         let (record, served) = permit.read_record(call.catalog(), &self.0).await?;
         let owner = permit.owner_of(&record.settings);
-        let acls_enabled = permit.bucket_for_lookup().settings.heeds_acls();
-        let stored_acl = record.settings.acl.as_ref().filter(|_| acls_enabled);
-        let mut reply = reply::xml(acl::document(owner, stored_acl, call.registry()));
+        let ObjectSettings { owner: stored_owner, acl, .. } = &record.settings;
+        let acl = permit.bucket_for_lookup().object_acl(stored_owner.as_ref(), acl.as_ref());
+        let mut reply = reply::xml(acl::document(&owner, acl.as_deref(), call.registry()));
         reply::served(&mut reply, served);
         Ok(reply)
     }
@@ -59,9 +59,11 @@ impl PutObjectAcl {
         // Read the object first, because the ACL may refer to its owner. The update below fails if
         // the owner has changed in the meantime.
         let (record, _) = permit.read_record(call.catalog(), &self.key).await?;
-        let owner = permit.owner_of(&record.settings).clone();
+        let owner = permit.owner_of(&record.settings).into_owned();
         let requested_acl = read_requested_acl(self.requested_acl, body, &owner).await?;
-        let stored_acl = requested_acl.resolve(&owner, bucket, call.registry())?;
+        let acl = requested_acl.for_object(&owner, bucket, call.registry())?;
+        permit.check_acl(&owner, acl.as_ref())?;
+        let stored_acl = acl.map(|it| bucket.acl_to_store(&owner, it));
         let previous_owner = record.settings.owner;
         let change = move |old: &ObjectSettings| match old.owner == previous_owner {
             true => Ok(ObjectSettings { acl: stored_acl.clone(), ..old.clone() }),

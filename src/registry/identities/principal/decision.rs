@@ -71,6 +71,14 @@ impl Principal {
         }
     }
 
+    /// Returns whether a `Deny` statement applies. A boundary that only lacks an `Allow` does not count.
+    #[must_use]
+    pub fn has_deny_for(&self, query: &PolicyQuery<'_>) -> bool {
+        let name = minio_action(query.action);
+        let mut policies = self.policies.iter().chain(&self.boundaries);
+        policies.any(|it| self.evaluate(it, query, name) == PolicyDecision::Denied)
+    }
+
     /// Returns whether any of the principal's policies is in MinIO's dialect.
     #[must_use]
     pub fn has_minio_policies(&self) -> bool {

@@ -184,7 +184,7 @@ impl Condition {
 }
 
 /// Returns the positive form of an operator name, and whether the name was negated.
-fn split_negation(name: &str) -> (String, bool) {
+pub(super) fn split_negation(name: &str) -> (String, bool) {
     for (negated, plain) in
         [("NotIpAddress", "IpAddress"), ("StringNotLike", "StringLike"), ("ArnNotLike", "ArnLike")]
     {

@@ -246,6 +246,11 @@ impl TrustPolicy {
         Document::parse(text, PolicyKind::Trust).map(Self)
     }
 
+    /// Wraps text that was validated earlier. If the text is invalid, the policy denies everything.
+    pub(crate) fn from_valid(text: String) -> Self {
+        Self(Document::new(text, Dialect::Aws))
+    }
+
     /// Returns the original text of the policy.
     #[must_use]
     pub fn text(&self) -> &str {

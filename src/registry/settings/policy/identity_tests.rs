@@ -9,7 +9,7 @@ use quorate_base::env::UnixMillis;
 
 const ROOT: CallerIdentity<'_> =
     CallerIdentity { owner: "a1", name: "team", access_key_id: "QKTEAM" };
-const ANN: Requester<'_> = Requester::User { root: ROOT, name: "ann" };
+const ANN: Requester<'_> = Requester::User { root: ROOT, name: "ann", unique_id: "ann" };
 
 fn document(statement: &str) -> String {
     let statement = statement.replace("NUMBER", &AccountNumber::of("a1").to_string());
@@ -64,7 +64,8 @@ fn variable_is_text_and_not_a_pattern() {
 #[test]
 fn bucket_policy_distinguishes_a_caller_from_its_account() {
     use ResourceDecision::{AllowedForAccount, AllowedForCaller, Silent};
-    let worker = Requester::Role { root: ROOT, name: "worker", session: "job" };
+    let worker =
+        Requester::Role { root: ROOT, name: "worker", unique_id: "worker", session: "job" };
     let stranger = Requester::User { root: CallerIdentity { owner: "b2", ..ROOT }, name: "ann" };
     for (principal, expected) in [
         ("*", [AllowedForCaller; 3]),
@@ -139,7 +140,8 @@ fn deny_for_a_credential_covers_the_users_of_its_account() {
 fn account_in_not_principal_exempts_only_its_root_keys() {
     let except =
         r#""NotPrincipal": {"AWS": ["arn:aws:iam::NUMBER:user/ann", "arn:aws:iam::NUMBER:root"]}"#;
-    let callers = [Requester::Root(ROOT), ANN, Requester::User { root: ROOT, name: "bob" }];
+    let callers =
+        [Requester::Root(ROOT), ANN, Requester::User { root: ROOT, name: "bob", unique_id: "bob" }];
 
     assert_eq!(callers.map(|caller| is_denied(except, caller)), [false, false, true]);
 }

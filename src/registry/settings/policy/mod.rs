@@ -11,6 +11,7 @@
 //! 3. A stored policy that this release cannot parse denies everything.
 
 mod actions;
+mod beneficiaries;
 mod condition;
 mod condition_key;
 mod denial;
@@ -32,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use json::Json;
 use statement::{Effect, PolicyKind, Statement};
 
+pub(crate) use beneficiaries::{Beneficiary, Edit, NameHolder, edit_beneficiaries};
 pub(crate) use condition_key::GROUPS_KEY;
 pub(crate) use minio_actions::minio_action;
 
@@ -231,6 +233,12 @@ impl Policy {
     pub fn is_public(&self) -> bool {
         let statements = self.statements.as_deref().unwrap_or_default();
         statements.iter().any(Statement::is_public)
+    }
+
+    /// Returns whether the policy is public, or public for the callers in some network.
+    pub(super) fn admits_anonymous(&self) -> bool {
+        let statements = self.statements.as_deref().unwrap_or_default();
+        statements.iter().any(Statement::admits_anonymous)
     }
 }
 

@@ -12,7 +12,10 @@ const IAM_ARN_PREFIX: &str = "arn:aws:iam::";
 const STS_ARN_PREFIX: &str = "arn:aws:sts::";
 
 /// The principal types that name accounts, users and roles.
-const ACCOUNT_TYPES: [&str; 2] = ["AWS", "CanonicalUser"];
+pub(super) const ACCOUNT_TYPES: [&str; 2] = ["AWS", "CanonicalUser"];
+
+/// The separator before the unique ID to which the name of a user or a role is pinned. No name has it.
+pub(super) const PIN_SEPARATOR: char = '#';
 
 /// The only service that sends requests to buckets.
 const LOGGING_SERVICE: &str = "logging.s3.amazonaws.com";
@@ -63,8 +66,12 @@ impl Principal {
 
     /// Returns whether this principal identifies `requester` itself.
     pub(super) fn names(&self, requester: Requester<'_>) -> bool {
-        let is_named = |listed: &str, name: &str| {
-            listed.rsplit('/').next().is_some_and(|listed| listed.eq_ignore_ascii_case(name))
+        let is_named = |listed: &str, name: &str, unique_id: &str| {
+            let listed = listed.rsplit('/').next().unwrap_or_default();
+            match listed.split_once(PIN_SEPARATOR) {
+                Some((_, pinned)) => pinned == unique_id,
+                None => listed.eq_ignore_ascii_case(name),
+            }
         };
         match (self, requester) {
             (Self::Federated(listed), Requester::Federated(arn)) => listed == arn,
@@ -75,13 +82,14 @@ impl Principal {
             (Self::User(id, listed), Requester::Root(root)) => {
                 requester.is_of_account(id) && listed == root.name
             }
-            (Self::User(id, listed), Requester::User { name, .. })
-            | (Self::Role(id, listed), Requester::Role { name, .. }) => {
-                requester.is_of_account(id) && is_named(listed, name)
+            (Self::User(id, listed), Requester::User { name, unique_id, .. })
+            | (Self::Role(id, listed), Requester::Role { name, unique_id, .. }) => {
+                requester.is_of_account(id) && is_named(listed, name, unique_id)
             }
-            (Self::RoleSession(id, listed), Requester::Role { name, session, .. }) => {
-                let is_listed =
-                    |(role, listed): (&str, &str)| is_named(role, name) && listed == session;
+            (Self::RoleSession(id, listed), Requester::Role { name, unique_id, session, .. }) => {
+                let is_listed = |(role, listed): (&str, &str)| {
+                    is_named(role, name, unique_id) && listed == session
+                };
                 requester.is_of_account(id) && listed.split_once('/').is_some_and(is_listed)
             }
             _ => false,

@@ -50,6 +50,8 @@ pub enum Requester<'a> {
         root: CallerIdentity<'a>,
         /// The name of the user, without its path.
         name: &'a str,
+        /// The unique ID of the user.
+        unique_id: &'a str,
     },
     /// A session of a role.
     Role {
@@ -57,6 +59,8 @@ pub enum Requester<'a> {
         root: CallerIdentity<'a>,
         /// The name of the role, without its path.
         name: &'a str,
+        /// The unique ID of the role.
+        unique_id: &'a str,
         /// The name of the session.
         session: &'a str,
     },

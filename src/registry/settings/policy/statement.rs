@@ -295,6 +295,16 @@ impl Statement {
             && self.principals.listed.contains(&Principal::Anyone)
             && !self.conditions.iter().any(Condition::narrows_callers)
     }
+
+    /// Works like [`Statement::is_public`], but disregards conditions on the caller's address.
+    pub(super) fn admits_anonymous(&self) -> bool {
+        let identifies = |it: &Condition| {
+            it.narrows_callers() && !it.keys().any(|it| *it == ConditionKey::SourceIp)
+        };
+        self.effect == Effect::Allow
+            && self.principals.listed.contains(&Principal::Anyone)
+            && !self.conditions.iter().any(identifies)
+    }
 }
 
 fn parse_string(name: &str, value: Json) -> Result<String, MalformedPolicy> {

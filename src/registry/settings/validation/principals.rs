@@ -1,7 +1,9 @@
 //! The validation of the principals that a bucket policy names.
 
-use crate::settings::SettingsChange;
-use crate::settings::policy::{MalformedPolicy, Policy, PrincipalRef};
+use crate::settings::policy::{
+    Beneficiary, Edit, MalformedPolicy, Policy, PrincipalRef, edit_beneficiaries,
+};
+use crate::settings::{BucketSettings, SettingsChange};
 use crate::{OwnerId, Registry};
 
 impl Registry {
@@ -19,6 +21,21 @@ impl Registry {
             Some(resolved) => SettingsChange::PolicyAsGiven(resolved, text.to_owned()),
             None => SettingsChange::Policy(Some(policy)),
         })
+    }
+
+    /// Returns the text of a bucket's policy as it was given. If an access key ID in it has passed to
+    /// another account, the text has owner IDs, so that storing it again grants that account nothing.
+    #[must_use]
+    pub fn policy_text<'a>(&self, settings: &'a BucketSettings) -> Option<&'a str> {
+        let stored = settings.policy.as_ref()?.text();
+        let mark_reused = |it: Beneficiary<'_>| match self.credential(it.account()) {
+            Some(key) if it.key.is_none() && !stored.contains(&key.owner.0) => {
+                Edit::Replace(String::new())
+            }
+            _ => Edit::Keep,
+        };
+        let given = settings.policy_as_given.as_deref();
+        Some(given.filter(|it| edit_beneficiaries(it, &mark_reused).is_none()).unwrap_or(stored))
     }
 }
 

@@ -70,7 +70,10 @@ fn delete_identity(
     dependents.extend(identity.inline.values().map(|it| format!("inline policy {}", it.name)));
     let arn = edit.identity_arn(&identity);
     edit.delete_identity_and_dependents(kind, name)?;
-    dependents.extend(referring_policies(registry, edit, &arn));
+    // The deletion pins the ARN to the unique ID, and then calls this function again.
+    for arn in [format!("{arn}#{}", identity.id), arn] {
+        dependents.extend(referring_policies(registry, edit, &arn));
+    }
     Ok(dependents)
 }
 
