@@ -130,7 +130,7 @@ def test_entries_obey_the_encryption_rule_or_are_rejected(new_cluster: Callable[
             assert update(api, bucket, f"{algorithm}/set", add=mark).json()["value"] == [mark]
             assert api.get(bucket, algorithm).body == mark.encode()
 
-        encrypt(s3, bucket, "aws:kms", KMSMasterKeyId="finance")
+        encrypt(s3, bucket, "aws:kms", KMSMasterKeyID="finance")
         rejected = api.put(bucket, "k", b"v")
         assert rejected.status == 501 and b"'finance'" in rejected.body
         assert api.delete(bucket, "AES256").status == 204
