@@ -66,7 +66,11 @@ fn bucket_policy_distinguishes_a_caller_from_its_account() {
     use ResourceDecision::{AllowedForAccount, AllowedForCaller, Silent};
     let worker =
         Requester::Role { root: ROOT, name: "worker", unique_id: "worker", session: "job" };
-    let stranger = Requester::User { root: CallerIdentity { owner: "b2", ..ROOT }, name: "ann" };
+    let stranger = Requester::User {
+        root: CallerIdentity { owner: "b2", ..ROOT },
+        name: "ann",
+        unique_id: "other",
+    };
     for (principal, expected) in [
         ("*", [AllowedForCaller; 3]),
         ("a1", [AllowedForAccount, AllowedForAccount, Silent]),
