@@ -60,6 +60,12 @@ pub(super) enum TargetCommand {
         /// Allow writes to the S3 endpoint again
         #[arg(long, conflicts_with = "read_only")]
         no_read_only: bool,
+        /// Send no events to the target; pending events wait, and new writes cause none
+        #[arg(long)]
+        disable: bool,
+        /// Send events to a disabled target again
+        #[arg(long, conflicts_with = "disable")]
+        enable: bool,
     },
     /// Send a test event, or check that an S3 target accepts listings and uploads (exit code 1 if that fails)
     ///
@@ -197,6 +203,7 @@ impl TargetArgs {
                 OverflowArg::Block => OverflowPolicy::Block,
                 OverflowArg::Drop => OverflowPolicy::Drop,
             }),
+            disabled: None,
             restores: None,
             archived_at: None,
             proxy: self.proxy.map(resolve).transpose()?,
@@ -248,12 +255,15 @@ pub(super) async fn run(
             no_ca_file,
             no_proxy,
             no_read_only,
+            disable,
+            enable,
         } => {
             let mut request = settings.into_request(url)?;
             request.auth_token = no_auth_token.then(String::new).or(request.auth_token);
             request.ca_pem = no_ca_file.then(String::new).or(request.ca_pem);
             request.proxy = no_proxy.then(String::new).or(request.proxy);
             request.read_only = no_read_only.then_some(false).or(request.read_only);
+            request.disabled = (disable || enable).then_some(disable);
             ensure!(
                 request != TargetRequest::default(),
                 "no change was specified; see 'quorate target set --help'"
@@ -309,7 +319,12 @@ fn render_list(targets: &[TargetInfo]) -> String {
             target.name.clone(),
             target.kind.name().to_owned(),
             target.arn.clone(),
-            format!("{}{}", target.url, bucket.unwrap_or_default()),
+            format!(
+                "{}{}{}",
+                target.url,
+                bucket.unwrap_or_default(),
+                if target.disabled { " (disabled)" } else { "" }
+            ),
             target.used_by.len().to_string(),
             target.pending.to_string(),
             format_lag(target.pending, target.lag_seconds),
@@ -340,6 +355,7 @@ fn render_info(target: &TargetInfo) -> String {
         ("Role", target.role_arn.clone()),
         ("STS URL", target.sts_url.clone()),
         ("Access", target.read_only.then(|| "read-only".to_owned())),
+        ("State", target.disabled.then(|| "disabled".to_owned())),
         ("Proxy", target.proxy.clone()),
         ("Token", target.has_auth_token.then(|| "set".to_owned())),
         ("CA", target.has_ca.then(|| "custom".to_owned())),

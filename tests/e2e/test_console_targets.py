@@ -46,7 +46,7 @@ def test_an_operator_adds_a_target_and_a_rule_and_sees_the_backlog(request, clus
     tab.type("Backlog limit", "77")
     tab.confirm("Save")
     changed = target(node, "info", "from-console")
-    assert (changed["backlog_limit"], changed["has_auth_token"], changed["url"]) == (77, True, hook.url)
+    assert (changed["backlog_limit"], changed["has_auth_token"], changed["url"]) == (77, True, hook.url.replace("/hook", "/***"))
     press_in_row("Remove")
     tab.sees("discards 1 pending change")
     tab.confirm("Remove")

@@ -62,6 +62,9 @@ pub struct TargetRequest {
     /// Whether nodes never write to the S3 target; the default is `false`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
+    /// Whether writes cause no events for the target; the default is `false`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disabled: Option<bool>,
     /// The past state of a backup that the target receives. `quorate backup restore` sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restores: Option<Cut>,
@@ -80,7 +83,7 @@ pub struct TargetInfo {
     pub arn: String,
     /// The kind of target.
     pub kind: TargetKind,
-    /// The address, with `***` in place of a password, a token or the query of a webhook.
+    /// The address, with `***` in place of a password, a token, or the path and query of a webhook.
     pub url: String,
     /// The bucket at the S3 endpoint; `null` for an event target.
     pub bucket: Option<String>,
@@ -128,6 +131,9 @@ pub struct TargetInfo {
     pub sts_url: Option<String>,
     /// Whether nodes never write to the S3 target.
     pub read_only: bool,
+    /// Whether writes cause no events for the target.
+    #[serde(default)]
+    pub disabled: bool,
     /// The buckets of which the target has rejected changes that are not retried.
     pub incomplete_buckets: Vec<String>,
 }
@@ -183,7 +189,8 @@ impl TargetInfo {
             name: target.name.clone(),
             arn: target.arn(),
             kind: target.kind(),
-            url: target.url.to_string(),
+            url: remote
+                .map_or_else(|| target.url.to_string(), |_| target.url.without_credentials()),
             bucket: remote.map(|remote| remote.bucket.clone()),
             region: remote.map(|remote| remote.region.clone()),
             access_key_id: remote
@@ -207,8 +214,9 @@ impl TargetInfo {
             profile: settings.profile,
             web_identity_token_file: settings.web_identity_token_file,
             role_arn: settings.role_arn,
-            sts_url: settings.sts_url.map(|url| url.to_string()),
+            sts_url: settings.sts_url.map(|url| url.without_credentials()),
             read_only: settings.read_only,
+            disabled: settings.disabled,
             incomplete_buckets: buckets.iter().map(|it| it.name.to_string()).collect(),
         }
     }

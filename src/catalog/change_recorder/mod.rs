@@ -119,13 +119,20 @@ impl Catalog {
         key: &Key,
         floor: HybridTime,
     ) -> Arc<ChangeRecorder> {
+        let mut overflowing = self.outbox.overflowing.load_full();
+        for subscription in bucket.settings.subscriptions.of(Purpose::Notification) {
+            let name = &subscription.target;
+            if self.registry().target(name).is_some_and(|it| it.connection.disabled) {
+                Arc::make_mut(&mut overflowing).insert(name.clone(), OverflowPolicy::Drop);
+            }
+        }
         Arc::new(ChangeRecorder {
             settings: Arc::clone(&bucket.settings),
             is_versioned: bucket.is_versioned(),
             key: key.clone(),
             context: self.context.clone().unwrap_or_default(),
             times: (floor, self.coordinator.context().clock.wall()),
-            overflowing: self.outbox.overflowing.load_full(),
+            overflowing,
             dropped: Mutex::default(),
             stamper: self.change_stamper(bucket, floor),
         })

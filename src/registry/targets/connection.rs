@@ -30,6 +30,10 @@ pub struct ConnectionSettings {
     pub sts_url: Option<TargetUrl>,
     /// Whether nodes never write to the S3 target.
     pub read_only: bool,
+    /// Whether an event target receives nothing. Writes cause no event for it, and the events that
+    /// are already pending wait.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
     /// The part that the target has in a backup or a restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<TargetRole>,
@@ -67,7 +71,7 @@ impl Target {
             ])?;
         }
         let Some(remote) = &self.s3 else {
-            let others = ConnectionSettings { proxy: None, ..settings.clone() };
+            let others = ConnectionSettings { proxy: None, disabled: false, ..settings.clone() };
             let problem = "credentials and read-only mode apply only to an S3 target; set a bucket";
             return require(&[(others.is_default(), problem)]);
         };
@@ -82,6 +86,7 @@ impl Target {
                        a credentials file or a web identity token file";
         require(&[
             (has_one_source, sources),
+            (!settings.disabled, "an S3 target cannot be disabled; disable its replication rules"),
             (
                 settings.session_token.iter().all(|it| is_printable(&it.0)),
                 "the session token must consist of printable ASCII characters",

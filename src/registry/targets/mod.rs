@@ -19,6 +19,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 
+use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
 use crate::error::RegistryError;
@@ -335,6 +336,22 @@ impl Registry {
         names.iter().filter_map(|name| self.document(name).ok().flatten()).collect()
     }
 
+    /// Returns the names of the targets that this node cannot decrypt or decode.
+    #[must_use]
+    pub fn unreadable_targets(&self) -> Vec<String> {
+        let names = self.document_names(DOCUMENT_PREFIX).into_iter();
+        let unreadable = names.filter(|name| self.document::<Target>(name).is_err());
+        unreadable.filter_map(|name| Some(name.strip_prefix(DOCUMENT_PREFIX)?.to_owned())).collect()
+    }
+
+    /// Rejects a disabled target while some member would keep sending to it.
+    fn check_disabling(&self, target: &Target) -> Result<(), RegistryError> {
+        match target.connection.disabled {
+            true => self.require(Feature::SafeDefaults, "disabled targets"),
+            false => Ok(()),
+        }
+    }
+
     /// Returns the target that an ARN names. The caller must check its kind and its allow list.
     #[must_use]
     pub fn target_by_arn(&self, arn: &str) -> Option<Arc<Target>> {
@@ -361,6 +378,7 @@ impl Registry {
     #[boxed]
     pub async fn add_target(&self, target: Target) -> Result<Target, TargetError> {
         target.validate()?;
+        self.check_disabling(&target)?;
         let now = self.coordinator.context().clock.wall();
         let add = |stored: &mut Option<Target>| {
             let created = stored.as_ref().map_or(now, |stored| stored.created);
@@ -400,6 +418,7 @@ impl Registry {
                 stored.as_mut().ok_or_else(|| TargetError::NoSuchTarget(name.to_owned()))?;
             let was_s3 = target.s3.is_some();
             edit(target)?;
+            self.check_disabling(target)?;
             if target.name != name || target.s3.is_some() != was_s3 {
                 let reason = "an S3 target and an event target cannot replace each other; add a \
                               target with another name";

@@ -45,7 +45,8 @@ fn invalid_urls_are_rejected_with_the_cause() {
 fn secrets_in_urls_are_not_shown() {
     assert_eq!(url("amqp://u:p@h/v?queue=q").to_string(), "amqp://u:***@h/v?queue=q");
     assert_eq!(url("nats://token@h/s").to_string(), "nats://***@h/s");
-    assert_eq!(format!("{:?}", url("https://h/hook?code=s")), "https://h/hook?***");
+    assert_eq!(format!("{:?}", url("https://h/hook?code=s")), "https://h/***?***");
+    assert_eq!(url("https://token:@h/").to_string(), "https://***@h/");
 }
 
 #[test]

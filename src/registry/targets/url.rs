@@ -101,7 +101,8 @@ impl TargetUrl {
         &self.text
     }
 
-    /// Returns the URL without its user and password. The query of a webhook may still be secret.
+    /// Returns the URL without its user and password. The path and the query of a webhook may
+    /// still be secret.
     #[must_use]
     pub fn without_credentials(&self) -> String {
         let separator = if self.query.is_empty() { "" } else { "?" };
@@ -302,16 +303,22 @@ impl From<TargetUrl> for String {
     }
 }
 
-/// Shows the URL without its password, its token, and the query of a webhook.
+/// Shows the URL without its password and its token. It also hides the path and the query of an HTTP
+/// URL, because many webhooks have their token there.
 impl fmt::Display for TargetUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://", self.scheme)?;
         match (&self.user, &self.password) {
-            (Some(user), Some(_)) => write!(f, "{}:{HIDDEN}@", percent::encode_path(user))?,
-            (Some(_), None) => write!(f, "{HIDDEN}@")?,
+            (Some(user), Some(password)) if !password.is_empty() => {
+                write!(f, "{}:{HIDDEN}@", percent::encode_path(user))?;
+            }
+            (Some(_), _) => write!(f, "{HIDDEN}@")?,
             (None, _) => {}
         }
-        write!(f, "{}{}", self.authority, self.path)?;
+        match self.protocol {
+            Protocol::Http if self.path.len() > 1 => write!(f, "{}/{HIDDEN}", self.authority)?,
+            _ => write!(f, "{}{}", self.authority, self.path)?,
+        }
         match self.protocol {
             _ if self.query.is_empty() => Ok(()),
             Protocol::Http => write!(f, "?{HIDDEN}"),

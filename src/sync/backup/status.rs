@@ -129,7 +129,7 @@ pub fn backup_status(catalog: &Catalog) -> BackupStatus {
     let Some(plan) = catalog.registry().backup_plan() else { return BackupStatus::default() };
     let covered = catalog.registry().buckets().into_iter().filter(|it| plan.covers(it));
     BackupStatus {
-        destination: Some(plan.destination.url.to_string()),
+        destination: Some(plan.destination.url.without_credentials()),
         id: plan.id.clone(),
         created_unix_ms: plan.created.0,
         chosen: plan.chosen.clone(),

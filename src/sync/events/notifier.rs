@@ -162,6 +162,9 @@ impl Notifier {
         bucket: &BucketRecord,
     ) -> Result<Arc<Target>, String> {
         match self.state.registry.target(name) {
+            Some(target) if target.connection.disabled => Err(format!(
+                "the target is disabled; run 'quorate target set {name} --enable', or remove it"
+            )),
             Some(target) if target.allows(bucket) => Ok(target),
             Some(_) => Err(format!("the allow list excludes the bucket {}", bucket.name)),
             None => Err("the target does not exist; add it again with 'quorate target add'".into()),

@@ -132,6 +132,7 @@ impl TargetRequest {
             assign(setting, field.as_deref(), |it| Ok(it.to_owned()))?;
         }
         settings.read_only = self.read_only.unwrap_or(settings.read_only);
+        settings.disabled = self.disabled.unwrap_or(settings.disabled);
         let role = self.restores.map(TargetRole::Restore);
         settings.role = role.or(self.archived_at.map(TargetRole::PastArchive)).or(settings.role);
         require_confidential_sts(settings)

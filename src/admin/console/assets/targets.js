@@ -14,7 +14,7 @@ import { actions, badge, button, card, empty, facts, heading, note, pasteable, t
  *   has_auth_token: boolean, has_ca: boolean, allow: string[], format: string, backlog_limit: number, overflow: string,
  *   created_unix_ms: number, used_by: Use[], pending: number, lag_seconds: number, last_error: ?string,
  *   unresponsive_nodes: string[], proxy: ?string, has_session_token: boolean, credentials_file: ?string, profile: ?string,
- *   web_identity_token_file: ?string, role_arn: ?string, sts_url: ?string, read_only: boolean, incomplete_buckets: string[] }} Target
+ *   web_identity_token_file: ?string, role_arn: ?string, sts_url: ?string, read_only: boolean, disabled: boolean, incomplete_buckets: string[] }} Target
  * @typedef {Record<string, string>} Values
  */
 
@@ -33,7 +33,7 @@ const REMOVABLE = ['access_key_id', 'credentials_file', 'profile', 'web_identity
 const path = ({ name }) => `targets/${encodeURIComponent(name)}`;
 
 /** @type {(url: string) => string} */
-const shownUrl = (url) => (/@|^https?:.*\?/.test(url) ? 'env:TARGET_URL' : url);
+const shownUrl = (url) => (/@|^https?:\/\/[^/?]*(\/.|\?)/.test(url) ? 'env:TARGET_URL' : url);
 
 /**
  * Returns the values of a form that a request must carry. Any other empty field keeps its default or its current value.
@@ -133,7 +133,7 @@ function remove(target) {
 const details = (it) => tell(it.name, pasteable(it.arn), facts({
   URL: it.url, Bucket: it.bucket, Region: it.region, 'Access key ID': it.access_key_id, Token: it.has_auth_token && 'set', 'CA certificates': it.has_ca && 'custom',
   'Session token': it.has_session_token && 'set', 'Credentials file': it.credentials_file, Profile: it.profile, 'Web identity token file': it.web_identity_token_file,
-  'Role ARN': it.role_arn, 'STS URL': it.sts_url, Access: it.read_only && 'read-only', 'HTTP proxy': it.proxy,
+  'Role ARN': it.role_arn, 'STS URL': it.sts_url, Access: it.read_only && 'read-only', State: it.disabled && 'disabled', 'HTTP proxy': it.proxy,
   'Allowed buckets': it.allow.join(', ') || 'every bucket', 'Event format': it.kind !== 's3' && it.format,
   'Backlog limit': it.kind !== 's3' && `${it.backlog_limit}, then ${it.overflow}`, Created: moment(it.created_unix_ms),
 }), usesTable(it.used_by));
@@ -151,7 +151,7 @@ function state({ kind, pending, backlog_limit: limit, incomplete_buckets: incomp
 function targetsCard(targets, offer) {
   /** @type {{ title?: string, kind?: string, cell: (target: Target) => unknown }[]} */
   const columns = [
-    { title: 'Name', kind: 'name prose', cell: (it) => [it.name, h('code.below', null, it.bucket ? `${it.url} (${it.bucket})` : it.url)] },
+    { title: 'Name', kind: 'name prose', cell: (it) => [it.name, h('code.below', null, it.bucket || it.disabled ? `${it.url} (${it.bucket ?? 'disabled'})` : it.url)] },
     { title: 'Kind', kind: 'wide-only', cell: (it) => it.kind },
     { title: 'State', cell: state },
     { title: 'Pending', kind: 'number', cell: (it) => String(it.pending) },
