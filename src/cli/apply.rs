@@ -1,9 +1,10 @@
 //! The `quorate apply` command, which applies, previews or exports a setup file.
 
+use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::Args;
 
 use quorate_admin::admin_api::{
@@ -14,6 +15,7 @@ use quorate_setup::SetupFile;
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::node::confirm;
 use super::report::{Exit, Report};
 use super::terminal::{escape, escape_json};
 
@@ -28,14 +30,20 @@ pub(super) struct ApplyArgs {
     /// Check the file and show the differences without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Also remove what an earlier file declared and this file does not; a bucket must be empty
+    /// Like --dry-run, but exit with code 3 if the cluster differs from the file in any way
+    #[arg(long)]
+    check: bool,
+    /// Also delete what earlier versions of the file declared and this one does not; a bucket must be empty
     #[arg(long)]
     prune: bool,
-    /// Restore secrets that were revoked, and allow --prune with a file that declares nothing
+    /// Prune without asking for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Restore secrets that were revoked, store unlikely values, and accept a file that declares nothing
     #[arg(long)]
     force: bool,
     /// Print the file for the existing cluster, without secrets
-    #[arg(long, conflicts_with_all = ["file", "dry_run", "prune", "force"])]
+    #[arg(long, conflicts_with_all = ["file", "dry_run", "check", "prune", "force"])]
     export: bool,
     /// Account to export: its number, or the name or access key ID of its credential [default: the
     /// root account]
@@ -67,27 +75,48 @@ pub(super) async fn run(
         return Report::formatted(output, &export, |export| escape_json(&export.text));
     };
     let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    let ApplyArgs { dry_run, prune, force, .. } = args;
-    let request = SetupRequest { dry_run, prune, force, ..read(path)?.request };
-    let report = admin.with_timeout(TIMEOUT).call(endpoints::APPLY_SETUP, [], &request).await;
+    let ApplyArgs { dry_run, check, prune, force, yes, .. } = args;
+    let mut request =
+        SetupRequest { dry_run: dry_run || check, prune, force, ..read(path)?.request };
+    let admin = admin.with_timeout(TIMEOUT);
+    if prune && !request.dry_run && !yes {
+        request.confirmed = Some(review(&admin, &request).await.with_context(|| failure(path))?);
+    }
+    let report = admin.call(endpoints::APPLY_SETUP, [], &request).await;
     let report = report.with_context(|| failure(path))?;
-    let exit = if count(&report, SetupAction::Keep) > 0 { Exit::Warn } else { Exit::Ok };
+    let differs = report.changes.iter().any(|it| check || it.needs_attention);
+    let exit = if differs { Exit::Warn } else { Exit::Ok };
     Ok(Report::formatted(output, &report, |report| render(report, &request))?.exit(exit))
 }
 
-fn count(report: &SetupReport, action: SetupAction) -> usize {
-    report.changes.iter().filter(|it| it.action == action).count()
+/// Shows the plan if it prunes anything, and returns the items that the operator has agreed to prune.
+async fn review(admin: &AdminClient, request: &SetupRequest) -> anyhow::Result<Vec<String>> {
+    let preview = SetupRequest { dry_run: true, ..request.clone() };
+    let plan = admin.call(endpoints::APPLY_SETUP, [], &preview).await?;
+    let pruned = plan.changes.iter().filter(|it| it.action == SetupAction::Delete);
+    let pruned: Vec<String> = pruned.map(|it| it.item.clone()).collect();
+    if !pruned.is_empty() {
+        drop(write!(std::io::stderr(), "{}", list(&plan)));
+        ensure!(
+            std::io::stdin().is_terminal(),
+            "pruning needs confirmation; nothing was changed\n\
+             Next: check the lines that start with -, and repeat the command with --yes"
+        );
+        ensure!(confirm()?, "aborted; nothing was changed");
+    }
+    Ok(pruned)
 }
 
-fn describe(SetupChange { item, action, line, before, after, reason }: &SetupChange) -> String {
+fn describe(SetupChange { item, action, line, before, after, reason, .. }: &SetupChange) -> String {
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "(default)".to_owned());
     let assigned =
         |value: &Option<String>| value.as_ref().map(|it| format!(" = {it}")).unwrap_or_default();
+    let note = reason.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
     match action {
         SetupAction::Create => format!("+ {item}{}", assigned(after)),
-        SetupAction::Update => format!("~ {item}: {} -> {}", value(before), value(after)),
-        SetupAction::Delete => format!("- {item}{}", assigned(before)),
-        SetupAction::Undeclared => format!("? {item}{} is no longer declared", assigned(before)),
+        SetupAction::Update => format!("~ {item}: {} -> {}{note}", value(before), value(after)),
+        SetupAction::Delete => format!("- {item}{}{note}", assigned(before)),
+        SetupAction::Undeclared => format!("? {item}{} is not declared{note}", assigned(before)),
         SetupAction::Keep => {
             let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
             format!("! {item}{line} is skipped: {}", reason.as_deref().unwrap_or_default())
@@ -95,19 +124,22 @@ fn describe(SetupChange { item, action, line, before, after, reason }: &SetupCha
     }
 }
 
+fn list(report: &SetupReport) -> String {
+    report.changes.iter().map(|it| format!("{}\n", escape(&describe(it)))).collect()
+}
+
 fn render(report: &SetupReport, request: &SetupRequest) -> String {
-    let mut text: String =
-        report.changes.iter().map(|it| format!("{}\n", escape(&describe(it)))).collect();
-    let [undeclared, kept] =
-        [SetupAction::Undeclared, SetupAction::Keep].map(|it| count(report, it));
-    text += match (report.changes.len() - undeclared - kept, request.dry_run) {
-        (0, _) if kept == 0 => "The cluster matches the file.\n",
+    let count = |action| report.changes.iter().filter(|it| it.action == action).count();
+    let (mut text, undeclared) = (list(report), count(SetupAction::Undeclared));
+    text += match (report.changes.len() - undeclared - count(SetupAction::Keep), request.dry_run) {
+        _ if report.changes.is_empty() => "The cluster matches the file.\n",
         (0, _) => "Nothing was changed.\n",
         (_, true) => "Nothing was changed, because this is a dry run.\n",
         (_, false) => "The changes were applied.\n",
     };
     if undeclared > 0 {
-        text += "Next: to remove what is no longer declared, add --prune\n";
+        text += "Next: declare each item with ?, if necessary as false or [], or remove it; --prune \
+                 removes those that a file has declared\n";
     }
     text
 }

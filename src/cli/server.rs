@@ -60,7 +60,7 @@ pub(super) struct ServerArgs {
     /// Make the existing node in one of the directories the first disk of a new server
     #[arg(long, env = "QUORATE_ADOPT", value_parser = value_parsers::boolean)]
     adopt: bool,
-    /// Apply this setup file before reporting ready; it never undoes a later change
+    /// Apply this setup file before reporting ready; it never undoes an operator's change
     #[arg(long, env = "QUORATE_SETUP", value_parser = value_parsers::path, value_name = "FILE")]
     setup: Option<PathBuf>,
     #[command(flatten)]

@@ -156,6 +156,10 @@ impl LocalNode for Node {
         Ok(self.setup().apply_request(request, default_level).await?)
     }
 
+    fn skipped_setup(&self) -> Vec<String> {
+        self.setup().skipped()
+    }
+
     fn export_setup(&self, account: Option<&str>) -> ApiResult<String> {
         Ok(self.setup().export(account)?)
     }

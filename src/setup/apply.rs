@@ -1,29 +1,32 @@
 //! The application of a setup file: it plans the changes, checks all of them, and then writes them.
 //!
 //! # Failure handling
-//! - *A write fails, or the node crashes.* Earlier writes stay. The next attempt finds that they match
-//!   the file, and continues with the others.
+//! - *A write fails, or the node crashes.* Earlier writes stay, and the error lists them. The next
+//!   attempt finds that they match the file, and continues with the others.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use quorate_admin::admin_api::SetupReport;
+use quorate_admin::admin_api::{SetupAction, SetupReport};
+use quorate_catalog::ListUploads;
+use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_registry::identities::{AccountEdit, IamError};
 use quorate_registry::{RegistryError, Target, TargetError};
 use quorate_values::Values;
 
+use super::author::{Author, Edition};
 use super::bucket_state::BucketState;
 use super::error::{SetupError, is_rejection};
 use super::file::Declaration;
-use super::history::{Digest, History, Origin, PendingSecrets};
+use super::history::{Digest, History, PendingSecrets};
 use super::input::Parsed;
 use super::lease::Lease;
-use super::plan::{self, Action, EntityPlan, Mode, Planner};
-use super::schema::{Entity, Kind};
+use super::plan::{Action, DISABLED, EntityPlan, FieldPlan, Mode, Planner, Reason};
+use super::schema::{Entity, Kind, State};
 use super::scope::Scope;
-use super::{identities, report, targets};
+use super::{identities, outcome, pitfalls, report, targets, variables};
 
 /// The number of buckets that are stored at once. With a member down, each fence takes seconds.
 const CONCURRENT_BUCKETS: usize = 16;
@@ -33,8 +36,11 @@ pub(super) struct Run<'a> {
     pub(super) scope: Scope<'a>,
     pub(super) file: &'a Declaration,
     pub(super) mode: Mode,
-    /// The time at which the file was last changed, in Unix milliseconds.
-    pub(super) modified: u64,
+    pub(super) path: Option<&'a str>,
+    /// The time at which a starting node's file was last modified, in Unix milliseconds, or 0.
+    pub(super) mtime: u64,
+    /// The items that the operator has agreed to prune, if there was a question.
+    pub(super) confirmed: Option<&'a [String]>,
 }
 
 /// Whether an edit of the account is stored.
@@ -53,85 +59,161 @@ fn is_deleted(plan: &EntityPlan) -> bool {
 }
 
 impl Run<'_> {
+    const fn is_command(&self) -> bool {
+        matches!(self.mode, Mode::Command { .. })
+    }
+
+    fn state(&self, history: &History) -> Result<State, SetupError> {
+        self.scope.state(self.file.state.keys().cloned().chain(history.entities()).collect())
+    }
+
     fn plan(&self, history: &History) -> Result<Vec<EntityPlan>, SetupError> {
-        let entities = self.file.state.keys().cloned().chain(history.entities()).collect();
         let planner =
             Planner { history, mode: self.mode, bucket_defaults: self.scope.bucket_defaults() };
-        Ok(planner.plan(&self.file.state, &self.scope.state(entities)?))
+        let mut plans = planner.plan(&self.file.state, &self.state(history)?);
+        let can_disable = self.scope.catalog.coordinator().supports(Feature::SafeDefaults);
+        for plan in plans.iter_mut().filter(|it| !it.creates()) {
+            if plan.entity.kind == Kind::Target && !can_disable {
+                plan.skip(Reason::Upgrading, |it| it.field == DISABLED && it.after == true);
+            }
+            // A variable must not keep its node from serving.
+            if self.mode == Mode::Variables
+                && self.check_locally(std::slice::from_ref(plan)).is_err()
+            {
+                plan.skip(Reason::Rejected, |_| true);
+            }
+        }
+        Ok(plans)
     }
 
     fn completed(&self, stored: &History) -> Result<History, SetupError> {
-        let file = Origin { modified: self.modified, text: self.file.digest };
-        Ok(History { file, ..self.scope.completed(stored)? })
+        let (mut history, context) =
+            (self.scope.completed(stored)?, self.scope.catalog.coordinator().context());
+        let (edition, now) = (
+            Edition { file: self.file, path: self.path, mtime: self.mtime },
+            context.clock.wall().0,
+        );
+        history.author = match self.is_command() {
+            true => Author::of_command(edition, &history, now),
+            false => Author::of_start(edition, &history, context.node.to_string(), now),
+        };
+        if self.mode == Mode::Variables {
+            variables::adopt_policies(&self.scope, self.file, &mut history)?;
+        }
+        Ok(history)
     }
 
-    fn local_history(&self) -> Result<History, SetupError> {
-        self.completed(&*self.scope.stored_history()?)
+    fn report(&self, plans: &[EntityPlan], history: &History) -> Result<SetupReport, SetupError> {
+        let mut report = report::of(plans, history, &self.file.lines);
+        if self.is_command() {
+            for (item, reason) in self.scope.undeclared_access(&self.file.state, history)? {
+                report.changes.push(report::remaining(item, SetupAction::Undeclared, reason));
+            }
+        }
+        Ok(report)
     }
 
     /// Returns the differences without changing anything.
     #[boxed]
     pub(super) async fn preview(&self) -> Result<SetupReport, SetupError> {
-        let plans = self.plan(&self.local_history()?)?;
+        let history = self.completed(&*self.scope.stored_history()?)?;
+        let plans = self.plan(&history)?;
         self.check(&plans).await?;
-        Ok(report::of(&plans, &self.file.lines))
+        self.report(&plans, &history)
+    }
+
+    /// Returns the report of a start that has nothing to store, and therefore needs no quorum.
+    fn unchanged_start(&self) -> Result<Option<SetupReport>, SetupError> {
+        let history = self.completed(&*self.scope.stored_history()?)?;
+        let (plans, mut next) = (self.plan(&history)?, history.clone());
+        // A file that was only rewritten is no news.
+        next.author.origin.modified = 0;
+        outcome::record(&mut next, &plans);
+        outcome::record_start(&mut next, &plans);
+        for (node, start) in &mut next.starts {
+            start.mtime = history.starts.get(node).map_or(0, |it| it.mtime);
+        }
+        let has_never_declared = self.file.state.is_empty() && history.items.is_empty();
+        let is_unchanged = next.items == history.items
+            && (next.starts == history.starts || has_never_declared)
+            && !plans.iter().any(EntityPlan::changes_registry);
+        is_unchanged.then(|| self.report(&plans, &history)).transpose()
     }
 
     /// Applies the file, and returns the differences that it found.
     #[boxed]
     pub(super) async fn apply(&self) -> Result<SetupReport, SetupError> {
         let mut lapsed = None;
-        let (mut lease, history) = loop {
-            // A restart with a file that has nothing new needs no quorum. A command always commits,
-            // because this replica may be stale.
-            if self.mode == Mode::Startup {
-                let history = self.local_history()?;
-                let plans = self.plan(&history)?;
-                let mut next = History { file: Origin::default(), ..history.clone() };
-                plan::record_success(&mut next, &plans);
-                if next.items == history.items && !plans.iter().any(EntityPlan::changes_registry) {
-                    return Ok(report::of(&plans, &self.file.lines));
-                }
+        let (mut lease, stored) = loop {
+            // A command always commits, because this replica may be stale.
+            if !self.is_command()
+                && let Some(report) = self.unchanged_start()?
+            {
+                return Ok(report);
             }
             match Lease::take(&self.scope, lapsed).await? {
                 Some(taken) => break taken,
                 None => lapsed = Lease::await_turn(&self.scope).await?,
             }
         };
-        let mut history = self.completed(&history)?;
-        let result = self.change(&history, &mut lease).await;
-        if let Ok(plans) = &result {
-            plan::record_success(&mut history, plans);
-        } else {
-            let plans = self.plan(&history).unwrap_or_default();
-            plan::record_matches(&mut history, &plans);
-            // The edit of the account may have been stored.
-            history.pending = lease.pending.clone();
-        }
+        let mut history = self.completed(&stored)?;
+        let result = self.change(&mut history, &mut lease).await;
         let released = lease.release(history).await;
-        let report = report::of(&result?, &self.file.lines);
+        let report = result?;
         report::count(&report);
-        released.map(|()| report)
+        released.map(|()| report).map_err(|it| it.followed_by("; all changes were stored"))
     }
 
+    /// Stores the changes, compares the result with the file, and records it in `history`.
     #[boxed]
     async fn change(
         &self,
-        history: &History,
+        history: &mut History,
         lease: &mut Lease<'_>,
-    ) -> Result<Vec<EntityPlan>, SetupError> {
+    ) -> Result<SetupReport, SetupError> {
         let plans = self.plan(history)?;
         self.check(&plans).await?;
-        for plan in changing(&plans, Kind::Target).filter(|it| !is_deleted(it)) {
+        let mut report = self.report(&plans, history)?;
+        let stored = self.store(&plans, history, lease).await;
+        if stored.is_err() {
+            // The edit of the account may have been stored.
+            history.pending.clone_from(&lease.pending);
+        }
+        let (done, missing) = outcome::compare(&plans, &self.state(history)?);
+        if let Err(error) = stored {
+            let stayed = report::of(&done, history, &self.file.lines).changes.into_iter();
+            let stayed: Vec<_> = stayed.filter(report::is_write).map(|it| it.item).collect();
+            outcome::record(history, &done);
+            let list = |it: &[String]| if it.is_empty() { "nothing".into() } else { it.join(", ") };
+            let (stayed, missing) = (list(&stayed), list(&missing));
+            return Err(error.followed_by(&format!("; stored: {stayed}; not confirmed: {missing}")));
+        }
+        outcome::record(history, &plans);
+        outcome::record_start(history, &plans);
+        let reason = "the cluster has another value after the change; repeat the command";
+        let differences =
+            missing.into_iter().map(|it| report::remaining(it, SetupAction::Keep, reason.into()));
+        report.changes.extend(differences);
+        Ok(report)
+    }
+
+    #[boxed]
+    async fn store(
+        &self,
+        plans: &[EntityPlan],
+        history: &History,
+        lease: &mut Lease<'_>,
+    ) -> Result<(), SetupError> {
+        for plan in changing(plans, Kind::Target).filter(|it| !is_deleted(it)) {
             lease.renew().await?;
             self.store_target(plan).await?;
         }
-        let buckets: Vec<_> = changing(&plans, Kind::Bucket).filter(|it| !is_deleted(it)).collect();
+        let buckets: Vec<_> = changing(plans, Kind::Bucket).filter(|it| !is_deleted(it)).collect();
         for batch in buckets.chunks(CONCURRENT_BUCKETS) {
             self.store_buckets(batch, lease).await?;
         }
         lease.renew().await?;
-        let secrets = changing(&plans, Kind::Key).filter_map(|plan| {
+        let secrets = changing(plans, Kind::Key).filter_map(|plan| {
             let (field, secret) = plan.writes().find(|it| it.0 == "secret")?;
             Some((plan.entity.name.clone(), Digest::of(field, secret)))
         });
@@ -144,13 +226,13 @@ impl Run<'_> {
                 )
                 .await?;
         }
-        self.edit_account(&plans, Edit::Commit).await?;
+        self.edit_account(plans, Edit::Commit).await?;
         for plan in plans.iter().rev().filter(|it| it.entity.kind < Kind::Policy && is_deleted(it))
         {
             lease.renew().await?;
             self.delete(&plan.entity).await?;
         }
-        Ok(plans)
+        Ok(())
     }
 
     /// Converts the failure of a write to a field.
@@ -174,15 +256,47 @@ impl Run<'_> {
     #[boxed]
     async fn check(&self, plans: &[EntityPlan]) -> Result<(), SetupError> {
         self.check_locally(plans).map_err(|problem| self.file.lines.error(problem))?;
-        for EntityPlan { entity, .. } in changing(plans, Kind::Bucket).filter(|it| is_deleted(it)) {
-            let Some(bucket) = self.scope.registry().bucket(&entity.name) else { continue };
-            if !Box::pin(self.scope.registry().is_bucket_empty(&bucket)).await? {
-                let message =
-                    "cannot prune a bucket that is not empty; empty it, or declare it again";
-                return Err(self.file.lines.error(entity.problem("", message)));
-            }
+        if matches!(self.mode, Mode::Startup | Mode::Command { force: false, .. }) {
+            pitfalls::check(plans).map_err(|problem| self.file.lines.error(problem))?;
+        }
+        self.check_confirmed(plans).map_err(|problem| self.file.lines.error(problem))?;
+        for plan in changing(plans, Kind::Bucket).filter(|it| is_deleted(it)) {
+            self.check_empty(&plan.entity).await?;
         }
         self.edit_account(plans, Edit::Trial).await
+    }
+
+    fn check_confirmed(&self, plans: &[EntityPlan]) -> Parsed<()> {
+        let Some(confirmed) = self.confirmed else { return Ok(()) };
+        for plan in plans {
+            let fields = plan.fields.iter().filter(|it| it.action == Action::Delete);
+            let mut pruned =
+                is_deleted(plan).then_some("").into_iter().chain(fields.map(|it| it.field));
+            if let Some(field) = pruned.find(|it| !confirmed.contains(&plan.entity.path(it))) {
+                let message = "the confirmed plan did not prune this; repeat the command";
+                return Err(plan.entity.problem(field, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a bucket has objects, entries or open uploads.
+    #[boxed]
+    async fn check_empty(&self, entity: &Entity) -> Result<(), SetupError> {
+        let Some(bucket) = self.scope.registry().bucket(&entity.name) else { return Ok(()) };
+        let request = ListUploads { max: 1, ..ListUploads::default() };
+        let open = Box::pin(self.scope.catalog.uploads().list(&bucket, &request)).await;
+        let open = open.map_err(|error| {
+            SetupError::Unavailable(format!("cannot list the uploads of {}: {error}", bucket.name))
+        })?;
+        let message = if !Box::pin(self.scope.registry().is_bucket_empty(&bucket)).await? {
+            "cannot prune a bucket that is not empty; empty it, or declare it again"
+        } else if !open.uploads.is_empty() {
+            "cannot prune a bucket that has an open multipart upload; abort that, or declare it again"
+        } else {
+            return Ok(());
+        };
+        Err(self.file.lines.error(entity.problem("", message)))
     }
 
     fn check_locally(&self, plans: &[EntityPlan]) -> Parsed<()> {
@@ -210,9 +324,10 @@ impl Run<'_> {
         }
         // A misspelled name would otherwise leave an application without access.
         for plan in plans {
-            let Some((field, grants)) = plan.writes().find(|it| it.0 == "buckets") else {
-                continue;
-            };
+            let is_declared =
+                |it: &&FieldPlan| matches!(it.action, Action::Create | Action::Update);
+            let declared = plan.fields.iter().filter(is_declared).find(|it| it.field == "buckets");
+            let Some(FieldPlan { field, after: grants, .. }) = declared else { continue };
             for (name, input) in plan.entity.input(field, grants).entries()? {
                 if !self.file.state.contains_key(&Kind::Bucket.named(name))
                     && registry.bucket(name).is_none()
@@ -316,6 +431,7 @@ impl Run<'_> {
                 .map_err(|it| self.target_failure(entity, it));
         }
         let Some(bucket) = registry.bucket(&entity.name) else { return Ok(()) };
+        self.check_empty(entity).await?;
         let deleted = self.scope.catalog.kv().delete_bucket(&bucket).await;
         deleted.map_err(|(error, reason)| match reason {
             Some(reason) => self.file.lines.error(entity.problem("", reason)),

@@ -7,8 +7,8 @@ use quorate_catalog::key_name_of_id;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::settings::{
-    BucketSettings, DefaultEncryption, DefaultKey, Policy, Purpose, ReplicationRule,
-    SettingsChange, SubscriptionRules,
+    BucketSettings, DefaultEncryption, DefaultKey, Grantee, KvMode, Policy, Purpose,
+    ReplicationRule, SettingsChange, SubscriptionRules,
 };
 use quorate_registry::{
     BucketRecord, CreateBucket, Registry, RegistryError, TargetKind, Versioning,
@@ -53,6 +53,15 @@ pub(super) fn state_of(registry: &Registry, bucket: &BucketRecord) -> BucketStat
     }
 }
 
+/// Returns the names and descriptions of the access to a bucket that a setup file cannot declare.
+pub(super) fn access_without_field(bucket: &BucketRecord) -> Vec<(&'static str, &'static str)> {
+    let mut grantees = bucket.settings.acl.iter().flat_map(|acl| &acl.0).map(|grant| &grant.0);
+    let has_acl = grantees.any(|it| *it != Grantee::User(bucket.owner.clone()));
+    let acl = has_acl.then_some(("acl", "the bucket's ACL gives access to others"));
+    let has_grants = !bucket.settings.grants.is_empty();
+    acl.into_iter().chain(has_grants.then_some(("grants", "other accounts have access"))).collect()
+}
+
 /// Returns the reason why a field cannot change from its value in `old`, if there is one.
 fn permanence(field: &str, old: &BucketState, new: &BucketState) -> Option<&'static str> {
     match field {
@@ -88,6 +97,9 @@ impl Scope<'_> {
             if let Some(reason) = old.as_ref().and_then(|old| permanence(field, old, &new)) {
                 return Err(entity.problem(field, reason));
             }
+        }
+        if old.is_none() && !plan.writes().any(|it| it.0 == "kv") {
+            new.settings.kv = KvMode::for_level(new.level);
         }
         self.check_combination(plan, &new)?;
         Ok(new)

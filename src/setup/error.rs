@@ -23,6 +23,12 @@ impl SetupError {
     pub(super) fn without_line(message: impl Into<String>) -> Self {
         Self::Invalid { line: None, message: message.into() }
     }
+
+    pub(super) fn followed_by(mut self, text: &str) -> Self {
+        let (Self::Invalid { message, .. } | Self::Unavailable(message)) = &mut self;
+        message.push_str(text);
+        self
+    }
 }
 
 /// Returns whether the same change would be rejected again.

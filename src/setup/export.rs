@@ -57,6 +57,10 @@ pub(super) fn table(entity: &Entity, fields: &Fields) -> String {
                 {
                     format!("{field} = false\n")
                 }
+                // The mode of a new bucket would follow its level.
+                ("kv", Value::Null) if fields.contains_key(field) => {
+                    "kv = \"siblings\"\n".to_owned()
+                }
                 (_, Value::Null) => continue,
                 ("replicas", _) if *value == DEFAULT_REPLICAS => continue,
                 ("policy" | "document", _) => {
@@ -72,6 +76,12 @@ pub(super) fn table(entity: &Entity, fields: &Fields) -> String {
 impl Scope<'_> {
     /// Returns the file. `account` is the name by which the operator selected the account.
     pub(super) fn export(&self, account: Option<&str>) -> Result<String, SetupError> {
+        if let Some(name) = self.registry().unreadable_targets().first() {
+            return Err(SetupError::without_line(format!(
+                "cannot export the target '{name}', because this node cannot decrypt it; set \
+                 cluster.previous_secret to the secret that encrypted it, or remove the target"
+            )));
+        }
         let mut text = "# Secrets are omitted. For another cluster, uncomment their lines and set the variables.\n".to_owned();
         text.extend(self.omissions()?.iter().map(|it| format!("# Not included: {it}.\n")));
         text.extend(account.map(|account| format!("\naccount = {}\n", quoted(account))));

@@ -12,6 +12,7 @@ use super::bucket_state::BucketState;
 use super::error::SetupError;
 use super::history::Digest;
 use super::input::{Input, Parsed, Problem, join, or_null};
+use super::pitfalls::invisible_character;
 use super::policies::PublicAccess;
 use super::schema::{Entity, Fields, Kind, Source, State};
 use super::{identities, targets};
@@ -33,10 +34,14 @@ pub(super) struct Lines(BTreeMap<String, usize>);
 pub(super) struct Declaration {
     /// The account that owns the buckets and identities, if it is not the root account.
     pub(super) account: Option<String>,
+    /// The name that identifies the file instead of its path.
+    pub(super) name: Option<String>,
     pub(super) state: State,
     pub(super) lines: Lines,
     /// The digest of the text.
     pub(super) digest: Digest,
+    /// The digest of all declared values, including those from variables and other files.
+    pub(super) content: Digest,
 }
 
 impl Lines {
@@ -107,26 +112,49 @@ impl Conversion {
     }
 }
 
-/// Names the usual cause of a syntax error in `line`. It never quotes the line, which may be secret.
-fn syntax_hint(line: &str) -> &'static str {
-    let line = line.trim();
-    let before_value = line.split('=').next().unwrap_or_default();
-    if line.starts_with("```") {
-        "; remove the Markdown fence"
-    } else if line.starts_with("//") {
-        "; a comment starts with #"
-    } else if line.starts_with(['{', '-']) || before_value.contains(':') {
-        "; a setup file is TOML, not YAML or JSON"
-    } else if line.contains(['“', '”', '‘', '’']) {
-        "; replace the typographic quotes with straight ones"
-    } else if line.contains('\u{a0}') {
-        "; replace the non-breaking space with an ordinary one"
+/// Names what pasting has left in `line`. It never quotes the line, which may be secret.
+fn paste_damage(line: &str) -> Option<String> {
+    if ["```", "~~~"].iter().any(|it| line.trim().starts_with(it) || line.trim().ends_with(it)) {
+        Some("a Markdown fence; remove it".to_owned())
+    } else if line.contains(['“', '”', '„', '‘', '’', '«', '»']) {
+        Some("typographic quotes; replace them with straight ones".to_owned())
     } else {
-        ""
+        invisible_character(line)
     }
 }
 
+/// Returns the error for a file that is not TOML. It starts with the usual cause, if there is one.
+fn syntax_error(text: &str, line: Option<usize>, message: &str) -> SetupError {
+    let (text, index) = (text.trim_start_matches('\u{feff}'), line.unwrap_or(1) - 1);
+    let faulty = text.lines().nth(index).unwrap_or_default();
+    let before_value = faulty.split('=').next().unwrap_or_default().trim();
+    let cause = if let Some(damage) = paste_damage(faulty) {
+        format!("the line has {damage}")
+    } else if before_value.starts_with("//") {
+        "a comment starts with #".to_owned()
+    } else if before_value.starts_with(['{', '-']) || before_value.contains(':') {
+        "a setup file is TOML, not YAML or JSON".to_owned()
+    } else {
+        // The parser may notice the damage only on another line.
+        let mut lines = text.lines().zip(1..).filter(|it| !it.0.trim_start().starts_with('#'));
+        let other =
+            lines.find_map(|(it, at)| Some(format!("; line {at} has {}", paste_damage(it)?)));
+        format!("{message}{}", other.unwrap_or_default())
+    };
+    SetupError::Invalid { line, message: format!("invalid TOML: {cause}") }
+}
+
+fn content_of(state: &State) -> Digest {
+    Digest::of("", &state.iter().map(|(entity, fields)| json!([entity.path(""), fields])).collect())
+}
+
 impl Declaration {
+    /// Returns a declaration that has no text.
+    pub(super) fn of_state(state: State) -> Self {
+        let (lines, content) = (Lines::default(), content_of(&state));
+        Self { account: None, name: None, state, lines, digest: content, content }
+    }
+
     /// Parses a file. `resolve` supplies the variables and files that it refers to.
     pub(super) fn parse(text: &str, resolve: &mut Resolver<'_>) -> Result<Self, SetupError> {
         if text.len() > BYTES_MAX {
@@ -135,22 +163,22 @@ impl Declaration {
         let breaks = text.match_indices('\n').map(|(offset, _)| offset).collect();
         let mut conversion = Conversion { breaks, lines: Lines::default() };
         let document = DeTable::parse(text).map_err(|error| {
-            let line = error.span().map(|span| conversion.line_at(span.start));
-            let hint = line.and_then(|line| text.lines().nth(line - 1)).map_or("", syntax_hint);
-            SetupError::Invalid {
-                line,
-                message: format!("invalid TOML: {}{hint}", error.message()),
-            }
+            syntax_error(text, error.span().map(|it| conversion.line_at(it.start)), error.message())
         })?;
         let root = conversion.table(document.get_ref(), "");
         let mut file = Self {
-            account: None,
-            state: State::new(),
             lines: conversion.lines,
             digest: Digest::of("", &text.into()),
+            ..Self::of_state(State::new())
         };
         let read = file.read(&Input { value: &root, path: String::new() }, resolve);
-        read.map_err(|problem| file.lines.error(problem))?;
+        read.map_err(|mut problem| {
+            let line = file.lines.of(&problem.path).and_then(|it| text.lines().nth(it - 1));
+            let damage = line.and_then(|it| invisible_character(it.trim_start_matches('\u{feff}')));
+            problem.message.extend(damage.map(|it| format!("; the line has {it}")));
+            file.lines.error(problem)
+        })?;
+        file.content = content_of(&file.state);
         if file.state.values().map(|fields| fields.len() + 1).sum::<usize>() > ITEMS_MAX {
             let message = format!("the file has more than {ITEMS_MAX} entities and settings");
             return Err(SetupError::without_line(message));
@@ -159,8 +187,9 @@ impl Declaration {
     }
 
     fn read(&mut self, root: &Input<'_>, resolve: &mut Resolver<'_>) -> Parsed<()> {
-        root.only(&[&Kind::ALL.map(Kind::section)[..], &["account"]].concat())?;
+        root.only(&[&Kind::ALL.map(Kind::section)[..], &["account", "name"]].concat())?;
         self.account = Some(root.get("account").text()?.to_owned()).filter(|it| !it.is_empty());
+        self.name = Some(root.get("name").text()?.to_owned()).filter(|it| !it.is_empty());
         for kind in Kind::ALL {
             for (name, input) in root.get(kind.section()).entries()? {
                 self.read_entity(kind.named(name), &input, resolve)?;

@@ -1,7 +1,7 @@
 //! The record of the values that setup files have declared for an account.
 //!
-//! The record never decides what the cluster does. It only tells a new declaration from one that an
-//! operator has since overridden. It holds digests, and is encrypted like every registry document.
+//! The record never decides what the cluster does. It only tells a declared value from an operator's,
+//! and names the files that declared it. It holds digests, and is encrypted like every registry document.
 //!
 //! Each cluster writes its own record, so the records of sites never conflict. A cluster also reads
 //! the records of other sites and of an imported export, because it has their entities.
@@ -12,10 +12,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use quorate_registry::OwnerId;
+
+use super::author::{Author, FileId, Start};
+use super::grants;
+use super::plan::DISABLED;
 use super::schema::{Entity, Kind};
 
 /// The number of earlier values that are remembered for each field.
 const VALUES_MAX: usize = 50;
+
+/// The number of files that are remembered for each field.
+const FILES_MAX: usize = 6;
 
 /// The size above which old values are forgotten, in bytes. A document holds at most 1 MiB.
 const BYTES_MAX: usize = 900 << 10;
@@ -37,9 +45,6 @@ impl Digest {
     }
 }
 
-/// Build systems give their files a constant time near the Unix epoch, which says nothing about age.
-const DATED_FROM_UNIX_MS: u64 = 946_684_800_000;
-
 /// The identity and the age of a setup file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
@@ -48,13 +53,8 @@ pub(super) struct Origin {
     pub(super) modified: u64,
     #[serde(rename = "t")]
     pub(super) text: Digest,
-}
-
-impl Origin {
-    /// The same text is never older, because it may come with a new secret in a variable.
-    pub(super) fn is_older_than(self, other: Self) -> bool {
-        (DATED_FROM_UNIX_MS..other.modified).contains(&self.modified) && self.text != other.text
-    }
+    #[serde(rename = "c", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_command: bool,
 }
 
 /// The history of one field, or of an entity's existence.
@@ -73,6 +73,15 @@ pub(super) struct Record {
     /// The newest file that declared or pruned the field.
     #[serde(rename = "o")]
     pub(super) origin: Origin,
+    /// The files that have declared the field since it was last released.
+    #[serde(rename = "f", skip_serializing_if = "Vec::is_empty")]
+    pub(super) files: Vec<FileId>,
+    /// The grants in the value that a file last declared.
+    #[serde(rename = "g", skip_serializing_if = "Vec::is_empty")]
+    pub(super) grants: Vec<Digest>,
+    /// Whether the field is `disabled`, and was set because a file omitted the entity.
+    #[serde(rename = "w", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_withdrawn: bool,
 }
 
 impl Record {
@@ -81,7 +90,19 @@ impl Record {
         if is_news && file.modified > self.origin.modified {
             self.origin = file;
         }
-        self.current = current;
+        (self.current, self.is_withdrawn) = (current, false);
+    }
+
+    fn claim(&mut self, files: &[FileId]) {
+        for file in files {
+            if !self.files.contains(file) {
+                self.files.push(*file);
+            }
+        }
+        // The first files are usually those of starting nodes, which outlast temporary checkouts.
+        while self.files.len() > FILES_MAX {
+            self.files.remove(FILES_MAX / 2);
+        }
     }
 }
 
@@ -102,12 +123,21 @@ pub(super) struct History {
     pub(super) lease: Option<String>,
     /// The secrets that an edit of the account may have stored without recording them.
     pub(super) pending: Option<PendingSecrets>,
+    /// The account that owns the entities.
+    pub(super) owner: Option<OwnerId>,
+    /// The file with which each member last started, by node ID.
+    pub(super) starts: BTreeMap<String, Start>,
+    /// The names or paths of the files that the records refer to.
+    pub(super) labels: Vec<(FileId, String)>,
     /// The records of other clusters.
     #[serde(skip)]
     pub(super) others: Vec<Arc<History>>,
+    /// The history of the variables if this is that of files, and conversely.
+    #[serde(skip)]
+    pub(super) peers: Vec<Arc<History>>,
     /// The file that is being applied.
     #[serde(skip)]
-    pub(super) file: Origin,
+    pub(super) author: Author,
 }
 
 /// The secrets that an edit is about to store. Without this intent, a key that was created just before
@@ -120,16 +150,30 @@ pub(super) struct PendingSecrets {
     pub(super) secrets: BTreeMap<String, Digest>,
 }
 
-fn key(entity: &Entity, field: &str) -> String {
+pub(super) fn key(entity: &Entity, field: &str) -> String {
     format!("{}/{}/{field}", entity.kind.section(), entity.name)
 }
 
+/// Returns the entity and the field of a record's key.
+pub(super) fn parse_key(key: &str) -> Option<(Entity, &str)> {
+    let (section, rest) = key.split_once('/')?;
+    let (name, field) = rest.rsplit_once('/')?;
+    Some((Kind::ALL.into_iter().find(|it| it.section() == section)?.named(name), field))
+}
+
 impl History {
+    /// Returns the record that this history itself has of a field, while some file declares it.
+    pub(super) fn local(&self, entity: &Entity, field: &str) -> Option<&Record> {
+        self.items.get(&key(entity, field)).filter(|it| it.current.is_some())
+    }
+
+    /// Returns the record of a field, with the earlier values and the age from all clusters.
     pub(super) fn of(&self, entity: &Entity, field: &str) -> Record {
-        let (key, mut merged) = (key(entity, field), Record::default());
+        let key = key(entity, field);
         let histories = std::iter::once(self).chain(self.others.iter().map(|it| &**it));
-        for (index, record) in histories.filter_map(|it| it.items.get(&key)).enumerate() {
-            merged.current = if index == 0 { record.current } else { merged.current };
+        let mut records = histories.filter_map(|it| it.items.get(&key));
+        let mut merged = records.next().cloned().unwrap_or_default();
+        for record in records {
             if record.origin.modified > merged.origin.modified {
                 merged.origin = record.origin;
             }
@@ -137,6 +181,25 @@ impl History {
             merged.declined.extend(&record.declined);
         }
         merged
+    }
+
+    /// Returns whether `value` is what a file or a variable, of any cluster, last gave a field.
+    pub(super) fn has_declared(&self, entity: &Entity, field: &str, value: &Value) -> bool {
+        let others = self.others.iter().chain(&self.peers).map(|it| &**it);
+        let mut records =
+            std::iter::once(self).chain(others).filter_map(|it| it.local(entity, field));
+        records.any(|it| it.current == Some(Digest::of(field, value)))
+    }
+
+    pub(super) fn is_declared_by_peer(&self, entity: &Entity, field: &str) -> bool {
+        self.peers.iter().any(|it| it.local(entity, field).is_some())
+    }
+
+    /// Returns the names or paths of the other files that have declared a field.
+    pub(super) fn other_files(&self, entity: &Entity, field: &str) -> Vec<&str> {
+        let files = self.local(entity, field).map(|it| &it.files[..]).unwrap_or_default();
+        let is_other = |id: &FileId| files.contains(id) && !self.author.claims.contains(id);
+        self.labels.iter().filter(|it| is_other(&it.0)).map(|it| it.1.as_str()).collect()
     }
 
     /// Records the pending secrets as applied, unless `account` shows that no edit followed them.
@@ -152,7 +215,9 @@ impl History {
 
     /// Forgets old values until the record fits into a document, and secrets last.
     pub(super) fn shrink(&mut self) {
-        let steps: [fn(&str, &mut Record) -> bool; 4] = [
+        self.labels.extend(self.author.label.clone().filter(|it| !self.labels.contains(it)));
+        self.labels.retain(|(id, _)| self.items.values().any(|it| it.files.contains(id)));
+        let steps: [fn(&str, &mut Record) -> bool; 5] = [
             |key, record| {
                 record.current.is_some() || key.ends_with('/') || key.ends_with("/secret")
             },
@@ -166,12 +231,19 @@ impl History {
                 record.applied.truncate(2);
                 record.current.is_some()
             },
+            |_, record| {
+                record.applied.truncate(1);
+                record.files.truncate(1);
+                record.grants.clear();
+                true
+            },
         ];
         for keeps in steps {
             if serde_json::to_vec(self).is_ok_and(|it| it.len() <= BYTES_MAX) {
                 return;
             }
             self.items.retain(|key, record| keeps(key, record));
+            self.starts.values_mut().for_each(|it| it.skipped.truncate(1));
         }
     }
 
@@ -179,35 +251,51 @@ impl History {
     pub(super) fn record(&mut self, entity: &Entity, field: &str, value: &Value) {
         let (record, digest) =
             (self.items.entry(key(entity, field)).or_default(), Digest::of(field, value));
-        record.set(Some(digest), self.file);
+        record.set(Some(digest), self.author.origin);
+        record.claim(&self.author.claims);
+        record.grants = grants::of(entity.kind, field, value);
         remember(&mut record.applied, digest);
     }
 
+    /// Records that an entity was disabled because the file omits it.
+    pub(super) fn record_disabling(&mut self, entity: &Entity) {
+        self.record(entity, DISABLED, &Value::Bool(true));
+        self.items.entry(key(entity, DISABLED)).or_default().is_withdrawn = true;
+    }
+
+    /// Records that the file declares a field that is already known.
+    pub(super) fn claim(&mut self, entity: &Entity, field: &str) {
+        if let Some(record) = self.items.get_mut(&key(entity, field)) {
+            record.claim(&self.author.claims);
+        }
+    }
+
+    /// Records that the file declares a value, and that the field keeps an operator's.
     pub(super) fn decline(&mut self, entity: &Entity, field: &str, value: &Value) {
         let (record, digest) =
             (self.items.entry(key(entity, field)).or_default(), Digest::of(field, value));
-        if !record.applied.contains(&digest) {
-            remember(&mut record.declined, digest);
-        }
+        record.set(record.current.or(Some(digest)), self.author.origin);
+        record.claim(&self.author.claims);
+        record.grants = grants::of(entity.kind, field, value);
     }
 
     /// Records that no file declares a field any more. Its earlier values stay known.
     pub(super) fn release(&mut self, entity: &Entity, field: &str) {
         if let Some(record) = self.items.get_mut(&key(entity, field)) {
-            record.set(None, self.file);
+            record.set(None, self.author.origin);
+            record.files.clear();
+            record.grants.clear();
+            record.declined.clear();
         }
     }
 
     /// Returns the entities that files have declared and not pruned.
     pub(super) fn entities(&self) -> Vec<Entity> {
-        let entity = |key: &str| {
-            let (section, name) = key.strip_suffix('/')?.split_once('/')?;
-            Some(Kind::ALL.into_iter().find(|it| it.section() == section)?.named(name))
-        };
-        self.items
-            .iter()
-            .filter(|it| it.1.current.is_some())
-            .filter_map(|it| entity(it.0))
+        let declared = self.items.iter().filter(|it| it.1.current.is_some());
+        declared
+            .filter_map(|it| parse_key(it.0))
+            .filter(|it| it.1.is_empty())
+            .map(|it| it.0)
             .collect()
     }
 }

@@ -130,6 +130,19 @@ pub(super) fn entities_of(account: &Account) -> Vec<Entity> {
     policies.chain(identities(Kind::Group)).chain(identities(Kind::User)).chain(keys).collect()
 }
 
+/// Returns the keys of a user, or the members of a group.
+pub(super) fn dependents(account: &Account, Entity { kind, name }: &Entity) -> Vec<Entity> {
+    match (kind, account.identity(identity_kind(*kind), name)) {
+        (Kind::User, Ok(_)) => {
+            account.keys_of(Some(name)).map(|it| Kind::Key.named(&it.id)).collect()
+        }
+        (Kind::Group, Ok(group)) => {
+            account.members(group).map(|it| Kind::User.named(&it.name)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// The failure of one write, before it is attributed to a field.
 enum Failure {
     Value(Problem),

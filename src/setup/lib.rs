@@ -2,23 +2,27 @@
 //! node.
 //!
 //! `file` converts a file, and `scope` converts the registry, into the same form (`schema`). `plan`
-//! compares the two, and `apply` checks the result and writes it.
+//! compares the two with the `history` of earlier files, and `apply` checks the result and writes it.
 //!
 //! # Invariants
 //! 1. The registry is the only source of truth. No request consults a file or its history.
-//! 2. A file at startup never undoes a later change, and never revives a revoked key (`plan`).
+//! 2. A file at startup never undoes an operator's change, and never revives a revoked key (`plan`).
 //! 3. No report, export, log line or error contains a secret.
 
 mod apply;
+mod author;
 mod bucket_state;
 mod buckets;
 mod error;
 mod export;
 mod file;
+mod grants;
 mod history;
 mod identities;
 mod input;
 mod lease;
+mod outcome;
+mod pitfalls;
 mod plan;
 mod policies;
 mod render;
@@ -26,8 +30,10 @@ mod report;
 mod rules;
 mod schema;
 mod scope;
+mod skipped;
 mod source;
 mod targets;
+mod variables;
 
 #[cfg(test)]
 mod tests;
@@ -52,6 +58,7 @@ use scope::Scope;
 pub use error::SetupError;
 pub use policies::PublicAccess;
 pub use source::SetupFile;
+pub use variables::Variables;
 
 /// The pause before a starting node tries again to reach a quorum, or to apply a rejected file.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -79,8 +86,12 @@ impl Setup<'_> {
     ) -> Result<SetupReport, SetupError> {
         let file = source::parse_request(&request)?;
         // A failed command that should have written the file must not remove every user.
-        if file.state.is_empty() && request.prune && !request.force && !request.dry_run {
-            let message = "the file declares nothing, so pruning would remove everything; check \
+        let is_blank = request.text.trim().is_empty();
+        if (is_blank || file.state.is_empty() && request.prune)
+            && !request.force
+            && !request.dry_run
+        {
+            let message = "the file declares nothing, so it would withdraw or prune everything; check \
                            the result with --dry-run, and add --force";
             return Err(SetupError::without_line(message));
         }
@@ -88,7 +99,9 @@ impl Setup<'_> {
             scope: self.scope_of(&file, default_level)?,
             file: &file,
             mode: Mode::Command { prune: request.prune, force: request.force },
-            modified: self.catalog.coordinator().context().clock.wall().0,
+            path: request.path.as_deref(),
+            mtime: 0,
+            confirmed: request.confirmed.as_deref(),
         };
         if request.dry_run { run.preview().await } else { run.apply().await }
     }
@@ -114,21 +127,54 @@ impl Setup<'_> {
         })
     }
 
+    /// Applies the variables of a starting node.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster cannot store a change.
+    #[boxed]
+    pub async fn apply_variables(&self, variables: &Variables) -> Result<(), SetupError> {
+        let scope = Scope::of_owner(*self, variables.owner.clone(), Level::Strong);
+        let (file, scope) =
+            (variables.declaration(&scope), Scope { is_of_variables: true, ..scope });
+        let run = Run {
+            scope,
+            file: &file,
+            mode: Mode::Variables,
+            path: None,
+            mtime: 0,
+            confirmed: None,
+        };
+        run.apply().await.map(|report| log_changes(&report, "variables"))
+    }
+
+    /// Ends the findings about the file that this node had before it started without one.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster cannot store the change.
+    #[boxed]
+    pub async fn start_without_file(&self) -> Result<(), SetupError> {
+        self.forget_skipped(None).await
+    }
+
+    #[boxed]
+    async fn try_start(&self, file: &SetupFile, default_level: Level) -> Result<(), SetupError> {
+        let run = Run {
+            scope: self.scope_of(&file.declaration, default_level)?,
+            file: &file.declaration,
+            mode: Mode::Startup,
+            path: file.request.path.as_deref(),
+            mtime: file.modified,
+            confirmed: None,
+        };
+        self.forget_skipped(Some(&run.scope.document_name()?)).await?;
+        run.apply().await.map(|report| log_changes(&report, "setup file"))
+    }
+
     /// Applies the file of a starting node, and retries until that succeeds.
     #[boxed]
     pub async fn apply_at_startup(&self, file: &SetupFile, default_level: Level) {
         let (clock, mut reported) = (&self.catalog.coordinator().context().clock, None);
-        loop {
-            // A time in the future would make all later files look older.
-            let (modified, file) = (file.modified.min(clock.wall().0), &file.declaration);
-            let result = match self.scope_of(file, default_level) {
-                Ok(scope) => Run { scope, file, mode: Mode::Startup, modified }.apply().await,
-                Err(error) => Err(error),
-            };
-            let error = match result {
-                Ok(report) => return report.changes.iter().for_each(log_change),
-                Err(error) => error,
-            };
+        while let Err(error) = self.try_start(file, default_level).await {
             let is_rejected = matches!(error, SetupError::Invalid { .. });
             if reported.as_ref() != Some(&error) && is_rejected {
                 log::error!(%error, "failed to apply the setup file; correct it and restart the node");
@@ -141,18 +187,16 @@ impl Setup<'_> {
     }
 }
 
-fn log_change(SetupChange { item, action, line, reason, .. }: &SetupChange) {
-    match action {
-        SetupAction::Keep => log::warn!(
-            item,
-            line,
-            reason,
-            "skipped a difference from the setup file; 'quorate apply FILE' overrides the cluster"
-        ),
-        SetupAction::Undeclared => log::warn!(
-            item,
-            "kept something that the setup file no longer declares; 'quorate apply --prune FILE' removes it"
-        ),
-        _ => log::info!(item, "applied a change from the setup file"),
+fn log_changes(report: &SetupReport, source: &str) {
+    for SetupChange { item, action, line, reason, .. } in &report.changes {
+        match action {
+            SetupAction::Keep => {
+                log::warn!(item, source, line, reason, "skipped a difference from a declaration");
+            }
+            SetupAction::Undeclared => {
+                log::info!(item, source, reason, "kept something that is not declared");
+            }
+            _ => log::info!(item, source, reason, "applied a declared change"),
+        }
     }
 }

@@ -143,8 +143,29 @@ pub(super) fn compact(text: &str) -> String {
 pub(super) fn policy_text(input: &Input<'_>) -> Parsed<String> {
     match input.value.get("Statement") {
         Some(_) => Ok(input.value.to_string()),
-        None => input.required().map(str::to_owned),
+        None => {
+            let text = input.required()?;
+            name_instead_of_policy(text)
+                .map_or_else(|| Ok(text.to_owned()), |it| Err(input.problem(it)))
+        }
     }
+}
+
+/// Returns the remedy if `text` names a policy instead of being one.
+fn name_instead_of_policy(text: &str) -> Option<String> {
+    let remedy = match text.trim().to_ascii_lowercase().as_str() {
+        name if name.contains('{') => return None,
+        name @ ("download" | "list" | "upload" | "all") => {
+            format!("for anonymous access to a bucket, write public = \"{name}\"")
+        }
+        "public" | "public-read" | "public-read-write" | "private" | "none" => {
+            "for anonymous access to a bucket, set 'public' to \"download\", \"all\" or false"
+                .into()
+        }
+        name if name.contains(['/', '.']) => "to read a file, write { file = \"PATH\" }".into(),
+        _ => "to attach a policy by its name, list it in the 'policies' of a user or group".into(),
+    };
+    Some(format!("expected a policy document in JSON; {remedy}"))
 }
 
 /// Parses an identity policy. The table `{ dialect = "minio", text = … }` selects MinIO's rules.

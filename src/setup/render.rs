@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use quorate_admin::admin_api::redact_urls;
+use quorate_registry::TargetUrl;
 
 use super::input::{join, quoted};
 use super::policies::PublicAccess;
@@ -36,7 +36,10 @@ pub(super) fn inline(value: &Value) -> String {
 pub(super) fn is_secret(entity: &Entity, field: &str, value: &Value) -> bool {
     match (entity.kind.field(field).map(|it| it.source), value.as_str()) {
         (Some(Source::Secret), Some(_)) => true,
-        (Some(Source::Url), Some(url)) => redact_urls(url) != url,
+        (Some(Source::Url), Some(text)) => {
+            let is_plain = |url: TargetUrl| url.to_string().eq_ignore_ascii_case(text);
+            !text.parse().is_ok_and(is_plain)
+        }
         _ => false,
     }
 }

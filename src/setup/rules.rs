@@ -20,6 +20,7 @@ use quorate_registry::settings::{
 };
 
 use super::input::{Input, Parsed, size, table, unless};
+use super::pitfalls::SEVERAL_VALUES;
 
 /// Returns the items of a list, or else the value itself, without those that are off.
 fn values<'a>(input: &Input<'a>) -> Parsed<Vec<Input<'a>>> {
@@ -206,6 +207,9 @@ fn read_cors_rule(input: &Input<'_>) -> Parsed<CorsRule> {
         exposed: list("expose_headers")?,
         max_age: integer(input, "max_age_seconds")?,
     };
+    if rule.methods.iter().any(|it| it.contains([',', ' '])) {
+        return Err(input.get("methods").problem(SEVERAL_VALUES));
+    }
     input.checked(rule.validate()).map(|()| rule)
 }
 

@@ -38,7 +38,7 @@ pub(super) enum Source {
     Literal,
     /// The setup file, a variable or another file.
     Text,
-    /// The same as `Text`. The value is hidden if it contains credentials or a query.
+    /// The same as `Text`. The value is hidden if it has credentials, or an HTTP path or query.
     Url,
     /// A variable or another file. The value is always hidden.
     Secret,
@@ -109,6 +109,7 @@ const TARGET: &[Field] = &[
     setting("web_identity_token_file"),
     setting("role_arn"),
     retained("sts_url", Source::Url),
+    setting("disabled"),
 ];
 
 const POLICY: &[Field] = &[retained("document", Source::Text)];

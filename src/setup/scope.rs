@@ -19,12 +19,17 @@ use super::input::or_null;
 use super::schema::{Entity, Fields, Kind, State};
 use super::{Setup, buckets, identities, targets};
 
+/// The document with the history of the nodes' variables, which other sites do not share.
+pub(super) const VARIABLES_DOCUMENT: &str = "local/setup-variables";
+
 pub(super) struct Scope<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) placements: Option<&'a Placements>,
     pub(super) owner: OwnerId,
     /// The consistency level of a new bucket that declares none.
     pub(super) default_level: Level,
+    /// Whether the history is that of the variables instead of the account's files.
+    pub(super) is_of_variables: bool,
 }
 
 impl From<IamError> for SetupError {
@@ -39,11 +44,11 @@ impl From<IamError> for SetupError {
 impl<'a> Scope<'a> {
     /// Selects `account`, or else the root account, or else the only account.
     pub(super) fn new(
-        Setup { catalog, placements }: Setup<'a>,
+        setup: Setup<'a>,
         account: Option<&str>,
         default_level: Level,
     ) -> Result<Self, SetupError> {
-        let registry = catalog.registry();
+        let registry = setup.catalog.registry();
         if let Some(reason) = registry.unready() {
             return Err(SetupError::Unavailable(reason));
         }
@@ -62,7 +67,12 @@ impl<'a> Scope<'a> {
                 credential.ok_or_else(|| SetupError::without_line(missing))?.owner.clone()
             }
         };
-        Ok(Self { catalog, placements, owner, default_level })
+        Ok(Self::of_owner(setup, owner, default_level))
+    }
+
+    pub(super) fn of_owner(setup: Setup<'a>, owner: OwnerId, default_level: Level) -> Self {
+        let Setup { catalog, placements } = setup;
+        Self { catalog, placements, owner, default_level, is_of_variables: false }
     }
 
     pub(super) fn registry(&self) -> &'a Registry {
@@ -78,7 +88,10 @@ impl<'a> Scope<'a> {
         format!("{}{}/", Registry::SETUP_DOCUMENT_PREFIX, AccountNumber::of(&self.owner.0))
     }
 
-    fn document_name(&self) -> Result<String, SetupError> {
+    pub(super) fn document_name(&self) -> Result<String, SetupError> {
+        if self.is_of_variables {
+            return Ok(VARIABLES_DOCUMENT.to_owned());
+        }
         let layout = self.catalog.coordinator().layout().map_err(RegistryError::from)?;
         Ok(format!("{}{}", self.document_prefix(), layout.cluster()))
     }
@@ -97,10 +110,18 @@ impl<'a> Scope<'a> {
     pub(super) fn completed(&self, stored: &History) -> Result<History, SetupError> {
         let (own, mut history) = (self.document_name()?, History { lease: None, ..stored.clone() });
         for name in self.registry().document_names(&self.document_prefix()) {
-            if name != own {
+            if self.is_of_variables {
+                history.peers.extend(self.registry().document(&name).ok().flatten());
+            } else if name != own {
                 history.others.extend(self.registry().document(&name)?);
             }
         }
+        if !self.is_of_variables {
+            history.peers.extend(self.registry().document(VARIABLES_DOCUMENT).ok().flatten());
+        }
+        history.owner = Some(self.owner.clone());
+        let layout = self.catalog.coordinator().layout().map_err(RegistryError::from)?;
+        history.starts.retain(|id, _| id.parse().is_ok_and(|it| layout.member(it).is_some()));
         if history.pending.is_some() {
             history.settle(self.account_digest()?);
         }
@@ -144,15 +165,40 @@ impl<'a> Scope<'a> {
 
     /// Returns those of `entities` that exist in this scope.
     pub(super) fn state(&self, entities: Vec<Entity>) -> Result<State, SetupError> {
-        let account = self.account()?;
+        let has_identities = entities.iter().any(|it| it.kind >= Kind::Policy);
+        let account = has_identities.then(|| self.account()).transpose()?;
         let read = |entity: Entity| {
-            let fields = self.fields_of(&account, &entity)?.into_iter();
+            let fields = self.fields_of(account.as_deref(), &entity)?.into_iter();
             Some((entity, fields.map(|(field, value)| (field, or_null(value))).collect()))
         };
         Ok(entities.into_iter().filter_map(read).collect())
     }
 
-    fn fields_of(&self, account: &Account, entity: &Entity) -> Option<Fields> {
+    /// Returns the paths and descriptions of the access through declared entities that has no field.
+    pub(super) fn undeclared_access(
+        &self,
+        declared: &State,
+        history: &History,
+    ) -> Result<Vec<(String, String)>, SetupError> {
+        let (account, mut found) = (self.account()?, Vec::new());
+        for entity in declared.keys() {
+            if entity.kind == Kind::Bucket
+                && let Some(bucket) = self.registry().bucket(&entity.name)
+            {
+                let access = buckets::access_without_field(&bucket).into_iter();
+                found.extend(access.map(|(key, it)| (entity.path(key), it.to_owned())));
+            }
+            for other in identities::dependents(&account, entity) {
+                if !declared.contains_key(&other) && history.of(&other, "").current.is_none() {
+                    let reason = format!("it has the access of {}", entity.path(""));
+                    found.push((other.path(""), reason));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn fields_of(&self, account: Option<&Account>, entity: &Entity) -> Option<Fields> {
         let (registry, name) = (self.registry(), entity.name.as_str());
         match entity.kind {
             Kind::Target if targets::is_internal(registry, name) => None,
@@ -162,7 +208,7 @@ impl<'a> Scope<'a> {
                 let state = buckets::state_of(registry, &bucket);
                 Some(Kind::Bucket.fields().iter().map(|it| (it.name, state.get(it.name))).collect())
             }
-            _ => identities::fields_of(account, entity),
+            _ => identities::fields_of(account?, entity),
         }
     }
 }

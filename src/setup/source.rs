@@ -80,7 +80,11 @@ impl SetupFile {
             within_limit(bytes).map(|()| value)
         };
         let declaration = Declaration::parse(&text, &mut resolve)?;
-        Ok(Self { request: SetupRequest { text, inputs, ..<_>::default() }, declaration, modified })
+        // Links stay unresolved, because their destination often changes with each version.
+        let path = std::path::absolute(path).ok().filter(|it| !it.starts_with("/dev"));
+        let path = path.map(|it| it.to_string_lossy().into_owned());
+        let request = SetupRequest { text, inputs, path, ..<_>::default() };
+        Ok(Self { request, declaration, modified })
     }
 }
 

@@ -22,7 +22,7 @@ fn default_of(field: &str) -> Value {
         "format" => json!(PayloadFormat::default()),
         "backlog_limit" => DEFAULT_BACKLOG_LIMIT.into(),
         "overflow" => json!(OverflowPolicy::default()),
-        "read_only" => false.into(),
+        "read_only" | "disabled" => false.into(),
         _ => "".into(),
     }
 }
@@ -48,7 +48,7 @@ pub(super) fn canonical(field: &str, input: &Input<'_>) -> Parsed<Value> {
         "format" => json!(input.variant::<PayloadFormat>()?),
         "overflow" => json!(input.variant::<OverflowPolicy>()?),
         "backlog_limit" => input.number()?.into(),
-        "read_only" => input.flag()?.into(),
+        "read_only" | "disabled" => input.flag()?.into(),
         _ => input.text()?.trim().into(),
     };
     Ok(without_default(field, value))
@@ -72,6 +72,7 @@ pub(super) fn fields_of(target: &Target) -> Fields {
         ("backlog_limit", target.backlog_limit.into()),
         ("overflow", json!(target.overflow)),
         ("read_only", connection.read_only.into()),
+        ("disabled", connection.disabled.into()),
         ("credentials_file", json!(connection.credentials_file)),
         ("profile", json!(connection.profile)),
         ("web_identity_token_file", json!(connection.web_identity_token_file)),

@@ -3,13 +3,14 @@
 use proptest::prelude::{any, prop, proptest};
 use serde_json::Value;
 
+use super::author::{Author, Edition};
 use super::error::SetupError;
-use super::export;
 use super::file::Declaration;
 use super::history::{Digest, History, PendingSecrets};
-use super::plan::{self, Action, EntityPlan, Mode, Planner, REVOKED};
+use super::plan::{Action, EntityPlan, Mode, Planner, Reason};
 use super::render::is_secret;
 use super::schema::{Kind, State};
+use super::{export, outcome};
 
 pub(super) const EXAMPLE: &str = include_str!("../../tests/fixtures/setup.toml");
 
@@ -46,12 +47,21 @@ pub(super) fn assert_round_trip(state: &State) {
 struct Cluster {
     state: State,
     history: History,
+    /// The number of applied files, which serves as the clock.
+    step: u64,
 }
 
 impl Cluster {
     fn apply(&mut self, text: &str, mode: Mode) -> Vec<EntityPlan> {
+        self.step += 1;
+        let (file, now) = (parse(text).unwrap(), 1_800_000_000_000 + self.step);
+        let edition = Edition { file: &file, path: Some("/setup.toml"), mtime: now };
+        self.history.author = match mode {
+            Mode::Command { .. } => Author::of_command(edition, &self.history, now),
+            _ => Author::of_start(edition, &self.history, "node".to_owned(), now),
+        };
         let planner = Planner { history: &self.history, mode, bucket_defaults: <_>::default() };
-        let plans = planner.plan(&parse(text).unwrap().state, &self.state);
+        let plans = planner.plan(&file.state, &self.state);
         for plan in plans.iter().filter(|it| it.changes_registry()) {
             let fields = self.state.entry(plan.entity.clone()).or_default();
             fields.extend(plan.writes().map(|(field, value)| (field, value.clone())));
@@ -59,7 +69,8 @@ impl Cluster {
                 self.state.remove(&plan.entity);
             }
         }
-        plan::record_success(&mut self.history, &plans);
+        outcome::record(&mut self.history, &plans);
+        outcome::record_start(&mut self.history, &plans);
         plans
     }
 }
@@ -185,7 +196,7 @@ fn only_force_restores_a_revoked_secret() {
     cluster.apply(file, Mode::Startup);
     cluster.state.remove(&key);
     for mode in [Mode::Startup, COMMAND, Mode::Command { prune: true, force: false }] {
-        assert_eq!(cluster.apply(file, mode)[1].action, Some(Action::Keep(REVOKED)));
+        assert_eq!(cluster.apply(file, mode)[1].action, Some(Action::Keep(Reason::Revoked)));
     }
     cluster.apply(file, Mode::Command { prune: false, force: true });
     assert_eq!(cluster.state[&key]["secret"], "value-of-A");
@@ -197,7 +208,8 @@ fn pruning_removes_only_what_a_file_declared() {
     cluster.apply("[buckets.site]\npublic = true\nquota = 9\n[buckets.old]", Mode::Startup);
     cluster.state.insert(Kind::Bucket.named("manual"), <_>::default());
     cluster.state.get_mut(&site).unwrap().insert("quota", 7.into());
-    assert!(!cluster.apply("[buckets.site]", COMMAND).iter().any(EntityPlan::changes_registry));
+    cluster.apply("[buckets.site]", COMMAND);
+    assert_eq!(cluster.state.len(), 3);
 
     cluster.apply("[buckets.site]", Mode::Command { prune: true, force: false });
 
@@ -210,9 +222,32 @@ fn pruning_removes_only_what_a_file_declared() {
 }
 
 #[test]
+fn an_omission_lifts_no_restriction() {
+    let statement = |effect| {
+        format!(
+            r#"{{"Action":"s3:*","Effect":"{effect}","Principal":"*","Resource":"arn:aws:s3:::site/*"}}"#
+        )
+    };
+    let policy =
+        |statements: &str| format!(r#"{{"Statement":[{statements}],"Version":"2012-10-17"}}"#);
+    let both = policy(&format!("{},{}", statement("Allow"), statement("Deny")));
+    let (file, mut cluster) =
+        (format!("[buckets.site]\nencryption = true\npolicy = '{both}'"), Cluster::default());
+    cluster.apply(&file, Mode::Startup);
+
+    cluster.apply("[buckets.site]", Mode::Startup);
+
+    let site = &cluster.state[&Kind::Bucket.named("site")];
+    assert_eq!(site["policy"], policy(&statement("Deny")));
+    assert_eq!(site["encryption"], true);
+    cluster.apply(&file, Mode::Startup);
+    assert_eq!(cluster.state[&Kind::Bucket.named("site")]["policy"], both);
+}
+
+#[test]
 fn a_secret_counts_as_used_if_the_account_changed_after_its_intent() {
     let [before, after] = [1, 2].map(|revision| Digest::of("", &revision.into()));
-    for (account, expected) in [(before, Action::Create), (after, Action::Keep(REVOKED))] {
+    for (account, expected) in [(before, Action::Create), (after, Action::Keep(Reason::Revoked))] {
         let mut cluster = Cluster::default();
         let secrets = [("app".to_owned(), Digest::of("secret", &"value-of-A".into()))].into();
         cluster.history.pending = Some(PendingSecrets { account: before, secrets });
@@ -239,7 +274,7 @@ fn a_full_history_forgets_pruned_settings_before_secrets() {
 proptest! {
     /// Nodes start with any of six files, and an operator changes or deletes the key in between.
     #[test]
-    fn a_file_that_was_seen_before_changes_nothing(
+    fn a_start_keeps_an_operators_values_and_reports_what_it_skips(
         steps in prop::collection::vec((0..5_u8, 0..6_u8, any::<bool>()), 1..30),
     ) {
         let (key, mut cluster) = (Kind::Key.named("KEY"), Cluster::default());
@@ -251,11 +286,13 @@ proptest! {
                 0 => drop(cluster.state.remove(&key)),
                 1 => cluster.state.values_mut().for_each(|it| drop(it.insert(if flag { "secret" } else { "name" }, "manual".into()))),
                 _ => {
-                    cluster.apply(&file, if step == 2 { COMMAND } else { Mode::Startup });
+                    let plans = cluster.apply(&file, if step == 2 { COMMAND } else { Mode::Startup });
                     let manual = |state: &State| state.values().flat_map(|it| it.values()).filter(|it| *it == "manual").count();
                     if step > 2 {
                         assert_eq!(manual(&cluster.state), manual(&before));
-                        assert!(!seen.contains(&number) || cluster.state == before);
+                        let is_skipped = |it: &EntityPlan| it.action.iter().chain(it.fields.iter().map(|it| &it.action)).any(|it| matches!(it, Action::Keep(_)));
+                        let has_file = parse(&file).unwrap().state[&key].iter().all(|(field, value)| cluster.state.get(&key).is_some_and(|it| it[field] == *value));
+                        assert_eq!(plans.iter().any(is_skipped), !has_file);
                         assert_eq!(cluster.state.is_empty(), before.is_empty() && !seen.is_empty());
                     }
                     seen.push(number);

@@ -132,6 +132,16 @@ def declarations(node: Node) -> Any:
     return json.loads(json.dumps(tomllib.loads(node.cli("apply", "--export").stdout), default=str))
 
 
+def as_exported_now(declared: Any) -> Any:
+    """Adds each bucket's key-value mode to an export of that commit, and removes the URLs that have a path."""
+    buckets = {name: {"kv": "siblings", **it} for name, it in declared["buckets"].items()}
+    targets = {
+        name: {key: value for key, value in it.items() if key != "url" or value == f"http://{NOWHERE}"}
+        for name, it in declared["targets"].items()
+    }
+    return {**declared, "buckets": buckets, "targets": targets}
+
+
 def differences(node: Node, file: pathlib.Path) -> set[str]:
     """Returns the items in which the cluster differs from a setup file, including their secrets."""
     variables = clean_environment(**VARIABLES, QUORATE_ADMIN_URL=node.admin_url, QUORATE_ADMIN_TOKEN=node.cluster.token)

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import re
 from collections.abc import Callable, Iterator
 
 import data_cdb732a as stored
@@ -132,11 +133,13 @@ def test_the_history_of_a_setup_file_protects_manual_changes_and_admits_new_valu
     first, second = ((tmp_path / f"{it}.toml").read_text() for it in ("first", "second"))
     with stopped_cluster(tmp_path / "cluster", facts) as cluster:
         (node,) = cluster.nodes
-        # Neither the unchanged file nor its predecessor changes anything.
-        for text in (second, first):
-            settings.start_with(node, file, text)
-            assert_same(settings.bucket_settings(node), facts["settings"])
-            assert settings.declarations(node) == facts["declarations"]
+        # The predecessor changes only the value in which it differs, and the stored file restores that.
+        settings.start_with(node, file, first)
+        assert node.s3().get_bucket_tagging(Bucket="revised")["TagSet"] == [{"Key": "file", "Value": "first"}]
+        settings.start_with(node, file, second)
+        assert_same(settings.bucket_settings(node), facts["settings"])
+        assert settings.declarations(node) == settings.as_exported_now(facts["declarations"])
+        assert "SETUP_SKIPPED" in node.cli("status").stdout
         assert settings.differences(node, tmp_path / "second.toml") == settings.EDITED
         settings.check_effects(node, facts)
 
@@ -147,6 +150,18 @@ def test_the_history_of_a_setup_file_protects_manual_changes_and_admits_new_valu
 
         assert settings.differences(node, file) == settings.EDITED
         assert node.s3().get_bucket_lifecycle_configuration(Bucket="edited")["Rules"][0]["Expiration"] == {"Days": 70}
+
+
+def test_the_first_start_after_an_upgrade_withdraws_what_the_file_has_dropped(tmp_path: pathlib.Path) -> None:
+    facts = unpack(stored.path("settings"), tmp_path)
+    text = (tmp_path / "second.toml").read_text().replace('public = "list"\n', "")
+    with stopped_cluster(tmp_path / "cluster", facts) as cluster:
+        (node,) = cluster.nodes
+        settings.start_with(node, tmp_path / "setup.toml", re.sub(r"(?s)\[keys.READER].*?disabled = false", "", text))
+
+        declared = settings.declarations(node)
+        assert "public" not in declared["buckets"]["example.com"] and declared["keys"]["READER"]["disabled"]
+        assert declared["users"] == facts["declarations"]["users"]
 
 
 def test_an_export_is_imported_into_a_new_cluster(new_cluster: NewCluster, tmp_path: pathlib.Path) -> None:

@@ -111,7 +111,7 @@ def test_the_guides_file_is_in_effect_when_a_server_is_first_ready(tmp_path: pat
         assert APP_KEY[1] not in server.log()
 
 
-def test_a_restart_applies_new_values_and_undoes_nothing(node: NewNode) -> None:
+def test_a_restart_applies_new_values_and_undoes_no_operators_change(node: NewNode) -> None:
     first = BLOCKS["toml"] + "\n[buckets.scratch]\n[users.second]\nsecret = { env = 'APP_SECRET' }\n"
     it = started(node(first))
     file, root = it.said["QUORATE_SETUP"], it.client(*ROOT_KEY)
@@ -135,9 +135,8 @@ def test_a_restart_applies_new_values_and_undoes_nothing(node: NewNode) -> None:
 
     write(file, first)
     started(it)
-    assert root.get_bucket_lifecycle_configuration(Bucket="uploads")["Rules"][0]["Expiration"] == {"Days": 9}
-    assert "! keys.app (line 9) is skipped: this secret was revoked" in apply(it, file, code=3)
     assert root.get_bucket_lifecycle_configuration(Bucket="uploads")["Rules"][0]["Expiration"] == {"Days": 7}
+    assert "! keys.app (line 9) is skipped: this secret was revoked" in apply(it, file, code=3)
     assert error_of(it.client(*APP_KEY).list_objects_v2, Bucket="site") == "InvalidAccessKeyId"
     it.said["APP_SECRET"] = "the second secret"
     assert "the second secret" not in apply(it, file)
@@ -152,7 +151,7 @@ def test_a_secret_in_a_variable_rotates_after_files_were_applied_by_command(node
     started(it)
     assert error_of(it.client(*APP_KEY).list_objects_v2, Bucket="site") == "SignatureDoesNotMatch"
     assert error_of(it.client("app", "the second secret").list_objects_v2, Bucket="site") is None
-    assert "no longer declares" not in it.log.read_text()
+    assert "is not declared" not in it.log.read_text()
 
 
 def test_the_defaults_of_a_cluster_are_not_taken_for_an_operators_change(node: NewNode) -> None:
@@ -280,7 +279,8 @@ def test_every_setting_takes_effect_and_an_export_recreates_it(node: NewNode, tm
     assert "value-of" not in exported + preview + it.log.read_text()
     assert apply(it, "--prune", write(tmp_path / "export.toml", exported)) == MATCHES
     completed = re.sub(r"(?m)^# (\w+ = )", r"\1", exported)
-    other = node(completed, **dict.fromkeys(re.findall(r'env = "(\w+)" }\n', exported), "another secret"))
+    variables = dict.fromkeys(re.findall(r'env = "(\w+)" }\n', exported), "another secret")
+    other = node(completed, **{**variables, "HOOK_URL": hook.url})
     assert apply(started(other), "--export") == exported
 
 
@@ -304,10 +304,11 @@ def test_a_rejected_file_changes_nothing_and_pruning_keeps_data(node: NewNode, t
 
     assert "the file declares nothing" in apply(it, "--prune", write(file, ""), code=1)
     root.put_object(Bucket="uploads", Key="k", Body=b"k")
-    assert "? buckets.site.policy = public (download) is no longer declared" in apply(it, write(file, "[buckets.site]"))
+    shown = apply(it, write(file, "[buckets.site]"), code=3)
+    assert "? buckets.site.policy = public (download) is not declared (declared by /" in shown
     assert "toml': buckets.uploads: cannot prune a bucket that is not empty" in apply(it, "--prune", file, code=1)
     assert error_of(it.client(*APP_KEY).list_objects_v2, Bucket="site") is None
-    changes = json.loads(apply(it, "--prune", write(file, "[buckets.uploads]"), "-o", "json"))["changes"]
+    changes = json.loads(apply(it, "--prune", "--yes", write(file, "[buckets.uploads]"), "-o", "json"))["changes"]
     assert {change["item"] for change in changes} == {
         "buckets.site",
         "buckets.uploads.lifecycle",
@@ -370,6 +371,9 @@ def test_initial_buckets_take_the_policies_of_mc_anonymous(node: NewNode) -> Non
     root.delete_bucket_policy(Bucket="site")
     started(it)
     assert allowed("site") == []
+    it.said["MINIO_DEFAULT_BUCKETS"] = "files"
+    started(it)
+    assert [allowed(name) for name in ("files", "inbox", "own")] == [[], [], ["put"]]
 
 
 @pytest.mark.needs("helm")

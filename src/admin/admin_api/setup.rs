@@ -13,9 +13,16 @@ pub struct SetupRequest {
     /// The values that the file refers to, by `env:NAME` or `file:PATH`. The node never reads its own
     /// variables or files for a request.
     pub inputs: BTreeMap<String, String>,
+    /// The absolute path of the file, which identifies it unless it has a `name`. A file withdraws only
+    /// the access that it has given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The items that pruning may remove, from a dry run. If any other would be removed, nothing changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed: Option<Vec<String>>,
     /// Whether to check the file and report the differences without changing anything.
     pub dry_run: bool,
-    /// Whether to remove what an earlier file declared and this file does not.
+    /// Whether to remove what earlier versions of the file declared and this one does not.
     pub prune: bool,
     /// Whether a key may get back a secret that was revoked, and whether an empty file may prune.
     pub force: bool,
@@ -41,8 +48,12 @@ pub struct SetupChange {
     pub before: Option<String>,
     /// The file's value; `null` for an entity or a default.
     pub after: Option<String>,
-    /// The reason for the action `keep`; otherwise `null`.
+    /// The reason for the action; `null` if the file simply declares the value.
     pub reason: Option<String>,
+    /// Whether the difference stays although it matters: a declared value is skipped, or the cluster
+    /// gives access that the file does not declare.
+    #[serde(default)]
+    pub needs_attention: bool,
 }
 
 /// The treatment of a difference between a setup file and the cluster.
@@ -51,13 +62,13 @@ pub struct SetupChange {
 pub enum SetupAction {
     /// The entity is created, or the setting belongs to a new entity.
     Create,
-    /// The setting gets the file's value.
+    /// The setting gets the file's value, or loses access that the file no longer gives.
     Update,
     /// The entity is deleted, or the setting gets its default.
     Delete,
     /// The file's value is not stored.
     Keep,
-    /// An earlier file declared the item, and it stays because pruning was not requested.
+    /// The cluster keeps an item that the file does not declare.
     Undeclared,
 }
 

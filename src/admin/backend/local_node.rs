@@ -126,6 +126,10 @@ pub trait LocalNode: Send + Sync + 'static {
         default_level: Level,
     ) -> ApiResult<SetupReport>;
 
+    /// Describes the values of setup files and variables that starting nodes have skipped, and that
+    /// the cluster still lacks.
+    fn skipped_setup(&self) -> Vec<String>;
+
     /// Returns the setup file that describes an account.
     fn export_setup(&self, account: Option<&str>) -> ApiResult<String>;
 

@@ -54,6 +54,13 @@ pub(super) fn targets(variables: &BTreeMap<String, String>) -> Result<Vec<Target
     Ok(targets)
 }
 
+/// Returns the names of the webhooks that are switched off.
+pub(crate) fn disabled_webhooks(variables: &[(String, String)]) -> Vec<String> {
+    let switches = variables.iter().filter(|it| parse_switch(&it.1) == Some(false));
+    let suffixes = switches.filter_map(|it| suffix_of(&it.0, "ENABLE"));
+    suffixes.map(|suffix| suffix.get(1..).unwrap_or("_").to_owned()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::PREFIX;

@@ -52,6 +52,7 @@ pub use load::ConfigError;
 pub use minio::{
     DirectoryChoice, MinioError, MinioVariables, ignored_minio_variables, with_minio_env_file,
 };
+pub(crate) use minio_notify::disabled_webhooks;
 pub use oidc::{Oidc, OidcIssuer};
 pub use packing::Packing;
 pub(crate) use root::public_buckets;

@@ -26,9 +26,11 @@ use quorate_base::env::log;
 use quorate_base::ring::LayoutVersion;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_migration::TakeOver;
-use quorate_registry::settings::{Ownership, Policy, PublicAccessBlock};
-use quorate_registry::{BucketName, CreateBucket, OwnerId, RegistryError, RootChange};
-use quorate_setup::{PublicAccess, SetupFile};
+use quorate_registry::settings::{KvMode, Ownership, Policy, PublicAccessBlock};
+use quorate_registry::{
+    BucketName, CreateBucket, OwnerId, Registry, RegistryError, RootChange, Target,
+};
+use quorate_setup::{PublicAccess, SetupError, SetupFile, Variables};
 
 use crate::config::{HostPort, InitialResources, RootCredential};
 use crate::process::control::NodeProcess;
@@ -52,8 +54,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub struct InitialSetup {
     /// The file of `--setup`.
     pub(crate) file: Option<Arc<SetupFile>>,
-    /// The initial buckets that are created with access for anonymous clients.
+    /// The initial buckets that have access for anonymous clients.
     public_buckets: Vec<(BucketName, PublicAccess)>,
+    /// The names of the webhooks that variables switch off.
+    disabled_webhooks: Vec<String>,
 }
 
 impl InitialSetup {
@@ -63,10 +67,16 @@ impl InitialSetup {
         file: Option<SetupFile>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Self {
+        let environment: Vec<(String, String)> = environment.collect();
         Self {
             file: file.map(Arc::new),
-            public_buckets: crate::config::public_buckets(environment),
+            disabled_webhooks: crate::config::disabled_webhooks(&environment),
+            public_buckets: crate::config::public_buckets(environment.into_iter()),
         }
+    }
+
+    fn access_to(&self, bucket: &BucketName) -> Option<PublicAccess> {
+        self.public_buckets.iter().find(|it| it.0 == *bucket).map(|it| it.1)
     }
 }
 
@@ -75,7 +85,7 @@ pub(crate) struct ProvisioningTask {
     pub(crate) expect: u32,
     pub(crate) peers: Vec<HostPort>,
     pub(crate) resources: InitialResources,
-    pub(crate) webhooks: Vec<quorate_registry::Target>,
+    pub(crate) webhooks: Vec<Target>,
     pub(crate) take_over: Option<TakeOver>,
     pub(crate) setup: InitialSetup,
     pub(crate) ready: oneshot::Sender<()>,
@@ -128,11 +138,7 @@ impl NodeProcess {
             self.turn_on_encryption().await;
         }
         let mut attempts = 0;
-        while let Err(error) = self
-            .create_resources(&resources, &setup)
-            .await
-            .and(self.node.provision_targets(&webhooks).await)
-        {
+        while let Err(error) = self.apply_variables(&resources, &webhooks, &setup).await {
             attempts += 1;
             if attempts == ATTEMPTS_BEFORE_READY {
                 log::warn!(%error, "failed to create the root credential, an initial bucket or a webhook; retrying");
@@ -287,21 +293,46 @@ impl NodeProcess {
         looked_up.await.into_iter().flatten().collect()
     }
 
-    /// Creates the root credential and any initial bucket that does not exist yet.
-    async fn create_resources(
+    /// Creates the root credential, and applies the variables for buckets and webhooks.
+    async fn apply_variables(
         &self,
+        resources: &InitialResources,
+        webhooks: &[Target],
+        setup: &InitialSetup,
+    ) -> Result<(), SetupError> {
+        let mut owner = Registry::root_account();
+        if let Some(root) = &resources.root {
+            owner = self.ensure_root_credential(root).await?;
+            self.create_buckets(&owner, resources, setup).await?;
+        }
+        let variables = Variables {
+            owner,
+            buckets: resources.buckets.iter().map(|it| (it.clone(), setup.access_to(it))).collect(),
+            webhooks: webhooks.to_vec(),
+            disabled_webhooks: setup.disabled_webhooks.clone(),
+        };
+        self.node.setup().apply_variables(&variables).await?;
+        if setup.file.is_none() {
+            self.node.setup().start_without_file().await?;
+        }
+        Ok(())
+    }
+
+    /// Creates the initial buckets that do not exist.
+    async fn create_buckets(
+        &self,
+        owner: &OwnerId,
         resources: &InitialResources,
         setup: &InitialSetup,
     ) -> Result<(), RegistryError> {
-        let Some(root) = &resources.root else { return Ok(()) };
-        let owner = self.ensure_root_credential(root).await?;
         let registry = self.node.registry();
         for name in &resources.buckets {
             if registry.bucket(name.as_str()).is_some() {
                 continue;
             }
             let mut creation = CreateBucket::new(name.clone(), owner.clone(), self.default_level);
-            let public = setup.public_buckets.iter().find(|it| it.0 == *name).map(|it| it.1);
+            Arc::make_mut(&mut creation.settings).kv = KvMode::for_level(self.default_level);
+            let public = setup.access_to(name);
             if let Some(access) = public {
                 let settings = Arc::make_mut(&mut creation.settings);
                 settings.policy = Policy::parse(&access.policy(name.as_str()), name.as_str()).ok();

@@ -396,6 +396,11 @@ health_codes! {
         meaning: "No disk of a server is reachable.",
         action: "Start the server and check its log. If its disks are lost, run \
             `quorate node rebuild SERVER` and start it with new disks.";
+    SetupSkipped = "SETUP_SKIPPED", Warning,
+        meaning: "The cluster differs from the setup file or the variables of a node, because the \
+            node skipped a value when it started.",
+        action: "If the file is right, run `quorate apply FILE`, or change the setting by hand. \
+            Otherwise correct the file or the variable, and restart the node.";
     SiteChangesLost = "SITE_CHANGES_LOST", Warning,
         meaning: "Another site was promoted to principal by force, and did not have the latest \
             changes to buckets, identities or settings. This site has discarded those changes. \

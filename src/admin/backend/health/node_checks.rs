@@ -63,6 +63,7 @@ impl dyn LocalNode {
         findings.extend(peers.iter().filter_map(super::damage::finding));
         findings.extend(peers.iter().filter_map(backup_finding));
         findings.extend(general(self.target_findings()));
+        findings.extend(general(setup_finding(&self.skipped_setup())));
         findings.extend(general(self.catalog.class_faults().iter().map(class_finding)));
         findings.extend(general(self.zone_unsafe_finding(peers)));
         findings.extend(general(self.voter_zone_finding()));
@@ -109,6 +110,16 @@ impl dyn LocalNode {
 
 /// Returns the finding for a storage class whose configuration is inconsistent or does not suit the
 /// layout.
+fn setup_finding(skipped: &[String]) -> Option<Finding> {
+    let summary = format!(
+        "the cluster lacks declared values that nodes skipped: {}",
+        abbreviated_list(skipped)
+    );
+    let next = "if the setup file is right, run 'quorate apply FILE'; otherwise correct the file or \
+                the variable, and restart the node";
+    (!skipped.is_empty()).then(|| HealthCode::SetupSkipped.finding(summary, next))
+}
+
 fn class_finding(fault: &ClassFault) -> Finding {
     let code = match fault {
         ClassFault::Disputed(_) => HealthCode::ClassesDiffer,
