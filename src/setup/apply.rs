@@ -71,7 +71,7 @@ impl Run<'_> {
         let planner =
             Planner { history, mode: self.mode, bucket_defaults: self.scope.bucket_defaults() };
         let mut plans = planner.plan(&self.file.state, &self.state(history)?);
-        let can_disable = self.scope.catalog.coordinator().supports(Feature::SafeDefaults);
+        let can_disable = self.scope.registry().require(Feature::SafeDefaults, "").is_ok();
         for plan in plans.iter_mut().filter(|it| !it.creates()) {
             if plan.entity.kind == Kind::Target && !can_disable {
                 plan.skip(Reason::Upgrading, |it| it.field == DISABLED && it.after == true);

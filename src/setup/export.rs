@@ -103,6 +103,7 @@ impl Scope<'_> {
             }
             let others = [
                 ("ACL", settings.acl.is_some()),
+                ("object ACLs", settings.ownership.is_none() && settings.heeds_object_acls()),
                 ("grants", !settings.grants.is_empty()),
                 ("access logging", settings.logging.is_some()),
                 ("sites", settings.placement.is_some()),
