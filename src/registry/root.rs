@@ -63,7 +63,8 @@ impl Registry {
         Ok(change)
     }
 
-    /// Deletes every root credential except `access_key_id`, and returns the deleted IDs.
+    /// Deletes every root credential except `access_key_id`, and returns the deleted IDs. A site deletes
+    /// only `replaced`, because the others may be those of other sites.
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
@@ -71,13 +72,12 @@ impl Registry {
     pub async fn end_former_roots(
         &self,
         access_key_id: &str,
+        replaced: Option<&str>,
     ) -> Result<Vec<String>, RegistryError> {
-        // The other root credentials may be those that other sites have configured.
-        if self.has_sites() {
-            return Ok(Vec::new());
-        }
-        let roots =
-            self.credentials().into_iter().filter(|existing| existing.owner.0 == ROOT_OWNER_ID);
+        let roots = self.credentials().into_iter().filter(|it| {
+            it.owner.0 == ROOT_OWNER_ID
+                && (!self.has_sites() || replaced == Some(it.access_key_id.as_str()))
+        });
         let mut deleted = Vec::new();
         for previous in roots.filter(|existing| existing.access_key_id != access_key_id) {
             match self.delete_credential(&previous.access_key_id).await {

@@ -232,6 +232,24 @@ def test_requests_without_the_site_key_and_bad_arguments_are_rejected(nodes):
     fails(east.cli("site", "remove", "west", "--force", check=False), "home of these buckets", "from-west")
 
 
+def test_a_new_root_credential_replaces_only_that_of_its_site(new_cluster):
+    def configure(node, key):
+        node.stop()
+        node.variables |= dict(zip(("QUORATE_ROOT_ACCESS_KEY_ID", "QUORATE_ROOT_SECRET_ACCESS_KEY"), key, strict=True))
+        node.start(wait="ready")
+
+    former, current, other = ((name, secrets.token_hex(16)) for name in ("former", "current", "other"))
+    east, west = (new_cluster(1).nodes[0] for _ in range(2))
+    configure(east, former)
+    configure(west, other)
+    add(east, "west", west, "--local-name", "east", "--local-url", east.endpoint)
+
+    configure(east, current)
+
+    for node in (east, west):
+        eventually(lambda it=node: [works(it, key) for key in (former, current, other)] == [False, True, True], "keys")
+
+
 @pytest.mark.lengthy
 def test_a_conflict_prevents_joining_and_a_removed_site_is_separate_again(new_cluster):
     east, west = (new_cluster(1).nodes[0] for _ in range(2))

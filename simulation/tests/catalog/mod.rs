@@ -1412,7 +1412,7 @@ fn root_credential_is_created_once_and_keeps_its_owner_id_when_rotated() {
         assert_eq!(registry.keep_root("ada", "87654321").await.unwrap(), RootChange::Secret);
         assert_eq!(registry.credential("ada").unwrap().owner, owner);
         assert_eq!(registry.keep_root("bob", "12345678").await.unwrap(), RootChange::Created);
-        assert_eq!(registry.end_former_roots("bob").await.unwrap(), ["ada"]);
+        assert_eq!(registry.end_former_roots("bob", None).await.unwrap(), ["ada"]);
 
         for node in &nodes {
             assert!(node.registry().credential("ada").is_none());

@@ -31,10 +31,14 @@ use quorate_registry::{
     BucketName, CreateBucket, OwnerId, Registry, RegistryError, RootChange, Target,
 };
 use quorate_setup::{PublicAccess, SetupError, SetupFile, Variables};
+use quorate_store::{Batch, Family};
 
 use crate::config::{HostPort, InitialResources, RootCredential};
 use crate::process::control::NodeProcess;
 use quorate_admin::backend::any_peer_has_layout;
+
+/// The key of the local row with the ID of the root credential that this node last applied.
+const ROOT_KEY: &[u8] = b"root";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the number of running nodes must equal `cluster.expect` before the cluster is
@@ -375,9 +379,19 @@ impl NodeProcess {
         // Only a configured credential deletes earlier root credentials. A credential derived from
         // the cluster secret does not, because the operator may merely have omitted the setting
         // when starting this node.
+        let stored = self.node.environment().meta.get(Family::Local, ROOT_KEY).ok().flatten();
+        let replaced = stored.map(|bytes| String::from_utf8_lossy(&bytes[..]).into_owned());
         if root.is_given {
-            for former in registry.end_former_roots(id).await? {
+            for former in registry.end_former_roots(id, replaced.as_deref()).await? {
                 log::warn!(access_key_id = former, "deleted a former root credential");
+            }
+        }
+        if replaced.is_none_or(|replaced| root.is_given && replaced != id) {
+            let mut batch = Batch::new();
+            batch.put(Family::Local, ROOT_KEY, id.as_bytes().to_vec());
+            // A node with a full disk must still start, and the next start tries again.
+            if let Err(error) = self.node.coordinator.replica().rows().commit(batch).await {
+                log::warn!(%error, "could not record the ID of the root credential");
             }
         }
         let known = registry.credential(id).ok_or(RegistryError::NoSuchCredential)?;
