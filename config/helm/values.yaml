@@ -63,6 +63,12 @@ admin:
   # The name of a Secret with tls.crt and tls.key. If it is set, the admin port (9001) accepts only HTTPS. The nodes use
   # this certificate for all their HTTPS listeners, and load a renewed one within an hour.
   tlsSecret: ""
+  # Whether a NetworkPolicy closes the admin port, which also serves the console and /metrics, to other pods.
+  networkPolicy: true
+  # The peers of that policy that may still connect, such as Prometheus or an ingress controller.
+  allowFrom:
+    - namespaceSelector:
+        matchLabels: { kubernetes.io/metadata.name: monitoring }
 
 service:
   type: ClusterIP

@@ -125,6 +125,22 @@ def test_a_node_joins_with_the_zone_of_its_pod(install: Callable[..., Release]) 
     assert [member["zone"] for member in layout["members"]] == ["zone-of-quorate-0"]
 
 
+def test_the_admin_port_is_closed_to_other_pods() -> None:
+    def sources(port: int, **admin: object) -> list[object]:
+        rules = render(admin=admin)["NetworkPolicy"]["spec"]["ingress"]
+        (rule,) = (r for r in rules if any(it["port"] <= port <= it.get("endPort", it["port"]) for it in r["ports"]))
+        return list(rule.get("from", ["anyone"]))
+
+    own = {"podSelector": render()["StatefulSet"]["spec"]["selector"]}
+    monitoring = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
+    scraper = {"podSelector": {"matchLabels": {"app": "scraper"}}}
+
+    assert sources(9001) == [own, monitoring]
+    assert (sources(9001, allowFrom=[]), sources(9001, allowFrom=[scraper])) == ([own], [own, scraper])
+    assert [sources(port) for port in (9000, 9002, 9003, 9004)] == [["anyone"]] * 4
+    assert "NetworkPolicy" not in render(admin={"networkPolicy": False})
+
+
 def test_a_tls_secret_moves_the_admin_port_and_its_probes_to_https() -> None:
     pod = pod_template(admin={"tlsSecret": "certificate"})["spec"]
     container = pod["containers"][0]
