@@ -157,9 +157,9 @@ async fn split_and_heal(
 ) -> anyhow::Result<(Arc<WorkloadContext>, u64)> {
     let locations = testbed.cluster().places();
     let first = locations.first().context("the cluster has no nodes")?.s3;
-    for (bucket, level) in [(OBJECTS, Some("quorum")), (VALUES, None)] {
+    for bucket in [OBJECTS, VALUES] {
         if let Outcome::Fail(reason) | Outcome::Info(reason) =
-            testbed.client().create_bucket(first, bucket, level).await
+            testbed.client().create_bucket(first, bucket, Some("quorum")).await
         {
             bail!("cannot create bucket {bucket}: {reason}");
         }

@@ -7,19 +7,19 @@ use super::bucket::{parse_byte_limit, parse_count_limit};
 /// Rate limit flags for a bucket or an account.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(super) struct RateLimitArgs {
-    /// Limit read requests per second on each node; "none" removes the limit
+    /// Limit read requests per second on each node or server; "none" removes the limit
     #[arg(long, group = "changes", value_name = "COUNT", value_parser = parse_request_rate)]
     read_rate: Option<u64>,
-    /// Limit write and delete requests per second on each node; "none" removes the limit
+    /// Limit write and delete requests per second on each node or server; "none" removes the limit
     #[arg(long, group = "changes", value_name = "COUNT", value_parser = parse_request_rate)]
     write_rate: Option<u64>,
-    /// Limit listing requests per second on each node; with "none", listings count as reads
+    /// Limit listing requests per second on each node or server; with "none", listings count as reads
     #[arg(long, group = "changes", value_name = "COUNT", value_parser = parse_request_rate)]
     list_rate: Option<u64>,
-    /// Limit bytes read per second on each node, such as 100MiB; "none" removes the limit
+    /// Limit bytes read per second on each node or server, such as 100MiB; "none" removes the limit
     #[arg(long, group = "changes", value_name = "BYTES", value_parser = parse_byte_rate)]
     read_bandwidth: Option<u64>,
-    /// Limit bytes written per second on each node, such as 100MiB; "none" removes the limit
+    /// Limit bytes written per second on each node or server, such as 100MiB; "none" removes the limit
     #[arg(long, group = "changes", value_name = "BYTES", value_parser = parse_byte_rate)]
     write_bandwidth: Option<u64>,
 }

@@ -37,6 +37,7 @@ use quorate_store::FamilyVersion;
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
 use super::exchange_slots::{Slot, TableVersions};
+use super::lease::Moment;
 use super::replicated_tables::{
     TABLES, has_layout_row, paxos_read, registry_row_write, tables_between,
 };
@@ -322,12 +323,12 @@ impl Registry {
         &self,
         state: &ExchangeState,
         peers: &[NodeId],
-        voters: &[NodeId],
+        (voters, for_lease): (&[NodeId], usize),
     ) -> Vec<NodeId> {
         let (voting, mut others): (Vec<NodeId>, Vec<NodeId>) =
             peers.iter().copied().partition(|peer| voters.contains(peer));
         // A wide erasure code adds voters, of which a majority must be reached in the same time.
-        let count = voters.len().div_ceil(METADATA_VOTERS_MAX);
+        let count = voters.len().div_ceil(METADATA_VOTERS_MAX).max(for_lease);
         let Some(slot) = state.slot else {
             let (turn, count) =
                 (state.peer_index, if state.has_rested { voters.len() } else { count });
@@ -356,7 +357,8 @@ impl Registry {
         let voters = established_voters(&layout);
         self.coordinator.set_registry_voters(&voters);
         exchange_state.slot.take_if(|_| !is_idle);
-        let chosen = self.choose_peers(exchange_state, &peers, &voters);
+        let for_lease = self.voters_for_lease(&layout);
+        let chosen = self.choose_peers(exchange_state, &peers, (&voters, for_lease));
         self.compare_and_wake_siblings(&layout, chosen, &mut exchange_state.shared).await;
         exchange_state.pending =
             self.resolve_uncommitted(std::mem::take(&mut exchange_state.pending)).await;
@@ -499,6 +501,7 @@ impl Registry {
                 // A row that failed to merge may be exactly the change that this node is missing.
                 if merged {
                     self.coordinator.note_compared(peer, started);
+                    self.lease.record_comparison(peer, Moment(started, at));
                 }
                 self.freshness.record_comparison(peer, at);
             }

@@ -34,6 +34,7 @@ mod fencing;
 mod freshness;
 pub mod identities;
 pub mod ldap_names;
+mod lease;
 mod levels;
 mod lock_rule;
 mod losses;

@@ -51,7 +51,7 @@ pub(super) fn tables_between(
 }
 
 /// Placeholder replication factor for rows of these tables. It is not used for counting replicas.
-const ALL_MEMBERS: u8 = 0;
+pub(super) const ALL_MEMBERS: u8 = 0;
 /// Epoch of the Paxos rounds on these tables. Rows written before these tables used Paxos have an
 /// earlier epoch.
 const PAXOS_EPOCH: u32 = 1;
@@ -63,6 +63,18 @@ pub(super) trait FullyReplicated: Record {
 
     /// Returns the tombstone for this row.
     fn to_tombstone(&self) -> Self;
+
+    /// Returns whether some caller may lose access if this row replaces `_previous`.
+    fn may_withdraw_access(&self, _previous: Option<&Self>) -> bool {
+        true
+    }
+}
+
+/// The effect of a change on what callers may do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AccessChange {
+    Harmless,
+    MayWithdraw,
 }
 
 fn row(table: TableId, key: &str) -> RowKey {
@@ -191,6 +203,10 @@ impl Registry {
                 "a swap must keep the key"
             );
             let row = row(R::TABLE, next.key());
+            let access = match next.may_withdraw_access(expected) {
+                true => AccessChange::MayWithdraw,
+                false => AccessChange::Harmless,
+            };
             let order = |row: &R| row.version().first_order();
             let (expected, record) = (expected.map(order), self.dated(expected, next));
             let make = move |current: Option<&R>, _: &Bytes| match current.map(order) == expected {
@@ -207,13 +223,14 @@ impl Registry {
             };
             match self.coordinator.change_row(subject, make).await? {
                 ChangeOutcome::Written { record, .. } => {
-                    self.propagate(&row, record, propagation).await
+                    self.propagate(&row, record, (propagation, access)).await
                 }
                 ChangeOutcome::Refused { standing: current, .. } => {
                     // The node that committed the current row may have failed before it propagated the
                     // row.
                     if let Some(record) = current.record {
-                        self.propagate(&row, record, Propagation::Quorum).await?;
+                        self.propagate(&row, record, (Propagation::Quorum, AccessChange::Harmless))
+                            .await?;
                     }
                     Err(RegistryError::Superseded)
                 }
@@ -291,7 +308,7 @@ impl Registry {
         &'a self,
         row: &'a RowKey,
         record: Bytes,
-        propagation: Propagation<'a>,
+        (propagation, access): (Propagation<'a>, AccessChange),
     ) -> BoxFuture<'a, Result<MissedMembers, RegistryError>> {
         Box::pin(async move {
             let coordinator = &self.coordinator;
@@ -323,6 +340,10 @@ impl Registry {
             }
             // The row is committed and the other members use it, even if the local write failed.
             local_result.map_err(|error| RegistryError::from(error).with_unknown_outcome())?;
+            if access == AccessChange::MayWithdraw {
+                let missed = members.difference(&reached).copied().collect();
+                self.outlast_leases(&layout, missed, (row, &record)).await;
+            }
             let missed = members.len() - reached.len();
             if missed <= propagation.may_miss(members.len()) {
                 return Ok(if missed == 0 { MissedMembers::None } else { MissedMembers::Few });

@@ -141,6 +141,18 @@ impl FullyReplicated for BucketRow {
         let settings = BucketSettings { codes: self.settings.codes.clone(), ..<_>::default() };
         Self { state: BucketState::Deleted, settings: Arc::new(settings), ..self.clone() }
     }
+
+    fn may_withdraw_access(&self, previous: Option<&Self>) -> bool {
+        // A new bucket withdraws nothing, even if it replaces a tombstone.
+        previous.filter(|previous| previous.id == self.id).is_some_and(|previous| {
+            // Writes change these settings on their own, and must not wait.
+            let (kv, codes) = (self.settings.kv, self.settings.codes.clone());
+            previous.owner != self.owner
+                || (self.state == BucketState::Active
+                    && *self.settings
+                        != BucketSettings { kv, codes, ..(*previous.settings).clone() })
+        })
+    }
 }
 
 impl BucketRow {

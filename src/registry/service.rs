@@ -13,6 +13,7 @@ use super::cache::RegistryCache;
 use super::deletion::EmptinessCheck;
 use super::exchange::TableSummaries;
 use super::freshness::Freshness;
+use super::lease::Lease;
 use super::records::{BucketRecord, Credential, OwnerId};
 use super::rows::{BucketRow, CredentialRow};
 use super::settings::Quota;
@@ -24,6 +25,7 @@ pub struct Registry {
     pub(super) coordinator: Coordinator,
     pub(super) cache: Arc<RegistryCache>,
     pub(super) freshness: Arc<Freshness>,
+    pub(super) lease: Arc<Lease>,
     pub(super) row_locks: Arc<RowLocks>,
     pub(super) summaries: Arc<TableSummaries>,
     pub(super) contents: Arc<dyn EmptinessCheck>,
@@ -45,7 +47,7 @@ impl Registry {
 
     /// Creates the registry. `cache` must track the local replica that `coordinator` uses.
     ///
-    /// The registry authorizes requests for up to `max_staleness` while the node is cut off from
+    /// The registry authorizes requests to sloppy buckets for up to `max_staleness` while the node is cut off from
     /// the majority. It serves lookups immediately, but does no background work until its workers
     /// are started.
     ///
@@ -64,6 +66,7 @@ impl Registry {
             coordinator,
             cache,
             freshness,
+            lease: Arc::default(),
             row_locks,
             summaries,
             contents,

@@ -2,6 +2,8 @@
 
 import boto3
 
+from cluster import Cluster
+from iam_accounts import allow, policy
 from refusals import refused, send
 
 
@@ -21,18 +23,33 @@ def test_a_bucket_in_an_unknown_host_is_never_mistaken_for_one_in_the_path(clust
         ("GET", "/photos", {}),
         ("GET", "/?list-type=2", {}),
         ("PUT", "/absent/a", {}),
+        ("GET", "/photos/a", {}),
+        ("PUT", "/photos/a", {}),
+        ("HEAD", "/photos", {}),
     ]:
         status, _, body = ask(method, path, **headers)
-        assert 400 <= status < 500 and b"s3.root_domains" in body, (method, path, status, body)
+        assert 400 <= status < 500 and (method == "HEAD" or b"s3.root_domains" in body), (method, path, status, body)
     buckets = [found["Name"] for found in s3.list_buckets()["Buckets"]]
     assert "photos" in buckets and "notes.txt" not in buckets
 
-    # Path style, at a host that begins with a bucket's name.
-    assert ask("PUT", "/photos/a", x_amz_acl="", x_amz_storage_class="")[0] == 200
-    assert ask("HEAD", "/photos")[0] == 200
+    # Path style, at a host that begins with no bucket's name, and a request that no object could answer.
+    assert ask("PUT", "/photos/a", host="s3.example.org", x_amz_acl="", x_amz_storage_class="")[0] == 200
+    assert ask("HEAD", "/photos", host="s3.example.org")[0] == 200
     assert b"<Key>a</Key>" in ask("GET", "/photos?list-type=2")[2]
     # Virtual-host style where nothing need be configured.
     assert ask("GET", "/a", host="photos.localhost.")[0] == 200
+
+
+def test_only_a_bucket_that_the_client_may_have_meant_makes_a_host_ambiguous(cluster: Cluster) -> None:
+    node, stranger = cluster.nodes[0], cluster.nodes[0].s3(cluster.create_key("squatter"))
+    for s3, bucket in [(node.s3(), "meant"), (node.s3(), "docs"), (stranger, "endpoint"), (stranger, "later")]:
+        s3.create_bucket(Bucket=bucket)
+        s3.put_object(Bucket=bucket, Key="a", Body=b"")
+        public = {**allow("s3:GetObject", f"arn:aws:s3:::{bucket}/*"), "Principal": "*"}
+        s3.put_bucket_policy(Bucket=bucket, Policy=policy(public))
+
+    for host, path, status in [("meant", "docs", 400), ("meant", "later", 400), ("endpoint", "docs", 200)]:
+        assert send(node, "GET", f"/{path}/a", {"host": f"{host}.example.org"}, signed=False)[0] == status, (host, path)
 
 
 def test_any_region_is_served_unless_one_is_configured(cluster):

@@ -446,12 +446,14 @@ def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):
     kv = Kv(first)
     kv.put("kv-bucket", "k", b"before", level="all")
     context = kv.get("kv-bucket", "k").context
-    assert kv.ask("PUT", "by-api", kv="siblings").status == 201
-    first.cli("bucket", "create", "by-cli", "--kv", "siblings", "--owner", cluster.key[0])
-    s3 = first.s3()
-    s3.meta.events.register(
-        "before-sign.s3.CreateBucket", lambda request, **_: request.headers.add_header("x-quorate-kv", "siblings")
-    )
+    first.cli("bucket", "create", "by-cli", "--level", "quorum", "--kv", "siblings", "--owner", cluster.key[0])
+    s3, headers = first.s3(), {"x-quorate-kv": "siblings", "x-quorate-level": "quorum"}
+
+    def add_headers(request, **_):
+        for name, value in headers.items():
+            request.headers.add_header(name, value)
+
+    s3.meta.events.register("before-sign.s3.CreateBucket", add_headers)
     s3.create_bucket(Bucket="by-header")
     second.kill()
     third.kill()
@@ -463,7 +465,7 @@ def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):
         return written[-1].status == 204
 
     until(attempt, 20, lambda: f"{written[-1]}")
-    for unused in ("by-api", "by-cli", "by-header"):
+    for unused in ("by-cli", "by-header"):
         assert kv.put(unused, "k", b"first", level="eventual").status == 204, unused
     strict = kv.put("kv-bucket", "k", b"strict", context, level="strict")
 

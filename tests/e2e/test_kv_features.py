@@ -480,7 +480,8 @@ def test_encrypted_counters_sets_and_waiters_survive_the_loss_of_nodes(new_clust
     cluster = new_cluster(3)
     first, second, third = cluster.nodes
     first.cli("encryption", "on")
-    bucket, secret = create_bucket(cluster, "siblings"), secrets.token_hex(16)
+    bucket, secret = "carts", secrets.token_hex(16)
+    first.cli("bucket", "create", bucket, "--level", "quorum", "--kv", "siblings", "--owner", cluster.key[0])
     update(Kv(first), bucket, "cart", {"x-quorate-ttl": "3600"}, "all", add=[secret, "old"])
     update(Kv(first), bucket, "visits", level="all", increment=1)
     assert {Kv(first).put(bucket, "same", b"same").siblings for _ in range(20)} == {1}

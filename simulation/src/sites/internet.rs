@@ -191,7 +191,7 @@ pub(crate) async fn as_received(
     }
     head.uri = head.uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
     head.extensions.clear();
-    head.extensions.insert(Caller { address: None, encrypted: true });
+    head.extensions.insert(Caller { address: None, encrypted: true, is_relayed: false });
     Ok(Request::from_parts(head, full_body(body)))
 }
 

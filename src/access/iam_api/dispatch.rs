@@ -25,6 +25,8 @@ pub(super) async fn run(
         // A stale replica could accept a revoked key, or report an existing user as missing.
         return Err(QueryError::new(Code::ServiceUnavailable, reason));
     }
+    let current = registry.confirm_current().await;
+    current.map_err(|error| QueryError::new(Code::ServiceUnavailable, error.to_string()))?;
     let handler = match operation.handler {
         Handler::Signed(handler) => handler,
         Handler::Unsigned(action) => {

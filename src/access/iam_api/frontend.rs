@@ -13,10 +13,11 @@ use quorate_macros::boxed;
 
 use crate::audit::{self, Api};
 use crate::identity_providers::Federation;
+use crate::rate_limit::{RateLimiter, Sender, SignInThrottle};
 use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate_network::http::Caller as Peer;
-use quorate_network::http::admission::{Permit, PermitPool};
+use quorate_network::http::admission::{Permit, PermitPool, SharedPools};
 use quorate_network::signature::{Authenticator, RequestParts, bucket_of_host};
 use quorate_registry::Registry;
 
@@ -58,6 +59,12 @@ pub struct IamConfig {
     pub entropy: Arc<dyn Entropy>,
     /// The identity providers whose users can obtain temporary credentials.
     pub federation: Arc<Federation>,
+    /// The limiter that divides the request slots among their senders.
+    pub limiter: RateLimiter,
+    /// The throttle on wrong passwords.
+    pub sign_ins: Arc<SignInThrottle>,
+    /// The pools of the process.
+    pub pools: SharedPools,
 }
 
 /// The request handler of the IAM and STS APIs. Clones are cheap and share their state.
@@ -73,8 +80,11 @@ pub(super) struct FrontendState {
     pub(super) authenticator: Authenticator,
     /// The settings and injected dependencies.
     pub(super) config: IamConfig,
-    buffers: Arc<PermitPool<Option<IpAddr>>>,
+    buffers: Arc<Buffers>,
 }
+
+/// The memory of the request bodies, by client address.
+struct Buffers(Arc<PermitPool<Option<IpAddr>>>);
 
 impl FrontendState {
     /// Returns the registry, which stores the accounts.
@@ -99,7 +109,9 @@ pub(super) struct Received {
 impl IamFrontend {
     /// Creates a frontend for the accounts in `registry`.
     pub fn new(registry: Registry, config: IamConfig) -> Self {
-        let buffers = PermitPool::new(BUFFERED_BYTES_PER_ADDRESS_MAX, BUFFERED_BYTES_MAX);
+        let create =
+            || Buffers(PermitPool::new(BUFFERED_BYTES_PER_ADDRESS_MAX, BUFFERED_BYTES_MAX));
+        let buffers = config.pools.get_or_create(create);
         let authenticator = Authenticator::new(None);
         Self { shared: Arc::new(FrontendState { registry, authenticator, config, buffers }) }
     }
@@ -183,10 +195,13 @@ impl IamFrontend {
             return Err(too_large());
         }
         let address = peer.and_then(|peer| peer.address).map(|address| address.ip());
-        let buffer = self.shared.buffers.try_acquire(address, length).map_err(|_| {
+        let busy = || {
             let message = "Too many IAM and STS requests are in flight. Retry the request.";
             QueryError::new(Code::Throttling, message)
-        })?;
+        };
+        let buffer = self.shared.buffers.0.try_acquire(address, length).map_err(|_| busy())?;
+        let slot = self.shared.config.limiter.request_slot(Sender::new(None, peer));
+        let _slot = slot.receiving(&body).map_err(|_| busy())?;
         let clock = &*self.shared.config.clock;
         let read = Limited::new(body, length).collect();
         let body = match timeout_at(clock, deadline_in(clock, BODY_TIMEOUT), read).await {

@@ -3,6 +3,7 @@
 use crate::audit;
 use crate::identity_providers::oidc::TokenError;
 use crate::identity_providers::{FederationError, Lifetime, RoleRequest, SignIn};
+use crate::rate_limit::Attempt;
 use quorate_registry::identities::limits::{SESSION_SECONDS_MAX, SESSION_SECONDS_MIN};
 use quorate_registry::identities::{CallContext, IamError};
 use quorate_registry::settings::policy::IdentityPolicy;
@@ -74,7 +75,15 @@ pub(super) async fn run(
         Unsigned::LdapIdentity => {
             let username = params.required("LDAPUsername")?;
             let password = params.required("LDAPPassword")?;
-            Ok(assumed(&federation.ldap_identity(&sign_in, username, password).await?))
+            let (throttle, attempt) = (&state.config.sign_ins, Attempt::Ldap(username));
+            throttle.check(request.peer, attempt).map_err(|error| {
+                QueryError::new(Code::Throttling, format!("Cannot issue credentials: {error}."))
+            })?;
+            let result = federation.ldap_identity(&sign_in, username, password).await;
+            if matches!(result, Err(FederationError::WrongPassword)) {
+                throttle.record_failure(request.peer, attempt);
+            }
+            Ok(assumed(&result?))
         }
     }
 }

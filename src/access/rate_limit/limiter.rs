@@ -11,11 +11,13 @@ use parking_lot::Mutex;
 
 use quorate_base::env::{Clock, Monotonic, log};
 use quorate_network::http::Slots;
+use quorate_network::http::admission::SharedPools;
 use quorate_registry::settings::{RateKind, RateLimits};
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 
 use super::metrics;
 use super::pacer::{Footprint, Pacer, delay_body};
+use super::shares::{RequestSlot, Sender, Shares};
 use super::slots::SlotPool;
 use super::token_bucket::TokenBucket;
 
@@ -183,9 +185,15 @@ impl State {
 /// The state that the clones of a limiter and its pacers share.
 pub(super) struct Shared {
     pub(super) source: Box<dyn LimitSource>,
+    pub(super) common: Arc<Common>,
+}
+
+/// The state that the limiters of all nodes of a server share.
+pub(super) struct Common {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) state: Mutex<State>,
     delayed_rejections: Slots,
+    request_slots: Shares,
 }
 
 /// The rate limiter of one node. Clones share their state.
@@ -194,40 +202,51 @@ pub struct RateLimiter(Arc<Shared>);
 
 impl RateLimiter {
     /// Creates the limiter of a node that accepts `requests_max` concurrent requests on each
-    /// listener, and `bodies_max` concurrent large bodies.
+    /// listener, and `bodies_max` concurrent large bodies. Limiters with the same `pools` share their
+    /// tokens.
     pub fn new(
-        registry: Registry,
+        (registry, pools): (Registry, &SharedPools),
         clock: Arc<dyn Clock>,
         requests_max: usize,
         bodies_max: usize,
     ) -> Self {
-        Self::with_source(Box::new(registry), clock, requests_max, bodies_max)
+        Self::with_source((Box::new(registry), pools), clock, requests_max, bodies_max)
     }
 
     pub(super) fn with_source(
-        source: Box<dyn LimitSource>,
+        (source, pools): (Box<dyn LimitSource>, &SharedPools),
         clock: Arc<dyn Clock>,
         requests_max: usize,
         bodies_max: usize,
     ) -> Self {
-        let state = State {
-            usage: BTreeMap::new(),
-            swept: clock.monotonic(),
-            requests: SlotPool::new(0),
-            buffers: SlotPool::new((bodies_max / 2).max(1)),
-        };
-        let (state, delayed_rejections) = (Mutex::new(state), Slots::default());
-        let limiter = Self(Arc::new(Shared { source, clock, state, delayed_rejections }));
+        let common = pools.get_or_create(|| Common {
+            state: Mutex::new(State {
+                usage: BTreeMap::new(),
+                swept: clock.monotonic(),
+                requests: SlotPool::new(0),
+                buffers: SlotPool::new((bodies_max / 2).max(1)),
+            }),
+            clock,
+            delayed_rejections: Slots::default(),
+            request_slots: Shares::new(requests_max, 1),
+        });
+        let limiter = Self(Arc::new(Shared { source, common }));
         limiter.set_requests_max(requests_max);
         limiter
     }
 
     /// Adapts the limiter to a node that accepts `requests_max` concurrent requests on each listener.
     pub fn set_requests_max(&self, requests_max: usize) {
-        self.0.state.lock().requests.capacity = (requests_max / 2).max(1);
-        self.0
-            .delayed_rejections
-            .set_limit(requests_max.saturating_mul(DELAYED_REJECTIONS_PER_REQUEST));
+        let Common { state, delayed_rejections, request_slots, .. } = &*self.0.common;
+        state.lock().requests.capacity = (requests_max / 2).max(1);
+        delayed_rejections.set_limit(requests_max.saturating_mul(DELAYED_REJECTIONS_PER_REQUEST));
+        request_slots.resize(requests_max, 1);
+    }
+
+    /// Returns the slot of a request by `sender`, which does not count toward its share yet.
+    #[must_use]
+    pub fn request_slot(&self, sender: Sender) -> RequestSlot<'_> {
+        RequestSlot::new(&self.0.common.request_slots, sender)
     }
 
     /// Returns the limits of `tenants` that apply to `kind`.
@@ -275,8 +294,8 @@ impl RateLimiter {
     /// are rejected until the debt is repaid.
     pub fn charge(&self, tenants: Tenants<'_>, kind: RateKind, count: u64) {
         for limit in self.limits(tenants, kind) {
-            let now = self.0.clock.monotonic();
-            self.0.state.lock().tokens(&limit, now).take(count);
+            let now = self.0.common.clock.monotonic();
+            self.0.common.state.lock().tokens(&limit, now).take(count);
         }
     }
 
@@ -284,8 +303,8 @@ impl RateLimiter {
         if limits.is_empty() {
             return Ok(());
         }
-        let now = self.0.clock.monotonic();
-        let taken = self.0.state.lock().try_take(limits, amounts, now);
+        let now = self.0.common.clock.monotonic();
+        let taken = self.0.common.state.lock().try_take(limits, amounts, now);
         taken.map_err(|limit| self.reject(limit))
     }
 
@@ -304,9 +323,9 @@ impl RateLimiter {
         let limits: Vec<Limit> =
             charges.iter().flat_map(|(tenants, kind)| self.limits(*tenants, *kind)).collect();
         let Some(first) = limits.first().filter(|_| length != Some(0)) else { return Ok(None) };
-        let now = self.0.clock.monotonic();
+        let now = self.0.common.clock.monotonic();
         let paid = match length {
-            Some(length) => self.0.state.lock().try_take(&limits, (length, length), now),
+            Some(length) => self.0.common.state.lock().try_take(&limits, (length, length), now),
             None => Err(first),
         };
         let Err(exceeded) = paid else { return Ok(None) };
@@ -332,9 +351,9 @@ impl RateLimiter {
 
     /// Logs that `limit` was reached, unless that was already logged since the last sweep.
     fn log_once(&self, limit: &Limit) {
-        let now = self.0.clock.monotonic();
+        let now = self.0.common.clock.monotonic();
         let was_logged =
-            std::mem::replace(&mut self.0.state.lock().usage(limit, now).is_logged, true);
+            std::mem::replace(&mut self.0.common.state.lock().usage(limit, now).is_logged, true);
         if !was_logged {
             let (scope, tenant) = (limit.tenant.scope(), limit.tenant.name());
             let (kind, rate) = (limit.kind.name(), limit.rate);
@@ -349,15 +368,15 @@ impl RateLimiter {
         if !is_throttled(&response) {
             return response;
         }
-        let Some(permit) = self.0.delayed_rejections.try_acquire() else {
+        let Some(permit) = self.0.common.delayed_rejections.try_acquire() else {
             return response;
         };
-        response.map(|body| delay_body(body, self.0.clock.sleep(REJECTION_DELAY), permit))
+        response.map(|body| delay_body(body, self.0.common.clock.sleep(REJECTION_DELAY), permit))
     }
 
     /// Returns the number of token buckets in memory.
     #[cfg(test)]
     pub(super) fn token_buckets(&self) -> usize {
-        self.0.state.lock().usage.len()
+        self.0.common.state.lock().usage.len()
     }
 }

@@ -33,3 +33,23 @@ pub(super) static PACED_TRANSFERS: PerNode<IntGauge> = PerNode::new(|| {
         "Number of uploads, downloads and copies that a rate limit is currently pacing.",
     )
 });
+
+/// Rejected requests by the scope whose share was exhausted.
+pub(super) static SHARE_REJECTIONS: PerNode<IntCounterVec> = PerNode::new(|| {
+    counters(
+        "quorate_share_rejections_total",
+        "Number of requests rejected because their sender held its whole share of limits.requests \
+         or limits.body_bytes. The label scope is credential or account.",
+        &["scope"],
+    )
+});
+
+/// Failed sign-ins by their method and result.
+pub(super) static FAILED_SIGN_INS: PerNode<IntCounterVec> = PerNode::new(|| {
+    counters(
+        "quorate_failed_sign_ins_total",
+        "Number of failed sign-ins. The label method is password, admin_token or ldap. The label \
+         result is wrong, or throttled if too many earlier ones had failed.",
+        &["method", "result"],
+    )
+});

@@ -1,8 +1,8 @@
 //! Rate limits for accounts and buckets, which the S3 and key-value frontends of a node share.
 //!
 //! Each limit is a token bucket (`token_bucket`). A request that finds no token is rejected, and a
-//! transfer that finds too few tokens is paced (`pacer`). Nodes do not exchange their usage, so a
-//! limit applies to each node separately. In this module, a *tenant* is an account or a bucket.
+//! transfer that finds too few tokens is paced (`pacer`). Processes do not exchange their usage, so a
+//! limit applies to each node or server separately. In this module, a *tenant* is an account or a bucket.
 //!
 //! # Invariants
 //! 1. A request whose account and bucket have no limits takes no lock of the limiter and allocates
@@ -22,6 +22,8 @@
 mod limiter;
 mod metrics;
 mod pacer;
+mod shares;
+mod sign_ins;
 mod slots;
 mod token_bucket;
 
@@ -30,3 +32,5 @@ mod tests;
 
 pub use limiter::{RATE_LIMIT_HEADER, RateLimited, RateLimiter, Tenants, is_throttled};
 pub use pacer::{Footprint, Pacer};
+pub use shares::{RequestSlot, Sender, Share, ShareExceeded, Shares};
+pub use sign_ins::{Attempt, SignInThrottle, Throttled};

@@ -67,7 +67,7 @@ impl Pacer {
         footprint: Footprint,
     ) -> Option<Self> {
         let needs_buffer = footprint == Footprint::Buffer;
-        let mut state = shared.state.lock();
+        let mut state = shared.common.state.lock();
         let lacks_buffer = needs_buffer && !state.buffers.has_slot_for(&holders);
         if lacks_buffer || !state.requests.has_slot_for(&holders) {
             return None;
@@ -119,7 +119,7 @@ impl Pacer {
                 Reservation {
                     bytes,
                     limits,
-                    wait: self.shared.clock.sleep(wait),
+                    wait: self.shared.common.clock.sleep(wait),
                     _traced: timeline::wait(Resource::RateLimit),
                 }
             }
@@ -134,8 +134,8 @@ impl Pacer {
     /// Takes `bytes` tokens from each of `limits`. Returns the time until all of them have accrued,
     /// or `None` if they were available.
     fn reserve(&self, limits: &[Limit], bytes: u64) -> Option<Duration> {
-        let now = self.shared.clock.monotonic();
-        let mut state = self.shared.state.lock();
+        let now = self.shared.common.clock.monotonic();
+        let mut state = self.shared.common.state.lock();
         let waits = limits.iter().map(|limit| (state.tokens(limit, now).take(bytes), limit));
         let longest = waits.max_by_key(|(wait, _)| *wait);
         drop(state);
@@ -148,8 +148,8 @@ impl Pacer {
 
 impl Drop for Pacer {
     fn drop(&mut self) {
-        let now = self.shared.clock.monotonic();
-        let mut state = self.shared.state.lock();
+        let now = self.shared.common.clock.monotonic();
+        let mut state = self.shared.common.state.lock();
         if let Some(Reservation { bytes, limits, .. }) = &self.reservation {
             for limit in limits {
                 state.tokens(limit, now).refund(*bytes);

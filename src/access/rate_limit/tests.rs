@@ -43,7 +43,12 @@ impl Node {
     fn new(tenants: &[(&str, RateLimits)]) -> Self {
         let (limits, clock) = (Limits::default(), Arc::new(OsClock::new()));
         limits.0.lock().extend(tenants.iter().map(|(name, limits)| ((*name).to_owned(), *limits)));
-        let limiter = RateLimiter::with_source(Box::new(limits.clone()), clock.clone(), 512, 128);
+        let limiter = RateLimiter::with_source(
+            (Box::new(limits.clone()), &<_>::default()),
+            clock.clone(),
+            512,
+            128,
+        );
         Self { limiter, limits, clock }
     }
 

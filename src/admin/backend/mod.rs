@@ -58,6 +58,7 @@ pub use health::availability::{
 pub use health::damage::has_corrupt_rows;
 pub use health::disks::worst_disk_gossip_value;
 pub use health::providers::Provider;
+pub use health::proxies::proxy_reporter;
 pub use health::vault;
 pub use iam_import::{import_identities, rejected_identities};
 pub use init::any_peer_has_layout;

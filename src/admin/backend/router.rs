@@ -7,10 +7,11 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{HeaderValue, StatusCode, header};
 use ring::digest::{SHA256, digest};
 
 use quorate_access::audit::{self, Api};
+use quorate_access::rate_limit::SignInThrottle;
 use quorate_base::env::{Activity, metrics};
 
 use super::control::AdminBackend;
@@ -23,13 +24,14 @@ use crate::admin_api::{AdminError, ClusterStatus, ErrorKind, read_only};
 pub struct AdminToken {
     full: Vec<[u8; 32]>,
     read_only: Option<[u8; 32]>,
+    throttle: Option<Arc<SignInThrottle>>,
 }
 
 impl AdminToken {
     /// Creates a set that accepts only `token`.
     #[must_use]
     pub fn new(token: &str) -> Self {
-        Self { full: vec![hash(token.as_bytes())], read_only: None }
+        Self { full: vec![hash(token.as_bytes())], read_only: None, throttle: None }
     }
 
     /// Adds `token` to the accepted tokens.
@@ -44,15 +46,28 @@ impl AdminToken {
     pub fn with_read_only(self, token: Option<&str>) -> Self {
         Self { read_only: token.map(|token| hash(token.as_bytes())), ..self }
     }
+
+    /// Makes wrong tokens count against `throttle`.
+    #[must_use]
+    pub fn throttled_by(self, throttle: Arc<SignInThrottle>) -> Self {
+        Self { throttle: Some(throttle), ..self }
+    }
+
+    fn role_of(&self, presented: &[u8]) -> Option<TokenRole> {
+        let presented = hash(presented);
+        match is_among(presented, self.read_only.as_slice()) {
+            true => Some(TokenRole::Monitor),
+            false => is_among(presented, &self.full).then_some(TokenRole::Operator),
+        }
+    }
 }
 
-/// Returns whether `headers` have a bearer token with one of the `accepted` hashes.
-fn has_token(headers: &HeaderMap, accepted: &[[u8; 32]]) -> bool {
-    let presented = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-    let Some(presented) = presented else { return false };
-    let presented = hash(presented);
+enum TokenRole {
+    Monitor,
+    Operator,
+}
+
+fn is_among(presented: [u8; 32], accepted: &[[u8; 32]]) -> bool {
     accepted.iter().any(|token| {
         token.iter().zip(presented).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
     })
@@ -119,12 +134,27 @@ async fn require_token(State(token): State<AdminToken>, request: Request, next: 
         event.api = Api::Admin;
         event.operation = route.map(|route| format!("{} {}", request.method(), route.as_str()));
     });
-    if has_token(request.headers(), token.read_only.as_slice()) {
-        return read_only::serve(request, next).await;
-    }
-    if has_token(request.headers(), &token.full) {
-        audit::operator();
-        return next.run(request).await;
+    let authorization = request.headers().get(header::AUTHORIZATION);
+    let presented = authorization.and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    let role = presented.and_then(|presented| token.role_of(presented));
+    let judged = match token.throttle.as_ref().zip(presented) {
+        Some((throttle, it)) => throttle.judge_token(request.extensions().get().copied(), it, role),
+        None => Ok(role),
+    };
+    match judged {
+        Ok(Some(TokenRole::Monitor)) => return read_only::serve(request, next).await,
+        Ok(Some(TokenRole::Operator)) => {
+            audit::operator();
+            return next.run(request).await;
+        }
+        Ok(None) => {}
+        Err(throttled) => {
+            let error = AdminError::new(ErrorKind::Unauthorized, throttled.to_string()).next(
+                "check the admin token; the right one always works on the node's own machine",
+            );
+            let delay = [(header::RETRY_AFTER, HeaderValue::from(throttled.seconds))];
+            return (StatusCode::TOO_MANY_REQUESTS, delay, error).into_response();
+        }
     }
     AdminError::new(ErrorKind::Unauthorized, "the admin token is missing or invalid")
         .next(

@@ -6,6 +6,8 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde_json::json;
 
+use quorate_access::rate_limit::Throttled;
+
 /// Reason why the console rejected a request.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ConsoleError {
@@ -15,6 +17,8 @@ pub(super) enum ConsoleError {
     WrongToken,
     #[error("invalid user name or password")]
     WrongCredential,
+    #[error(transparent)]
+    Throttled(#[from] Throttled),
     #[error("this action requires the admin token")]
     OperatorRequired,
     #[error("this node cannot verify access keys until it is ready again")]
@@ -49,7 +53,7 @@ impl ConsoleError {
                 StatusCode::FORBIDDEN
             }
             Self::NoBucket(_) | Self::PathNotFound(_) | Self::NoTicket => StatusCode::NOT_FOUND,
-            Self::TooManyArchives => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooManyArchives | Self::Throttled(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::NoCredential(_) => StatusCode::CONFLICT,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Unavailable(_) | Self::KeysUnverifiable => StatusCode::SERVICE_UNAVAILABLE,
@@ -61,7 +65,7 @@ impl ConsoleError {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => "UNAUTHORIZED",
             Self::OperatorRequired | Self::SignOnDenied(_) | Self::ListingDenied(_) => "FORBIDDEN",
             Self::NoBucket(_) | Self::PathNotFound(_) | Self::NoTicket => "NOT_FOUND",
-            Self::TooManyArchives => "BUSY",
+            Self::TooManyArchives | Self::Throttled(_) => "BUSY",
             Self::NoCredential(_) => "CONFLICT",
             Self::Invalid(_) => "INVALID",
             Self::Unavailable(_) | Self::KeysUnverifiable => "UNAVAILABLE",

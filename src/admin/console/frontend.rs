@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State};
+use axum::extract::{DefaultBodyLimit, FromRequest as _, FromRequestParts, Request, State};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any, get, post};
@@ -15,8 +14,10 @@ use tower::ServiceExt as _;
 
 use quorate_access::audit::{self, Api as AuditedApi, Recorder};
 use quorate_access::identity_providers::Federation;
+use quorate_access::rate_limit::{Attempt, SignInThrottle};
 use quorate_base::env::{Clock, Entropy};
 use quorate_catalog::Catalog;
+use quorate_network::http::Caller;
 use quorate_registry::Registry;
 use quorate_registry::identities::{Principal as KeyPrincipal, PrincipalError};
 
@@ -69,6 +70,8 @@ pub struct ConsoleConfig {
     pub recorder: Recorder,
     /// The identity providers, which may include a client for single sign-on.
     pub federation: Arc<Federation>,
+    /// The throttle on wrong passwords and tokens.
+    pub sign_ins: Arc<SignInThrottle>,
 }
 
 /// State shared by all request handlers.
@@ -159,6 +162,16 @@ impl FromRequestParts<Arc<ConsoleState>> for Principal {
         state: &Arc<ConsoleState>,
     ) -> Result<Self, ConsoleError> {
         let token = token(&parts.headers).ok_or(ConsoleError::NoSession)?;
+        match state.session(token).ok_or(ConsoleError::NoSession)? {
+            Self::Operator(None) => {}
+            // The issuer vouches for this operator, who may have to repair the outage.
+            Self::Operator(Some(_)) => drop(state.confirm_current().await),
+            Self::Administrator(_) => {
+                state.confirm_current().await.map_err(|_| ConsoleError::KeysUnverifiable)?;
+            }
+            Self::Key(_) => state.confirm_current().await?,
+        }
+        // The session may have been revoked by a change that has only just arrived.
         let principal = state.session(token).ok_or(ConsoleError::NoSession)?;
         let verified = match &principal {
             Self::Operator(_) => {
@@ -226,6 +239,12 @@ impl ConsoleState {
         }
     }
 
+    /// Waits until this node knows every revocation.
+    pub(super) async fn confirm_current(&self) -> Result<(), ConsoleError> {
+        let current = self.config.catalog.registry().confirm_current().await;
+        current.map_err(|_| ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned()))
+    }
+
     /// Records the user of a session in the audit event.
     pub(super) fn note_principal(&self, principal: &Principal) {
         match principal {
@@ -276,16 +295,28 @@ impl ConsoleState {
         Err(ConsoleError::WrongCredential)
     }
 
-    fn verify(&self, request: &SignInRequest) -> Result<Principal, ConsoleError> {
+    async fn verify(
+        &self,
+        request: &SignInRequest,
+        peer: Option<Caller>,
+    ) -> Result<Principal, ConsoleError> {
+        let throttle = &self.config.sign_ins;
         match request {
-            SignInRequest::Operator { token } if secrets_match(token, &self.config.admin_token) => {
+            SignInRequest::Operator { token } => {
+                let accepted = secrets_match(token, &self.config.admin_token).then_some(());
+                throttle
+                    .judge_token(peer, token.as_bytes(), accepted)?
+                    .ok_or(ConsoleError::WrongToken)?;
                 audit::operator();
                 Ok(Principal::Operator(None))
             }
-            SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
             SignInRequest::Owner { access_key_id, secret_access_key } => {
+                self.confirm_current().await?;
                 self.check_ready()?;
-                let key = self.find_key(access_key_id, secret_access_key)?;
+                let attempt = Attempt::Password(access_key_id);
+                throttle.check(peer, attempt)?;
+                let key = self.find_key(access_key_id, secret_access_key);
+                let key = key.inspect_err(|_| throttle.record_failure(peer, attempt))?;
                 let session_key = Arc::new(SessionKey {
                     access_key_id: key.access_key_id().to_owned(),
                     secret_access_key: secret_access_key.clone(),
@@ -324,17 +355,18 @@ impl ConsoleState {
 
 async fn sign_in(
     State(state): State<Arc<ConsoleState>>,
-    request: Result<Json<SignInRequest>, JsonRejection>,
+    request: Request,
 ) -> Result<Response, ConsoleError> {
     audit::operation(AuditedApi::Console, "SignIn");
-    let Json(request) = request.map_err(|_| {
+    let peer = request.extensions().get().copied();
+    let Json(request) = Json::<SignInRequest>::from_request(request, &()).await.map_err(|_| {
         ConsoleError::Invalid(
             "invalid sign-in request: send a JSON object with either token, or access_key_id and \
              secret_access_key"
                 .to_owned(),
         )
     })?;
-    state.open_session(state.verify(&request)?)
+    state.open_session(state.verify(&request, peer).await?)
 }
 
 impl ConsoleState {

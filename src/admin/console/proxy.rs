@@ -25,7 +25,7 @@ pub(super) const DOWNLOAD_PREFIX: &str = "/console/download";
 
 /// Request headers that are forwarded, in addition to `x-amz-*` and `x-quorate-*`. `Origin` is
 /// excluded so that a bucket's CORS rules cannot expose the console.
-const FORWARDED_HEADERS: [&str; 11] = [
+const FORWARDED_HEADERS: [&str; 8] = [
     "accept",
     "content-length",
     "content-md5",
@@ -34,9 +34,6 @@ const FORWARDED_HEADERS: [&str; 11] = [
     "if-none-match",
     "range",
     "user-agent",
-    "x-forwarded-for",
-    "x-forwarded-proto",
-    "x-forwarded-tls-version",
 ];
 
 /// Headers that S3 stores with a new object. A request passes them with the prefix `x-stored-`,
@@ -145,6 +142,8 @@ pub(super) async fn to_admin(
         )
     })?;
     request.headers_mut().insert(header::AUTHORIZATION, bearer);
+    // The session has signed in, so wrong tokens from its address must not throttle it.
+    request.extensions_mut().remove::<quorate_network::http::Caller>();
     Ok(state.config.admin.call(request).await)
 }
 

@@ -21,8 +21,7 @@ use super::proxy::HOST;
 use super::sessions::Principal;
 
 /// Headers that identify the client to policies and to the audit log.
-const CLIENT_HEADERS: [&str; 4] =
-    ["user-agent", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-tls-version"];
+const CLIENT_HEADERS: [&str; 1] = ["user-agent"];
 /// Maximum number of attempts for a request that is throttled or finds too few replicas.
 const ATTEMPTS_MAX: u32 = 6;
 /// Delay before the first retry. It doubles for each further retry.
@@ -103,6 +102,8 @@ impl S3Reader {
 
     async fn get_once(&self, state: &ConsoleState, target: &str) -> Result<Response, ConsoleError> {
         let invalid = || ConsoleError::Invalid(format!("cannot create a request for '{target}'"));
+        // The S3 API reports a failure.
+        drop(state.config.catalog.registry().confirm_current_unless(|| true).await);
         let principal = self.principal()?;
         let credential = state.credential_for(&principal, self.bucket())?;
         let mut request = Request::new(Body::empty());

@@ -106,6 +106,7 @@ async fn finish(
         policy: None,
         on_verified: audit::federated,
     };
+    let current = state.confirm_current().await;
     let principal = match sign_on(&state)?.finish(&sign_in, &callback).await? {
         ConsoleAccess::Operator(sign_in) => Principal::Operator(Some(Arc::new(sign_in))),
         ConsoleAccess::Session(name, session) => Principal::Key(Arc::new(SessionKey {
@@ -117,6 +118,7 @@ async fn finish(
         })),
     };
     if let Principal::Key(key) = &principal {
+        current?;
         audit::issued_key(&key.access_key_id);
     }
     state.open_session(principal)

@@ -23,9 +23,8 @@ const REQUESTS_MAX: usize = 64;
 /// Maximum number of requests of one account in the queue.
 const ACCOUNT_REQUESTS_MAX: usize = 16;
 
-/// The queue of a node.
+/// The queue of a node or a server.
 pub(super) struct CipherQueue {
-    tasks: Arc<dyn Tasks>,
     entropy: Arc<dyn Entropy>,
     running: Arc<Semaphore>,
     places: Arc<PermitPool<OwnerId>>,
@@ -34,26 +33,31 @@ pub(super) struct CipherQueue {
 /// A request's place in the queue, which lets the request decrypt and encrypt bodies.
 pub(super) struct Ticket<'a> {
     queue: &'a CipherQueue,
+    tasks: &'a Arc<dyn Tasks>,
     _place: Permit<OwnerId>,
 }
 
 impl CipherQueue {
-    pub(super) fn new(tasks: Arc<dyn Tasks>, entropy: Arc<dyn Entropy>) -> Self {
+    pub(super) fn new(entropy: Arc<dyn Entropy>) -> Self {
         let places = PermitPool::new(ACCOUNT_REQUESTS_MAX, REQUESTS_MAX);
-        Self { tasks, entropy, running: Arc::new(Semaphore::new(1)), places }
+        Self { entropy, running: Arc::new(Semaphore::new(1)), places }
     }
 
     /// Admits an authorized request of `account`.
     ///
     /// # Errors
     /// Returns `SlowDown` if the queue or the account's share of the queue is full.
-    pub(super) fn join(&self, account: &OwnerId) -> Result<Ticket<'_>, ApiError> {
+    pub(super) fn join<'a>(
+        &'a self,
+        account: &OwnerId,
+        tasks: &'a Arc<dyn Tasks>,
+    ) -> Result<Ticket<'a>, ApiError> {
         let place = self.places.try_acquire(account.clone(), 1).map_err(|_| {
             let message = "too many admin requests are waiting for encryption; nothing was \
                            changed, retry the request";
             ApiError::new(Code::SlowDown, message)
         })?;
-        Ok(Ticket { queue: self, _place: place })
+        Ok(Ticket { queue: self, tasks, _place: place })
     }
 }
 
@@ -81,7 +85,7 @@ impl Ticket<'_> {
         let permit = permit.map_err(|_| stopping())?;
         let secret = secret.to_owned();
         // The closure owns the permit, because the derivation continues if the request is dropped.
-        let derived = blocking(&self.queue.tasks, move || {
+        let derived = blocking(self.tasks, move || {
             let _permit = permit;
             header.derive_key(&secret)
         });

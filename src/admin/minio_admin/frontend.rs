@@ -10,6 +10,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 use quorate_access::audit::{self, Api};
+use quorate_access::rate_limit::{RateLimiter, Sender};
 use quorate_base::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
 use quorate_catalog::Catalog;
 use quorate_macros::boxed;
@@ -50,6 +51,8 @@ pub struct MinioAdminConfig {
     pub entropy: Arc<dyn Entropy>,
     /// The executor for key derivations.
     pub tasks: Arc<dyn Tasks>,
+    /// The limiter that divides the request slots among their senders.
+    pub limiter: RateLimiter,
 }
 
 /// The request handler of the MinIO admin API.
@@ -58,6 +61,11 @@ pub struct MinioAdminFrontend {
     config: MinioAdminConfig,
     /// The signature verifier. It accepts any region, because MinIO clients sign with an empty one.
     authenticator: Authenticator,
+    limits: Arc<AdminLimits>,
+}
+
+/// The limits on the requests of a node or a server.
+struct AdminLimits {
     requests: Arc<PermitPool<OwnerId>>,
     cipher: CipherQueue,
 }
@@ -65,9 +73,11 @@ pub struct MinioAdminFrontend {
 impl MinioAdminFrontend {
     /// Creates a frontend for the accounts in the registry of `catalog`.
     pub fn new(catalog: Catalog, config: MinioAdminConfig) -> Self {
-        let cipher = CipherQueue::new(Arc::clone(&config.tasks), Arc::clone(&config.entropy));
-        let requests = PermitPool::new(ACCOUNT_REQUESTS_MAX, REQUESTS_MAX);
-        Self { catalog, config, authenticator: Authenticator::new(None), requests, cipher }
+        let limits = catalog.pools().get_or_create(|| AdminLimits {
+            requests: PermitPool::new(ACCOUNT_REQUESTS_MAX, REQUESTS_MAX),
+            cipher: CipherQueue::new(Arc::clone(&config.entropy)),
+        });
+        Self { catalog, config, authenticator: Authenticator::new(None), limits }
     }
 
     /// Returns whether `request` is for the admin API and not for an object.
@@ -125,6 +135,8 @@ impl MinioAdminFrontend {
         peer: Option<Peer>,
         body: Body,
     ) -> Result<Response<Body>, ApiError> {
+        let current = self.catalog.registry().confirm_current().await;
+        current.map_err(|error| ApiError::new(Code::Unavailable, error.to_string()))?;
         let (principal, body_hash) = self.authenticate(parts)?;
         let mut call = Call {
             registry: self.catalog.registry(),
@@ -137,12 +149,15 @@ impl MinioAdminFrontend {
         call.admit()?;
         // The denial of an alternative action does not explain a later error.
         audit::note(|event| event.reason = None);
-        let _permit = self.requests.try_acquire(principal.account().clone(), 1).map_err(|_| {
+        let busy = || {
             ApiError::new(
                 Code::SlowDown,
                 "too many admin requests are in flight; retry the request",
             )
-        })?;
+        };
+        let permit = self.limits.requests.try_acquire(principal.account().clone(), 1);
+        let slot = self.config.limiter.request_slot(Sender::new(Some(&principal), peer));
+        let _permits = (permit.map_err(|_| busy())?, slot.count().map_err(|_| busy())?);
         call.body = self.read_body(body, body_hash).await?;
         if operation.handler == Handler::Trace {
             let mut response = response(StatusCode::OK, "text/event-stream", Vec::new());
@@ -153,7 +168,7 @@ impl MinioAdminFrontend {
         }
         let (encrypted, secret) = (operation.encrypted, principal.secret_access_key());
         let ticket = (encrypted.request() || encrypted.response())
-            .then(|| self.cipher.join(principal.account()))
+            .then(|| self.limits.cipher.join(principal.account(), &self.config.tasks))
             .transpose()?;
         if let Some(ticket) = ticket.as_ref().filter(|_| encrypted.request()) {
             call.body = ticket.decrypt(secret, &call.body).await?;

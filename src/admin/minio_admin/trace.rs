@@ -83,6 +83,7 @@ impl Subscription {
     /// Returns the next records, or `None` if the key was revoked or the node is stopping.
     async fn next_lines(&mut self) -> Option<String> {
         self.clock.sleep(POLL_INTERVAL).await;
+        self.registry.confirm_current().await.ok()?;
         let current = self.registry.principal(self.principal.access_key_id(), None).ok()?;
         if !is_operator(&current)
             || current.secret_access_key() != self.principal.secret_access_key()

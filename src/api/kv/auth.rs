@@ -106,7 +106,7 @@ mod tests {
     }
 
     fn from(address: &str) -> Option<Caller> {
-        Some(Caller { address: address.parse().ok(), encrypted: false })
+        Some(Caller { address: address.parse().ok(), encrypted: false, is_relayed: false })
     }
 
     fn is_accepted(token: &str, caller: Option<Caller>) -> bool {
@@ -115,14 +115,18 @@ mod tests {
 
     #[test]
     fn bearer_token_is_accepted_only_over_tls_or_loopback() {
-        let encrypted = Caller { address: "192.0.2.1:5".parse().ok(), encrypted: true };
+        let encrypted =
+            Caller { address: "192.0.2.1:5".parse().ok(), encrypted: true, is_relayed: false };
 
         assert!(is_accepted("QK1:secret", from("127.0.0.1:5")));
         assert!(is_accepted("QK1:secret", from("[::1]:5")));
         assert!(is_accepted("QK1:secret", from("[::ffff:127.0.0.1]:5")));
         assert!(is_accepted("QK1:secret", Some(encrypted)));
         assert!(!is_accepted("QK1:secret", from("192.0.2.1:5")));
-        assert!(!is_accepted("QK1:secret", Some(Caller { address: None, encrypted: false })));
+        assert!(!is_accepted(
+            "QK1:secret",
+            Some(Caller { address: None, encrypted: false, is_relayed: false })
+        ));
         assert!(!is_accepted("QK1:secret", None));
     }
 

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
 
 use quorate_access::audit::{self, Api};
-use quorate_access::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
+use quorate_access::rate_limit::{Footprint, RateLimiter, Sender, Tenants, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate_catalog::{BucketTraffic, Catalog, CatalogError};
@@ -25,6 +25,7 @@ use quorate_network::signature::{
     Address, Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates,
 };
 use quorate_registry::identities::CallContext;
+use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, OwnerId, Principal};
 use quorate_sync::events::WatchHub;
 use quorate_sync::sites::Placements;
@@ -37,7 +38,7 @@ use super::error::{Kind, KvError};
 use super::headers::{self, Accepted};
 use super::rate_limits::{pace_response, pace_write, request_kind};
 use super::response::{self, KvResponse};
-use super::route::{Operation, Route, bucket_and_key, route};
+use super::route::{DOCUMENT, Operation, Route, bucket_and_key, route};
 use super::scan::ScanQuery;
 use super::waiting::{Subject, WaitingReads};
 use super::{access, batch, bucket, metrics, openapi, request, scan, value};
@@ -74,7 +75,7 @@ pub struct KvConfig {
 #[derive(Clone)]
 pub struct KvFrontend {
     shared: Arc<FrontendState>,
-    limiter: RateLimiter,
+    pub(super) limiter: RateLimiter,
     watch_hub: WatchHub,
     placements: Arc<Placements>,
     waiting: Arc<WaitingReads>,
@@ -85,7 +86,7 @@ pub struct KvFrontend {
 struct FrontendState {
     catalog: Catalog,
     authenticator: Authenticator,
-    admission: Admission,
+    admission: Arc<Admission>,
     root_domains: Vec<String>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -116,7 +117,7 @@ impl KvFrontend {
     pub fn new(catalog: Catalog, config: KvConfig) -> Self {
         let KvConfig { root_domains, clock, entropy, limiter, watch_hub, placements, .. } = config;
         let authenticator = Authenticator::new(config.region.as_deref());
-        let admission = Admission::new(catalog.bodies_max());
+        let admission = catalog.pools().get_or_create(|| Admission::new(catalog.bodies_max()));
         let waiting = WaitingReads::new(catalog.clone(), config.waiting_max);
         let shared = Arc::new(FrontendState {
             catalog,
@@ -178,8 +179,13 @@ impl KvFrontend {
         let (started, method) = (self.shared.clock.monotonic(), parts.method.clone());
         let mut traffic = None;
         let _request = self.shared.catalog.coordinator().context().activity().request();
+        let current = match parts.uri.path() {
+            DOCUMENT => Ok(()),
+            path => self.confirm_current(path).await,
+        };
+        let admitted = current.and_then(|()| span.in_scope(|| self.admit(parts, &mut traffic)));
         // Each kind of request has a future of its own size, so a waiting read holds little memory.
-        let (name, operation) = match span.in_scope(|| self.admit(parts, &mut traffic)) {
+        let (name, operation) = match admitted {
             Ok(Admitted::InBucket(request)) if request.request_parts.query.has("wait") => {
                 ("wait", self.wait(request))
             }
@@ -212,6 +218,17 @@ impl KvFrontend {
             self.shared.clock.monotonic().since(started),
         );
         self.limiter.delay_rejection(reply)
+    }
+
+    /// Waits until this node knows every revocation. Only siblings in a bucket whose own level is
+    /// sloppy are served without that certainty.
+    async fn confirm_current(&self, path: &str) -> Result<(), KvError> {
+        let registry = self.catalog().registry();
+        let is_sloppy = || {
+            let bucket = bucket_and_key(path).and_then(|(name, _)| registry.bucket(name));
+            bucket.is_some_and(|it| it.level.is_sloppy() && it.settings.kv != KvMode::Strong)
+        };
+        Ok(registry.confirm_current_unless(is_sloppy).await.map_err(CatalogError::from)?)
     }
 
     /// Runs all checks that must pass before the body is polled.
@@ -316,6 +333,8 @@ impl KvFrontend {
         let (call, parts) = (self.call(&request)?, &request.request_parts);
         let operation = request.route.operation;
         let key = || request::key(&request.route.key);
+        let sender = Sender::new(Some(&request.credential), request.caller);
+        let slot = self.limiter.request_slot(sender).receiving(&body)?;
         let reply = match operation {
             Operation::Get | Operation::Head => value::get(call, &key()?, parts).await?,
             Operation::Put | Operation::Update | Operation::Delete => {
@@ -324,7 +343,9 @@ impl KvFrontend {
                     .await?
                     .map(Body::from));
             }
-            Operation::Batch => return boxed_future(|| self.batch(call, &request, body)).await,
+            Operation::Batch => {
+                return Ok(slot.sending(boxed_future(|| self.batch(call, &request, body)).await?)?);
+            }
             Operation::DeletePrefix => {
                 return Ok(boxed_future(|| batch::delete_prefix(call, parts))
                     .await?
@@ -334,7 +355,7 @@ impl KvFrontend {
                 boxed_future(|| scan::scan(call, parts)).await?
             }
         };
-        finish_read(call, operation, reply)
+        Ok(slot.sending(finish_read(call, operation, reply)?)?)
     }
 
     async fn write(
@@ -392,7 +413,12 @@ impl KvFrontend {
         let source = (call.hub, call.principal.account());
         let group = (bucket.id, call.level, subject);
         let reply = self.waiting.wait(source, group, (conditions.if_none_match, wait)).await;
+        let reply = match reply {
+            Err(error) if error.kind == Kind::Unavailable => return Err(error),
+            reply => reply,
+        };
         // The caller may have lost its permissions in the meantime.
+        self.confirm_current(&parts.path).await?;
         let credential = self.authenticate(parts, *caller)?.credential;
         let now = || CallContext::new(self.shared.clock.wall(), *caller).with_request(parts);
         access::authorize(call.catalog.registry(), &credential, (route, parts), now)?;

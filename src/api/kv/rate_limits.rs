@@ -3,7 +3,7 @@
 use axum::body::Body;
 use http::Response;
 
-use quorate_access::rate_limit::{Footprint, RateLimited, RateLimiter, Tenants};
+use quorate_access::rate_limit::{Footprint, RateLimited, RateLimiter, ShareExceeded, Tenants};
 use quorate_catalog::is_small_body;
 use quorate_cluster::tables::Outcome;
 use quorate_registry::settings::RateKind;
@@ -19,6 +19,12 @@ impl From<RateLimited> for KvError {
             rate_limit: Some(error.limit_name().into_boxed_str()),
             ..Self::new(Kind::SlowDown, error.to_string())
         }
+    }
+}
+
+impl From<ShareExceeded> for KvError {
+    fn from(error: ShareExceeded) -> Self {
+        Self::new(Kind::SlowDown, error.to_string()).outcome(Outcome::None)
     }
 }
 

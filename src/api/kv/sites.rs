@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::{Request, Response};
 
+use quorate_access::rate_limit::Sender;
 use quorate_macros::boxed;
 use quorate_network::signature::percent;
 use quorate_sync::sites::{
@@ -56,24 +57,39 @@ impl KvFrontend {
         let method = request.method().clone();
         let result = match placements.route(&routed).await {
             Ok(None) => return self.serve_here(request).await,
-            Ok(Some(site)) => match self.authenticate_outgoing(request) {
-                Ok(request) => placements.forward(&site, &routed, request).await,
-                Err(error) => {
-                    return response::error(&error, &method, &self.new_request_id())
-                        .map(Body::from);
-                }
-            },
-            Err(error) => Err(error),
+            Ok(Some(site)) => self.forward(placements, (&site, &routed), request).await,
+            Err(error) => Err(error.into()),
         };
         result.unwrap_or_else(|error| {
-            let error = match error {
-                PlacementError::NotFound(reason) => KvError::new(Kind::NoSuchBucket, reason),
-                PlacementError::Refused(reason) => KvError::new(Kind::InvalidRequest, reason),
-                PlacementError::Unavailable { outcome, reason } => {
-                    KvError { outcome: Some(outcome), ..KvError::new(Kind::Unavailable, reason) }
-                }
-            };
             response::error(&error, &method, &self.new_request_id()).map(Body::from)
         })
+    }
+
+    async fn forward(
+        &self,
+        placements: &Placements,
+        (site, routed): (&str, &RoutedRequest),
+        request: Request<Body>,
+    ) -> Result<Response<Body>, KvError> {
+        // The other site decides, so this one may forward while it is isolated.
+        drop(self.catalog().registry().confirm_current_unless(|| true).await);
+        let slot =
+            self.limiter.request_slot(Sender::forwarded(request.extensions().get().copied()));
+        // The response to a write must not be rejected.
+        let slot = if request.method().is_safe() { slot } else { slot.count()? };
+        let request = self.authenticate_outgoing(request)?;
+        Ok(slot.sending(placements.forward(site, routed, request).await?)?)
+    }
+}
+
+impl From<PlacementError> for KvError {
+    fn from(error: PlacementError) -> Self {
+        match error {
+            PlacementError::NotFound(reason) => Self::new(Kind::NoSuchBucket, reason),
+            PlacementError::Refused(reason) => Self::new(Kind::InvalidRequest, reason),
+            PlacementError::Unavailable { outcome, reason } => {
+                Self::new(Kind::Unavailable, reason).outcome(outcome)
+            }
+        }
     }
 }

@@ -112,10 +112,15 @@ struct Groups {
 pub(super) struct WaitingReads {
     catalog: Catalog,
     groups: Mutex<Groups>,
-    readers: Arc<PermitPool<OwnerId>>,
-    bodies: Arc<PermitPool<OwnerId>>,
+    limits: Arc<WaitingLimits>,
     reads: Semaphore,
     poll_turn: tokio::sync::Mutex<()>,
+}
+
+/// The limits on the waiting readers of a node or a server, and on the bytes of their responses.
+struct WaitingLimits {
+    readers: Arc<PermitPool<OwnerId>>,
+    bodies: Arc<PermitPool<OwnerId>>,
 }
 
 /// A reader's place in its group. Dropping it removes the reader.
@@ -184,11 +189,14 @@ impl WaitingReads {
     /// Creates the state for a node that accepts `readers_max` waiting readers.
     pub(super) fn new(catalog: Catalog, readers_max: usize) -> Arc<Self> {
         let pool = |total: usize| PermitPool::new(total - total / 4, total);
+        let limits = catalog.pools().get_or_create(|| WaitingLimits {
+            readers: pool(readers_max),
+            bodies: pool(BODY_BYTES_MAX),
+        });
         Arc::new(Self {
             catalog,
             groups: Mutex::default(),
-            readers: pool(readers_max),
-            bodies: pool(BODY_BYTES_MAX),
+            limits,
             reads: Semaphore::new(READS_MAX),
             poll_turn: tokio::sync::Mutex::default(),
         })
@@ -196,7 +204,7 @@ impl WaitingReads {
 
     /// Changes the number of waiting readers that the node accepts.
     pub(super) fn set_readers_max(&self, total: usize) {
-        self.readers.set_limits(total - total / 4, total);
+        self.limits.readers.set_limits(total - total / 4, total);
     }
 
     fn clock(&self) -> &dyn Clock {
@@ -214,7 +222,7 @@ impl WaitingReads {
         key: GroupKey,
         (if_none_match, wait): (Option<KvTags>, Duration),
     ) -> Result<KvResponse, KvError> {
-        let _permit = self.readers.try_acquire(account.clone(), 1).map_err(|usage| {
+        let _permit = self.limits.readers.try_acquire(account.clone(), 1).map_err(|usage| {
             slow_down(format!(
                 "too many waiting readers ({} in total, {} for this account); use another node",
                 usage.total_usage, usage.caller_usage
@@ -422,7 +430,7 @@ impl WaitingReads {
     }
 
     fn count_body(&self, owner: &OwnerId, response: KvResponse) -> Result<KvResponse, KvError> {
-        let permit = self.bodies.try_acquire(owner.clone(), response.body().len());
+        let permit = self.limits.bodies.try_acquire(owner.clone(), response.body().len());
         let permit = permit.map_err(|_| slow_down("too many responses are being sent"))?;
         Ok(response.map(|bytes| Bytes::from_owner(CountedBody { bytes, _permit: permit })))
     }

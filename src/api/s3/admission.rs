@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use quorate_base::env::Clock;
+use quorate_access::rate_limit::{Sender, Share, ShareExceeded, Shares};
 use quorate_catalog::STREAMED_BODY_KIB;
+use quorate_cluster::tables::Outcome;
 use quorate_network::http::admission::{Permit, PermitPool, PoolExhausted};
 use quorate_network::http::{Slot, Slots};
 use quorate_registry::OwnerId;
@@ -20,40 +21,22 @@ const DOCUMENTS_BYTES_MAX: usize = 64 << 20;
 /// Size up to which a document does not count towards [`DOCUMENTS_BYTES_MAX`].
 const DOCUMENT_BYTES_FREE: usize = 64 << 10;
 
-/// The name of the units of body memory in error messages.
-const BODY_UNITS: &str = "KiB of uploads";
-
-/// Maximum number of event listeners on one node.
+/// Maximum number of event listeners on one node or server.
 const LISTENERS_MAX: usize = 512;
 
-/// Limits on the concurrent listeners, forms, uploads and documents of one node.
+/// Limits on the concurrent listeners, forms, uploads and documents of one node or server.
 pub(crate) struct Admission {
     forms: Slots,
     listeners: Arc<PermitPool<OwnerId>>,
-    uploads: Arc<PermitPool<OwnerId>>,
-    body_kib: Arc<PermitPool<OwnerId>>,
+    body_kib: Shares,
     document_bytes: Arc<PermitPool<OwnerId>>,
 }
 
-/// The permits for one upload: a request slot and, unless the body is small, its memory.
-pub(crate) struct BodyPermit {
-    _request: Permit<OwnerId>,
-    memory: Option<Permit<OwnerId>>,
-}
-
-impl BodyPermit {
-    /// Returns whether the upload must call [`BodyPermit::wait_for_memory`] before it starts.
-    pub(crate) fn is_queued(&self) -> bool {
-        self.memory.as_ref().is_some_and(Permit::is_queued)
-    }
-
-    /// Waits until earlier uploads of the caller have released enough memory.
-    ///
-    /// # Errors
-    /// Returns `SlowDown` if those uploads do not finish.
-    pub(crate) async fn wait_for_memory(&self, clock: &dyn Clock) -> Result<(), S3Error> {
-        let Some(memory) = &self.memory else { return Ok(()) };
-        memory.wait_for_turn(clock).await.map_err(|error| slow_down(&error, BODY_UNITS))
+impl From<ShareExceeded> for S3Error {
+    fn from(error: ShareExceeded) -> Self {
+        let rejection =
+            Self::with(Code::SlowDown, format!("Nothing was changed, because {error}."));
+        Self { outcome: Some(Outcome::None), ..rejection }
     }
 }
 
@@ -64,13 +47,8 @@ impl Admission {
         let pool = |capacity, total_max| PermitPool::new(share_of_one_caller(capacity), total_max);
         let admission = Self {
             forms: Slots::default(),
-            // The listener limits the total number of requests, and the catalog limits the total
-            // memory of bodies.
-            uploads: pool(requests_max, usize::MAX),
-            body_kib: PermitPool::new(
-                share_of_one_caller(bodies_max).saturating_mul(STREAMED_BODY_KIB),
-                usize::MAX,
-            ),
+            // The catalog limits the total memory of bodies.
+            body_kib: Shares::new(bodies_max, STREAMED_BODY_KIB),
             listeners: pool(LISTENERS_MAX, LISTENERS_MAX),
             document_bytes: pool(DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX),
         };
@@ -81,7 +59,6 @@ impl Admission {
     /// Adapts the limits to a node that accepts `requests_max` concurrent requests.
     pub(crate) fn set_requests_max(&self, requests_max: usize) {
         self.forms.set_limit((requests_max / REQUESTS_PER_FORM).max(1));
-        self.uploads.set_limits(share_of_one_caller(requests_max), usize::MAX);
     }
 
     /// Admits a browser form. The caller holds the permit while it reads the form's fields.
@@ -100,21 +77,13 @@ impl Admission {
         acquire(&self.listeners, caller, 1, "event listeners")
     }
 
-    /// Admits an upload by `caller` that reserves `kib` KiB of memory, or queues for them. The pool
-    /// `shared` replaces this node's own, if the nodes of a server have one.
+    /// Reserves `kib` KiB of memory for an upload by `sender`, or queues for them. Returns `None` for
+    /// a small body, which needs no permit.
     ///
     /// # Errors
-    /// Returns `SlowDown` if the caller has too many uploads in progress.
-    pub(crate) fn admit_body(
-        &self,
-        caller: &Caller,
-        kib: usize,
-        shared: Option<&Arc<PermitPool<OwnerId>>>,
-    ) -> Result<BodyPermit, S3Error> {
-        let _request = acquire(&self.uploads, caller, 1, "uploads")?;
-        let pool = shared.unwrap_or(&self.body_kib);
-        let memory = (kib > 0).then(|| pool.enqueue(caller.writer(), kib)).transpose();
-        Ok(BodyPermit { _request, memory: memory.map_err(|error| slow_down(&error, BODY_UNITS))? })
+    /// Returns `SlowDown` if too many uploads are waiting.
+    pub(crate) fn admit_body(&self, sender: Sender, kib: usize) -> Result<Option<Share>, S3Error> {
+        Ok((kib > 0).then(|| self.body_kib.enqueue(sender, kib)).transpose()?)
     }
 
     /// Reserves memory for a document of `length` bytes, capped at the read limit `length_max`. A
@@ -167,7 +136,7 @@ const fn share_of_one_caller(capacity: usize) -> usize {
 mod tests {
     use std::sync::Arc;
 
-    use super::{Admission, STREAMED_BODY_KIB};
+    use super::{Admission, STREAMED_BODY_KIB, Sender};
     use crate::s3::access::caller::Caller;
     use crate::s3::operation::Operation;
     use crate::s3::request::Request;
@@ -220,27 +189,16 @@ mod tests {
     #[test]
     fn one_credential_cannot_use_every_body_slot() {
         let admission = Admission::new(8, 4);
-        let take = |caller: Caller| admission.admit_body(&caller, STREAMED_BODY_KIB, None).unwrap();
-        let mut slow: Vec<_> = (0..3).map(|_| take(caller("slow"))).collect();
+        let admit =
+            |caller: Caller, kib| admission.admit_body(Sender::new(caller.principal(), None), kib);
+        let take = |caller| admit(caller, STREAMED_BODY_KIB).unwrap().unwrap();
+        let _slow: Vec<_> = (0..3).map(|_| take(caller("slow"))).collect();
 
         let fourth = take(caller("slow"));
 
         assert!(fourth.is_queued());
         assert!(!take(caller("other")).is_queued() && !take(Caller::Anonymous).is_queued());
-        slow.pop();
-        assert!(!fourth.is_queued());
-    }
-
-    #[test]
-    fn small_bodies_count_as_uploads_but_not_as_large_bodies() {
-        let admission = Admission::new(8, 4);
-        let take = |owner, kib| admission.admit_body(&caller(owner), kib, None);
-        let _large: Vec<_> = (0..3).map(|_| take("many", STREAMED_BODY_KIB).unwrap()).collect();
-        assert!(take("many", 1).unwrap().is_queued());
-
-        let _small: Vec<_> = (0..3).map(|_| take("many", 0).unwrap()).collect();
-
-        assert!(take("many", 0).is_err() && take("other", 0).is_ok());
+        assert!(admit(caller("slow"), 0).unwrap().is_none(), "a small body needs no memory");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_access::rate_limit::RateLimiter;
+use quorate_access::rate_limit::{RateLimiter, Share};
 use quorate_base::env::{Clock, Entropy};
 use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
@@ -15,7 +15,7 @@ use quorate_sync::sites::Placements;
 
 use super::access::authorize::Access;
 use super::access::caller::Caller;
-use super::admission::{Admission, BodyPermit};
+use super::admission::Admission;
 use super::endpoints::health::Health;
 use super::endpoints::welcome::ConsolePorts;
 use super::error::S3Error;
@@ -48,8 +48,8 @@ pub(crate) struct FrontendState {
     pub(crate) clock: Arc<dyn Clock>,
     /// The source of randomness for request IDs.
     pub(crate) entropy: Arc<dyn Entropy>,
-    /// The per-caller limits of this node.
-    pub(crate) admission: Admission,
+    /// The per-caller limits of this node or server.
+    pub(crate) admission: Arc<Admission>,
     /// The [`DELETION_SLOTS`].
     pub(crate) deletion_slots: tokio::sync::Semaphore,
     /// The rate limits of accounts and buckets.
@@ -80,8 +80,8 @@ pub(crate) struct Call {
     pub(crate) access: Access,
     /// The IDs that the response reports.
     pub(crate) ids: Arc<RequestIds>,
-    /// The upload permit, which is held until the response is complete.
-    pub(crate) permit: Option<Arc<BodyPermit>>,
+    /// The memory of a large upload, which is held until the response is complete.
+    pub(crate) permit: Option<Arc<Share>>,
     /// The catalog with the request's write context, if the request needs one.
     pub(crate) catalog: Option<Arc<Catalog>>,
 }

@@ -9,16 +9,15 @@ use http::request::Parts;
 use http::{Method, Response, StatusCode, Uri};
 
 use quorate_access::audit;
-use quorate_access::rate_limit::{RateLimiter, is_throttled};
+use quorate_access::rate_limit::{RateLimiter, Sender, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
-use quorate_catalog::{BucketTraffic, Catalog, CatalogError};
-use quorate_cluster::tables::{Level, Outcome};
+use quorate_catalog::{BucketTraffic, Catalog};
+use quorate_cluster::tables::Level;
 use quorate_network::http::Caller as Peer;
 use quorate_network::signature::{
     self, Address, Authenticated, Authenticator, Payload, RequestParts,
 };
-use quorate_registry::settings::Right;
 use quorate_sync::bucket_replication::exact::SUPPORT_HEADER;
 use quorate_sync::events::{Notifier, WatchHub};
 use quorate_sync::sites::{Forwarded, Placements};
@@ -106,8 +105,10 @@ impl S3Frontend {
             authenticator.accept_version_2_headers();
         }
         let origins = Some(&config.cors_origins).filter(|origins| !origins.is_empty());
+        let S3Config { requests_max, bodies_max, .. } = config;
+        let pools = catalog.pools().clone();
         let shared = FrontendState {
-            limiter: RateLimiter::new(registry, clock, config.requests_max, config.bodies_max),
+            limiter: RateLimiter::new((registry, &pools), clock, requests_max, bodies_max),
             catalog,
             authenticator,
             accepts_any_region: config.region.is_none(),
@@ -118,7 +119,7 @@ impl S3Frontend {
             default_level: config.default_level,
             clock: config.clock,
             entropy: config.entropy,
-            admission: Admission::new(config.requests_max, config.bodies_max),
+            admission: pools.get_or_create(|| Admission::new(requests_max, bodies_max)),
             ignored_headers: config.ignored_headers,
             default_cors: origins.map(|origins| cors::default_rule(origins)),
             watch_hub: config.watch_hub,
@@ -291,6 +292,7 @@ impl S3Frontend {
             let page = welcome::page(&request, peer, self.shared.console);
             return Ok(Dispatch::Responded("Welcome", page));
         }
+        self.confirm_authority(&request).await?;
         match form::decoder(&request) {
             Some(decoder) => {
                 boxed_future(|| self.admit_form(decoder, (request, peer), body, ids)).await
@@ -301,8 +303,12 @@ impl S3Frontend {
 
     async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, S3Error> {
         let Admitted { operation, call, payload, expectations, form, .. } = admitted;
+        let slot =
+            self.shared.limiter.request_slot(Sender::new(call.caller.principal(), call.peer));
+        let is_copy = operation.copy_source().is_some();
+        let slot = if is_copy { slot.count()? } else { slot.receiving(&body)? };
         if let Some(permit) = call.permit.as_ref().filter(|permit| permit.is_queued()) {
-            boxed_future(|| permit.wait_for_memory(&*self.shared.clock)).await?;
+            boxed_future(|| permit.wait_for_turn(&*self.shared.clock)).await?;
         }
         // A document stays in memory until the operation has finished.
         let may_be_buffered =
@@ -318,12 +324,8 @@ impl S3Frontend {
         let traffic = target.map(|permit| BucketTraffic::of(permit.bucket_for_lookup()));
         let clock = self.shared.clock.clone();
         let Some(form) = form else {
-            return operation
-                .run(
-                    call,
-                    UnreadBody { body, payload, declared: expectations, clock, pacer, traffic },
-                )
-                .await;
+            let body = UnreadBody { body, payload, declared: expectations, clock, pacer, traffic };
+            return Ok(slot.sending(operation.run(call, body).await?)?);
         };
         let (form_response, body) = form.open(body);
         let put = call.request.clone();
@@ -333,14 +335,13 @@ impl S3Frontend {
         Ok(form_response.render(&put, result))
     }
 
-    /// Runs all checks that precede reading the body: readiness, authentication and authorization.
+    /// Runs all checks that precede reading the body: authentication and authorization.
     fn admit(
         &self,
         mut request: Request,
         peer: Option<Peer>,
         ids: &Arc<RequestIds>,
     ) -> Result<Dispatch, S3Error> {
-        self.check_ready()?;
         if cors::is_preflight(&request) {
             let reply = cors::preflight(
                 self.shared.catalog.registry(),
@@ -364,7 +365,6 @@ impl S3Frontend {
         body: &mut Body,
         ids: &Arc<RequestIds>,
     ) -> Result<Dispatch, S3Error> {
-        self.check_ready()?;
         let shared = &self.shared;
         let bucket = form_request.bucket()?;
         if shared.catalog.registry().bucket(bucket).is_none() {
@@ -375,6 +375,7 @@ impl S3Frontend {
         let form = timeout_at(&*shared.clock, deadline, Form::read(decoder, body)).await;
         let form = form.ok_or(Code::RequestTimeout)??;
         drop(form_permit);
+        self.confirm_authority(&form_request).await?;
         let (caller, sizes) = match form.field("policy") {
             // A form without a policy is an anonymous request.
             None => (Caller::Anonymous, None),
@@ -431,16 +432,6 @@ impl S3Frontend {
         Ok(http::Request::from_parts(parts, body))
     }
 
-    fn check_ready(&self) -> Result<(), S3Error> {
-        match self.shared.catalog.registry().unready() {
-            None => Ok(()),
-            // The registry is not loaded yet, so a lookup could wrongly report a bucket as missing.
-            Some(reason) => {
-                Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into())
-            }
-        }
-    }
-
     /// Parses and authorizes the operation, and acquires its upload permit.
     fn authorize(
         &self,
@@ -491,8 +482,8 @@ impl S3Frontend {
         // regardless of its size, and the size of a copy is not known yet.
         let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));
         let kib = shared.catalog.body_kib(length);
-        let admit = || shared.admission.admit_body(&caller, kib, shared.catalog.shared_body_kib());
-        let permit = transfers_data.then(admit).transpose()?.map(Arc::new);
+        let admit = || shared.admission.admit_body(Sender::new(caller.principal(), peer), kib);
+        let permit = transfers_data.then(admit).transpose()?.flatten().map(Arc::new);
         let (shared, ids) = (shared.clone(), ids.clone());
         let call = Call { shared, request, caller, peer, access, ids, permit, catalog: None };
         let call = call.with_write_context(&operation, peer);
@@ -500,17 +491,9 @@ impl S3Frontend {
     }
 
     /// Returns whether the client may have meant `name`, a prefix of the request's host, as a
-    /// bucket name. The caller must be able to read that bucket, and the host must not be a root
-    /// domain.
+    /// bucket name. A root domain is never meant that way.
     fn is_candidate_bucket(&self, request: &Request, name: &str, caller: &Caller) -> bool {
-        let can_read = |owner| {
-            self.shared
-                .catalog
-                .registry()
-                .bucket(name)
-                .is_some_and(|it| it.allows(owner, Right::Read))
-        };
-        caller.owner().is_some_and(can_read)
+        addressing::may_mean(self.shared.catalog.registry(), (request, caller.owner()), name)
             && !signature::is_root_domain(&request.host, &self.shared.root_domains)
     }
 

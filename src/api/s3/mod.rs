@@ -36,6 +36,7 @@ mod access_log;
 mod admission;
 mod announce;
 mod audit_notes;
+mod authority;
 mod body;
 mod call;
 mod endpoints;

@@ -10,6 +10,7 @@ use http::Method;
 use http::request::Parts;
 use parking_lot::Mutex;
 
+use quorate_access::rate_limit::Sender;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_sync::sites::{ClientApi, Forwarded, PlacementError, RequestClass, RoutedRequest};
@@ -160,8 +161,14 @@ impl S3Frontend {
             }
             Ok(Some(site)) => {
                 let forward = async {
+                    // The other site decides, so this one may forward while it is isolated.
+                    drop(self.shared.catalog.registry().confirm_current_unless(|| true).await);
+                    let sender = Sender::forwarded(request.extensions().get().copied());
+                    let slot = self.shared.limiter.request_slot(sender);
+                    // The response to a write must not be rejected.
+                    let slot = if method.is_safe() { slot } else { slot.count()? };
                     let request = self.authenticate_outgoing(request).await?;
-                    Ok(placements.forward(&site, &routed, request).await?)
+                    Ok(slot.sending(placements.forward(&site, &routed, request).await?)?)
                 };
                 Box::pin(forward).await
             }

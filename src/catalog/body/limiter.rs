@@ -6,8 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use quorate_base::env::{Clock, deadline_in, timeout_at};
-use quorate_network::http::admission::{Permit, PermitPool, PoolExhausted};
-use quorate_registry::OwnerId;
+use quorate_network::http::admission::{Permit, PermitPool, PoolExhausted, SharedPools};
 
 use crate::body::is_small_body;
 use crate::error::CatalogError;
@@ -29,19 +28,16 @@ const SEND_WAIT_MAX: Duration = Duration::from_secs(30);
 pub struct SharedBodies {
     /// The reserved KiB of all bodies.
     total: Arc<PermitPool<()>>,
-    /// The reserved KiB of each S3 credential, which must leave a quarter to the others.
-    by_caller: Arc<PermitPool<OwnerId>>,
+    /// The limits that the frontends put on requests.
+    pools: SharedPools,
 }
 
 impl SharedBodies {
     /// Creates a budget with the memory of `bodies_max` streamed bodies.
     #[must_use]
     pub fn new(bodies_max: usize) -> Self {
-        let kib = |bodies: usize| bodies.saturating_mul(STREAMED_BODY_KIB);
-        Self {
-            total: PermitPool::new(usize::MAX, kib(bodies_max)),
-            by_caller: PermitPool::new(kib(bodies_max - bodies_max / 4), usize::MAX),
-        }
+        let total = PermitPool::new(usize::MAX, bodies_max.saturating_mul(STREAMED_BODY_KIB));
+        Self { total, pools: SharedPools::default() }
     }
 }
 
@@ -51,10 +47,10 @@ impl Catalog {
         self.bodies.shared.get_or_init(|| shared.clone());
     }
 
-    /// Returns the reserved KiB of each credential on this server, if its nodes share a budget.
+    /// Returns the pools of the frontends, which the nodes of a server share with their budget.
     #[must_use]
-    pub fn shared_body_kib(&self) -> Option<&Arc<PermitPool<OwnerId>>> {
-        self.bodies.shared.get().map(|shared| &shared.by_caller)
+    pub fn pools(&self) -> &SharedPools {
+        &self.bodies.shared.get().unwrap_or(&self.bodies.own).pools
     }
 }
 

@@ -5,6 +5,7 @@
 //! cannot starve the others. A request that would exceed a limit is either rejected immediately, or
 //! waits in a bounded queue for as long as other requests finish.
 
+use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,6 +24,24 @@ const QUEUED_MAX: usize = 256;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(4);
 /// The number of those intervals after which a queued request is rejected in any case.
 const INTERVALS_MAX: usize = 5;
+
+/// The pools and limits of the frontends, of which a process has one each, however many nodes it
+/// runs. A pool is identified by its type. Clones share their state.
+#[derive(Clone, Default)]
+pub struct SharedPools(Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>);
+
+impl SharedPools {
+    /// Returns the pool of type `T`, which the first caller creates.
+    pub fn get_or_create<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Arc<T> {
+        let mut pools = self.0.lock();
+        let existing = pools.iter().find_map(|pool| Arc::clone(pool).downcast().ok());
+        existing.unwrap_or_else(|| {
+            let pool = Arc::new(create());
+            pools.push(Arc::clone(&pool) as _);
+            pool
+        })
+    }
+}
 
 /// A pool of resource units that are accounted by caller. `K` identifies a caller.
 pub struct PermitPool<K> {

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -48,21 +48,41 @@ where
 }
 
 /// The remote end of a connection. The listener adds it to every request as an extension.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The remote address, or `None` if it could not be determined.
+    /// The remote address, or `None` if it could not be determined. It suits logs and throttles, and
+    /// policies must use [`Caller::source_ip`].
     pub address: Option<SocketAddr>,
-    /// Whether the connection uses TLS.
+    /// Whether the request is known to have used TLS.
     pub encrypted: bool,
+    /// Whether `address` is that of an untrusted proxy, behind which the client is unknown.
+    pub is_relayed: bool,
 }
 
 impl Caller {
+    /// Returns the address of the client, or `None` if it is unknown.
+    #[must_use]
+    pub fn source_ip(&self) -> Option<IpAddr> {
+        self.address.filter(|_| !self.is_relayed).map(|address| address.ip().to_canonical())
+    }
+
+    /// Returns whether the client used TLS, or `None` if that is unknown.
+    #[must_use]
+    pub fn secure_transport(&self) -> Option<bool> {
+        (self.encrypted || !self.is_relayed).then_some(self.encrypted)
+    }
+
+    /// Returns whether the client is on this machine.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.source_ip().is_some_and(|address| address.is_loopback())
+    }
+
     /// Returns whether the connection is safe from eavesdropping, because it uses TLS or the
     /// loopback interface.
     #[must_use]
     pub fn is_private(&self) -> bool {
-        let local = |address: SocketAddr| address.ip().to_canonical().is_loopback();
-        self.encrypted || self.address.is_some_and(local)
+        self.encrypted || self.is_local()
     }
 }
 
@@ -93,7 +113,7 @@ impl Connection {
         let clock = Arc::clone(&self.environment.clock);
         // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
         let address = stream.peer_addr().ok().map(|it| (it.ip().to_canonical(), it.port()).into());
-        let caller = Caller { address, encrypted: tls.is_some() };
+        let caller = Caller { address, encrypted: tls.is_some(), is_relayed: false };
         let (stream, returned_socket) = RecoverableSocket::new(stream);
         let guarded = StallGuard::new(stream, Arc::clone(&clock), self.limits.write_stall_max);
         let stopping = self.stopping.clone();

@@ -49,7 +49,7 @@ pub use limits::Limits;
 pub use listener::{Environment, ListenError, Listener, LiveLimits, Server, router};
 pub use passed::PassedPort;
 pub use proxies::Proxies;
-pub use request_limiter::LongLived;
+pub use request_limiter::{HeldWithSlot, LongLived, keeps_request_slot};
 pub use slots::{Slot, Slots};
 pub use tls::{Tls, TlsError};
 pub use tls_version::{TlsVersion, parse_tls_version, tls_version_number};

@@ -1,11 +1,18 @@
-//! Resolution of the client address and scheme for requests that arrive through a trusted proxy.
+//! Resolution of the client address and scheme for requests that arrive through a proxy.
+//!
+//! # Invariants
+//! 1. Only a trusted proxy can state who its client is.
+//! 2. The address of any other proxy never stands for its clients. Their address is unknown, so a
+//!    client that adds a forwarding header can only lose access.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::body::Body;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderName, Request};
+use prometheus::IntCounter;
 
+use quorate_base::env::{PerNode, metrics};
 use quorate_base::types::Network;
 
 use super::connection::Caller;
@@ -15,16 +22,41 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
 const FORWARDED_TLS_VERSION: &str = "x-forwarded-tls-version";
 
-/// The networks of the trusted proxies. `X-Forwarded-*` headers from any other peer are ignored,
+/// The headers by which a proxy shows that it sends a request for somebody else.
+static FORWARDING_HEADERS: [HeaderName; 3] = [
+    HeaderName::from_static(FORWARDED_FOR),
+    http::header::FORWARDED,
+    HeaderName::from_static("x-real-ip"),
+];
+
+static RELAYED_REQUESTS: PerNode<IntCounter> = PerNode::new(|| {
+    metrics::counter(
+        "quorate_http_unlisted_proxy_requests_total",
+        "Number of HTTP requests whose client is unknown, because they came through a proxy that \
+         s3.trusted_proxies does not list.",
+    )
+});
+
+/// The networks of the trusted proxies. Forwarding headers from any other peer are not believed,
 /// because a client can forge them.
-#[derive(Clone, Debug, Default)]
-pub struct Proxies(Arc<[Network]>);
+#[derive(Clone)]
+pub struct Proxies {
+    networks: Arc<[Network]>,
+    report: Arc<dyn Fn(IpAddr) + Send + Sync>,
+}
 
 impl Proxies {
     /// Trusts the proxies in `networks`.
     #[must_use]
     pub fn new(networks: &[Network]) -> Self {
-        Self(networks.into())
+        Self { networks: networks.into(), report: Arc::new(|_| ()) }
+    }
+
+    /// Calls `report` for each request through an unlisted proxy on an internal network. Anybody on the
+    /// internet can send a forwarding header, so public addresses are only counted.
+    #[must_use]
+    pub fn reporting_to(self, report: impl Fn(IpAddr) + Send + Sync + 'static) -> Self {
+        Self { report: Arc::new(report), ..self }
     }
 
     /// Wraps `service` so that the [`Caller`] of each request is the original client instead of the
@@ -41,6 +73,12 @@ impl Proxies {
                     request.extensions_mut().insert(client);
                     adopt_tls_version(&mut request, client);
                 }
+                if let Some(proxy) = client.address.filter(|_| client.is_relayed) {
+                    RELAYED_REQUESTS.inc();
+                    if is_internal(proxy.ip()) {
+                        (proxies.report)(proxy.ip().to_canonical());
+                    }
+                }
             }
             service(request)
         }
@@ -48,10 +86,10 @@ impl Proxies {
 
     /// Returns the original client. Each proxy appends the address of its peer to
     /// `X-Forwarded-For`, so the client is the last entry that is not a trusted proxy. Earlier
-    /// entries come from the client and are untrusted. If the entry is not a valid address, the
-    /// client address is unknown.
+    /// entries are untrusted, and show that an internal address is yet another proxy. If the entry is
+    /// not a valid address, the client address is unknown.
     pub fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
-        if self.0.is_empty() {
+        if !FORWARDING_HEADERS.iter().any(|name| headers.contains_key(name)) {
             return caller;
         }
         let mut seen = caller.address;
@@ -63,22 +101,35 @@ impl Proxies {
             forwarded = true;
             seen = address(hop);
         }
-        if !forwarded {
-            return caller;
-        }
         let encrypted = headers.get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "https");
-        Caller { address: seen, encrypted }
+        if !forwarded {
+            return Caller { encrypted: encrypted && caller.encrypted, is_relayed: true, ..caller };
+        }
+        let is_relayed = hops.next().is_some() && seen.is_some_and(|it| is_internal(it.ip()));
+        Caller { address: seen, encrypted, is_relayed }
     }
 
     fn is_trusted(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        self.0.iter().any(|network| network.has(address))
+        self.networks.iter().any(|network| network.has(address))
+    }
+}
+
+/// Returns whether `address` cannot be reached from the internet.
+const fn is_internal(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(it) => {
+            let is_shared = matches!(it.octets(), [100, 64..=127, ..]);
+            it.is_private() || it.is_loopback() || it.is_link_local() || is_shared
+        }
+        IpAddr::V6(it) => it.is_loopback() || it.is_unique_local() || it.is_unicast_link_local(),
     }
 }
 
 /// Replaces the TLS version of the proxy's connection with the one that the proxy reports.
 fn adopt_tls_version(request: &mut Request<Body>, client: Caller) {
-    let reported = request.headers().get(FORWARDED_TLS_VERSION).filter(|_| client.encrypted);
+    let is_believed = client.encrypted && !client.is_relayed;
+    let reported = request.headers().get(FORWARDED_TLS_VERSION).filter(|_| is_believed);
     let version = reported.and_then(|value| parse_tls_version(value.to_str().ok()?));
     request.extensions_mut().remove::<TlsVersion>();
     if let Some(version) = version {
@@ -109,17 +160,18 @@ mod tests {
         if let Some(proto) = proto {
             headers.append("x-forwarded-proto", HeaderValue::from_static(proto));
         }
-        let caller = Caller { address: Some(peer.parse().unwrap()), encrypted: false };
-        let Caller { address, encrypted } = Proxies::new(&networks).client(caller, &headers);
-        let address = address.map_or("unknown".to_owned(), |address| address.ip().to_string());
-        (address, encrypted)
+        let caller = Caller { address: Some(peer.parse().unwrap()), ..Caller::default() };
+        let client = Proxies::new(&networks).client(caller, &headers);
+        (client.source_ip().map_or("unknown".to_owned(), |it| it.to_string()), client.encrypted)
     }
 
     #[test]
     fn the_client_is_the_last_address_that_is_not_a_trusted_proxy() {
         for (peer, hops, expected) in [
             ("192.0.2.1:1", &[][..], "192.0.2.1"),
-            ("192.0.2.1:1", &["10.1.1.1"], "192.0.2.1"),
+            ("192.0.2.1:1", &["10.1.1.1"], "unknown"),
+            ("10.0.0.1:1", &["192.0.2.7, 192.168.0.1"], "unknown"),
+            ("10.0.0.1:1", &["192.168.0.1"], "192.168.0.1"),
             ("10.0.0.1:1", &[], "10.0.0.1"),
             ("10.0.0.1:1", &["192.0.2.7"], "192.0.2.7"),
             ("[::ffff:10.0.0.1]:1", &["192.0.2.7"], "192.0.2.7"),

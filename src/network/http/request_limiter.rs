@@ -1,6 +1,7 @@
 //! The limit on the in-flight requests of a listener.
 
 use std::future::Future;
+use std::sync::Arc;
 
 use axum::body::Body;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -30,6 +31,11 @@ static REJECTED_REQUESTS: PerNode<IntCounterVec> = PerNode::new(|| {
 /// counts as small, so that it does not hold a request slot.
 #[derive(Clone, Copy, Debug)]
 pub struct LongLived;
+
+/// A response extension that is dropped together with the request slot, when the last byte of the
+/// response has been written.
+#[derive(Clone)]
+pub struct HeldWithSlot(pub Arc<dyn Send + Sync>);
 
 /// The pool from which a request takes its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +102,8 @@ impl RequestLimiter {
     ) -> (Response<Body>, Option<Slot>) {
         let Some(slot) = self.slot(class) else { return self.reject() };
         let response = service.await;
-        let needed_class = if is_small(&response) { SlotClass::Small } else { SlotClass::General };
+        let needed_class =
+            if keeps_request_slot(&response) { SlotClass::General } else { SlotClass::Small };
         if needed_class == class || class == SlotClass::Waiting {
             return (response, Some(slot));
         }
@@ -122,9 +129,11 @@ impl RequestLimiter {
     }
 }
 
-fn is_small(response: &Response<Body>) -> bool {
-    response_length(response).is_some_and(|bytes| bytes <= SMALL_BYTES_MAX)
-        || response.extensions().get::<LongLived>().is_some()
+/// Returns whether `response` occupies a request slot until the client has read it.
+#[must_use]
+pub fn keeps_request_slot(response: &Response<Body>) -> bool {
+    response_length(response).is_none_or(|bytes| bytes > SMALL_BYTES_MAX)
+        && response.extensions().get::<LongLived>().is_none()
 }
 
 /// Returns the length of a response body in bytes, if it is known in advance.

@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::bulk::{BulkGuard, BulkState};
-use super::request_limiter::response_length;
+use super::request_limiter::{HeldWithSlot, response_length};
 use super::slots::Slot;
 use quorate_base::env::{Clock, Monotonic, log};
 
@@ -75,15 +75,15 @@ impl ResponseTracker {
     /// If the response is large, the connection first moves to the bulk runtime.
     pub(super) async fn track(
         &self,
-        response: Response<Body>,
+        mut response: Response<Body>,
         slot: Option<Slot>,
     ) -> Response<TrackedBody> {
         let state = SendState::new(self.clock.monotonic());
         let clock = Arc::clone(&self.clock);
         let reset = STREAM.try_with(CancellationToken::clone).ok();
         let bulk_guard = self.bulk_state.add(response_length(&response));
-        let progress =
-            Arc::new(ResponseProgress { clock, state: Mutex::new(state), reset, slot, bulk_guard });
+        let (state, _held) = (Mutex::new(state), response.extensions_mut().remove());
+        let progress = Arc::new(ResponseProgress { clock, state, reset, slot, _held, bulk_guard });
         self.in_flight.lock().retain(|other| other.strong_count() > 0);
         self.in_flight.lock().push(Arc::downgrade(&progress));
         if progress.bulk_guard.is_some() {
@@ -134,6 +134,7 @@ struct ResponseProgress {
     reset: Option<CancellationToken>,
     /// The request slot, which is released when the response is complete.
     slot: Option<Slot>,
+    _held: Option<HeldWithSlot>,
     bulk_guard: Option<BulkGuard>,
 }
 

@@ -163,8 +163,8 @@ pub struct Cluster {
     /// initialized.
     #[serde(deserialize_with = "count")]
     pub partitions: u32,
-    /// Maximum time for which a node serves requests from its local copy of buckets and credentials
-    /// while it cannot reach a majority of the members.
+    /// Maximum time for which a node serves sloppy buckets from its local copy of buckets and
+    /// credentials while it cannot reach a majority of the members.
     #[serde(deserialize_with = "duration::deserialize")]
     pub auth_stale_max: Duration,
 }

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 
 use quorate_access::audit::Recorder;
 use quorate_access::identity_providers::Federation;
+use quorate_access::rate_limit::SignInThrottle;
 use quorate_admin::console::{Api, Console, ConsoleConfig, S3Ports};
 
 use crate::config::Config;
@@ -23,6 +24,7 @@ pub(crate) struct ConsoleBackends<'a> {
     pub(crate) kv: Api,
     pub(crate) recorder: Recorder,
     pub(crate) federation: Arc<Federation>,
+    pub(crate) sign_ins: Arc<SignInThrottle>,
 }
 
 /// The request handlers for the two ports that serve the console.
@@ -40,7 +42,7 @@ pub(crate) fn handlers(
     node: &Node,
     backends: ConsoleBackends<'_>,
 ) -> ConsoleHandlers {
-    let ConsoleBackends { admin, admin_token, s3, kv, recorder, federation } = backends;
+    let ConsoleBackends { admin, admin_token, s3, kv, recorder, federation, sign_ins } = backends;
     let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),
@@ -57,6 +59,7 @@ pub(crate) fn handlers(
         kv,
         recorder,
         federation,
+        sign_ins,
     });
     let shared = console.clone();
     ConsoleHandlers {

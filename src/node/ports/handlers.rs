@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use http::{Request, Response};
 
 use quorate_access::audit::{self, Recorder};
-use quorate_admin::backend::AdminBackend;
+use quorate_admin::backend::{AdminBackend, proxy_reporter};
 use quorate_admin::console::Api;
 use quorate_api::s3::WebsiteFrontend;
 use quorate_network::http::{Proxies, router};
@@ -42,27 +42,31 @@ impl Handlers {
         backend: &Arc<AdminBackend>,
         recorder: &Recorder,
     ) -> anyhow::Result<Self> {
-        let (node, proxies) = (&process.node, Proxies::new(&config.s3.trusted_proxies));
+        let node = &process.node;
+        let clock = Arc::clone(&node.coordinator.context().clock);
+        let reporter = proxy_reporter(Arc::clone(node.membership.gossip()), clock);
+        let proxies = Proxies::new(&config.s3.trusted_proxies).reporting_to(reporter);
         let federation = crate::federation::start(config, node)?;
         let health = Arc::new(HealthProbes(Arc::clone(backend)));
         let port = S3Port::new(node, config, &http_limits(config), health, Arc::clone(&federation));
-        let frontends = Arc::clone(&port.frontends);
+        let (frontends, sign_ins) = (Arc::clone(&port.frontends), Arc::clone(&port.sign_ins));
         frontends.follow_limits(&process.reloader);
         // Websites share no port with the console or the APIs.
         let domains = &config.website.root_domains;
         let website = WebsiteFrontend::new(frontends.s3.clone(), node.registry().clone(), domains);
         let website = proxies.unveil(move |request| website.clone().handle(request));
         let port = Arc::new(port);
-        let s3 = proxies.unveil(move |request| Arc::clone(&port).handle(request));
+        let s3 = move |request| Arc::clone(&port).handle(request);
         let for_kv = Arc::clone(&frontends);
-        let kv = proxies.unveil(move |request| {
+        let kv = move |request| {
             let frontends = Arc::clone(&for_kv);
             async move { frontends.kv.handle(request).await }
-        });
+        };
 
         let admin_token = config.admin.token.as_ref().context("admin.token is missing")?.reveal();
         let read_only_token = config.admin.read_only_token.as_ref().map(Secret::reveal);
         let tokens = process.secrets.admin_token(admin_token).with_read_only(read_only_token);
+        let tokens = tokens.throttled_by(Arc::clone(&sign_ins));
         let admin = Api::new(router(Arc::clone(backend).router(tokens)));
         let backends = ConsoleBackends {
             admin: process.supervision.with_server_metrics(admin),
@@ -71,18 +75,18 @@ impl Handlers {
             kv: Api::new(kv.clone()),
             recorder: recorder.clone(),
             federation,
+            sign_ins,
         };
         let console = console::handlers(config, node, backends);
-        let (with_admin, console_only) = (console.with_admin, console.console_only);
+        let with_admin = proxies.unveil(move |it| console.with_admin.call(it));
+        let console_only = proxies.unveil(move |it| console.console_only.call(it));
         let drain = Some(&process.drain);
         Ok(Self {
-            s3: recorded(recorder, audit::Api::S3, drain, s3),
-            kv: recorded(recorder, audit::Api::Kv, drain, kv),
+            s3: recorded(recorder, audit::Api::S3, drain, proxies.unveil(s3)),
+            kv: recorded(recorder, audit::Api::Kv, drain, proxies.unveil(kv)),
             website: recorded(recorder, audit::Api::Website, drain, website),
-            admin: recorded(recorder, audit::Api::Admin, None, move |it| with_admin.call(it)),
-            console: recorded(recorder, audit::Api::Console, drain, move |it| {
-                console_only.call(it)
-            }),
+            admin: recorded(recorder, audit::Api::Admin, None, with_admin),
+            console: recorded(recorder, audit::Api::Console, drain, console_only),
             frontends,
         })
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
+use quorate_access::rate_limit::RateLimiter;
 use quorate_admin::minio_admin::{
     ClusterSummary, ClusterView, MinioAdminConfig, MinioAdminFrontend, NodeSummary,
 };
@@ -19,6 +20,7 @@ pub(crate) fn frontend(
     config: &Config,
     node: &Arc<Node>,
     clock: &Arc<dyn Clock>,
+    limiter: RateLimiter,
 ) -> Arc<MinioAdminFrontend> {
     let cluster = NodeView { node: Arc::clone(node), default_level: config.s3.default_level };
     let settings = MinioAdminConfig {
@@ -27,6 +29,7 @@ pub(crate) fn frontend(
         clock: Arc::clone(clock),
         entropy: Arc::clone(&node.environment().entropy),
         tasks: Arc::clone(&node.environment().tasks),
+        limiter,
     };
     Arc::new(MinioAdminFrontend::new(node.catalog.clone(), settings))
 }

@@ -12,6 +12,7 @@ use http::{Request, Response, StatusCode};
 
 use quorate_access::iam_api::{IamConfig, IamFrontend, reject_s3_control};
 use quorate_access::identity_providers::Federation;
+use quorate_access::rate_limit::SignInThrottle;
 use quorate_admin::minio_admin::MinioAdminFrontend;
 use quorate_api::kv::{KvConfig, KvFrontend};
 use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
@@ -41,6 +42,8 @@ pub(crate) struct S3Port {
     pub(crate) sites: Sites,
     /// The S3 and key-value APIs, which also serve the requests that other sites forward.
     pub(crate) frontends: Arc<SiteFrontends>,
+    /// The throttle on wrong passwords and tokens, for all ports.
+    pub(crate) sign_ins: Arc<SignInThrottle>,
     awaits_take_over: Arc<AtomicBool>,
 }
 
@@ -53,43 +56,25 @@ impl S3Port {
         health: Arc<dyn Health>,
         federation: Arc<Federation>,
     ) -> Self {
-        let supervision = node.supervision.get().cloned().unwrap_or_default();
         apply_settings(node, config);
         let entropy = &node.environment().entropy;
         let clock: Arc<dyn Clock> = node.coordinator.context().time().for_clients();
-        let s3 = S3Frontend::new(
-            node.catalog.clone(),
-            S3Config {
-                region: config.s3.region.clone(),
-                root_domains: config.s3.root_domains.clone(),
-                health,
-                console: ConsolePorts {
-                    admin: config.admin.listen,
-                    tls: config.console.tls_listen,
-                },
-                default_level: config.s3.default_level,
-                clock: Arc::clone(&clock),
-                entropy: Arc::clone(entropy),
-                requests_max: limits.requests_max,
-                bodies_max: supervision.bodies_max(config),
-                ignored_headers: config.s3.ignored_headers.clone(),
-                cors_origins: config.s3.cors_origins.clone(),
-                signature_v2: config.s3.signature_v2,
-                watch_hub: node.watch_hub.clone(),
-                notifier: node.notifier.get().cloned(),
-                placements: Arc::clone(node.placements()),
-            },
-        );
+        let pools = node.catalog.pools();
+        let sign_ins = pools.get_or_create(|| SignInThrottle::new(Arc::clone(&clock)));
+        let s3 = s3_frontend(node, config, limits, health);
         let iam = IamFrontend::new(
             node.registry().clone(),
             IamConfig {
                 federation,
+                limiter: s3.rate_limiter(),
+                sign_ins: Arc::clone(&sign_ins),
+                pools: pools.clone(),
                 root_domains: config.s3.root_domains.clone(),
                 clock: Arc::clone(&clock),
                 entropy: Arc::clone(entropy),
             },
         );
-        let minio_admin = super::minio_admin::frontend(config, node, &clock);
+        let minio_admin = super::minio_admin::frontend(config, node, &clock, s3.rate_limiter());
         let kv = KvFrontend::new(
             node.catalog.clone(),
             KvConfig {
@@ -112,6 +97,7 @@ impl S3Port {
             minio_admin,
             sites,
             frontends,
+            sign_ins,
             awaits_take_over: Arc::clone(&node.awaits_take_over),
         }
     }
@@ -150,6 +136,35 @@ impl S3Port {
         }
         self.frontends.s3.handle(request).await
     }
+}
+
+fn s3_frontend(
+    node: &Arc<Node>,
+    config: &Config,
+    limits: &Limits,
+    health: Arc<dyn Health>,
+) -> S3Frontend {
+    let supervision = node.supervision.get().cloned().unwrap_or_default();
+    S3Frontend::new(
+        node.catalog.clone(),
+        S3Config {
+            region: config.s3.region.clone(),
+            root_domains: config.s3.root_domains.clone(),
+            health,
+            console: ConsolePorts { admin: config.admin.listen, tls: config.console.tls_listen },
+            default_level: config.s3.default_level,
+            clock: node.coordinator.context().time().for_clients(),
+            entropy: Arc::clone(&node.environment().entropy),
+            requests_max: limits.requests_max,
+            bodies_max: supervision.bodies_max(config),
+            ignored_headers: config.s3.ignored_headers.clone(),
+            cors_origins: config.s3.cors_origins.clone(),
+            signature_v2: config.s3.signature_v2,
+            watch_hub: node.watch_hub.clone(),
+            notifier: node.notifier.get().cloned(),
+            placements: Arc::clone(node.placements()),
+        },
+    )
 }
 
 /// Gives the node's components the settings that concern client requests.

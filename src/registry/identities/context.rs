@@ -1,7 +1,6 @@
 //! The values of condition keys for calls that are not S3 requests.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::session_values::{ALL_ABSENT_KEYS, UNKNOWN_KEYS};
 use crate::settings::policy::{AccountNumber, ConditionContext, ConditionKey, TLS_VERSION_KEY};
@@ -20,8 +19,7 @@ const HEADER_BYTES_MAX: usize = 4 << 10;
 #[derive(Clone, Debug)]
 pub struct CallContext {
     now: UnixMillis,
-    source_ip: Option<IpAddr>,
-    is_encrypted: bool,
+    peer: Option<Peer>,
     /// The values of [`ConditionKey::Named`] keys, of query parameters under `s3:NAME`, and of
     /// headers.
     named: BTreeMap<String, Vec<String>>,
@@ -33,14 +31,7 @@ impl CallContext {
     /// Creates the context of a call that arrived at `now` from `peer`.
     #[must_use]
     pub fn new(now: UnixMillis, peer: Option<Peer>) -> Self {
-        let address = peer.and_then(|peer| peer.address);
-        Self {
-            now,
-            source_ip: address.map(|address| address.ip().to_canonical()),
-            is_encrypted: peer.is_some_and(|peer| peer.encrypted),
-            named: BTreeMap::new(),
-            minio_action: None,
-        }
+        Self { now, peer, named: BTreeMap::new(), minio_action: None }
     }
 
     /// Returns the time at which the call arrived.
@@ -109,14 +100,18 @@ impl CallContext {
 impl ConditionContext for CallContext {
     fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
         let named = |name: &str| self.named.get(name).cloned().unwrap_or_default();
+        let is_secure = self.peer.unwrap_or_default().secure_transport();
         Some(match key {
             ConditionKey::CurrentTime => vec![dates::iso(self.now)],
             ConditionKey::EpochTime => vec![dates::seconds(self.now).to_string()],
-            ConditionKey::SourceIp => self.source_ip.iter().map(ToString::to_string).collect(),
-            ConditionKey::SecureTransport => vec![self.is_encrypted.to_string()],
+            ConditionKey::SourceIp => match self.peer {
+                Some(peer) => vec![peer.source_ip()?.to_string()],
+                None => Vec::new(),
+            },
+            ConditionKey::SecureTransport => vec![is_secure?.to_string()],
             ConditionKey::IsAwsService => vec![false.to_string()],
             // A proxy terminated TLS and did not report the version.
-            ConditionKey::Named(name) if name == TLS_VERSION_KEY && self.is_encrypted => {
+            ConditionKey::Named(name) if name == TLS_VERSION_KEY && is_secure != Some(false) => {
                 self.named.get(name)?.clone()
             }
             ConditionKey::Named(name) if self.is_unknown(name) => return None,

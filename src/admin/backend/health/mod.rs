@@ -20,6 +20,7 @@ pub(super) mod node_checks;
 mod objects;
 mod placements;
 pub(super) mod providers;
+pub(super) mod proxies;
 pub(super) mod ranges;
 pub(super) mod repair;
 mod secrets;

@@ -17,7 +17,7 @@ impl dyn LocalNode {
         let domain = candidates.indispensable_domain(&voters)?;
         let summary = format!(
             "the {} metadata voters have no majority without {domain}; if it fails, buckets and \
-             credentials cannot be changed, and all requests fail after cluster.auth_stale_max",
+             credentials cannot be changed, and only sloppy buckets are served",
             voters.len()
         );
         let next = match candidates.can_spread(&voters) {

@@ -90,15 +90,18 @@ pub(super) struct ConditionKeyValues<'a> {
 }
 
 impl ConditionKeyValues<'_> {
-    fn source_ip(&self) -> Option<String> {
-        // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses.
-        Some(self.attributes.peer?.address?.ip().to_canonical().to_string())
+    /// Returns the client's address, or `None` if a proxy hides it.
+    fn source_ip(&self) -> Option<Vec<String>> {
+        match self.attributes.peer {
+            Some(peer) => Some(vec![peer.source_ip()?.to_string()]),
+            None => Some(Vec::new()),
+        }
     }
 
     /// Returns the TLS version, or `None` if a proxy terminated TLS and did not report it.
     fn tls_version(&self) -> Option<Vec<String>> {
         match self.attributes.request.tls_version {
-            None if self.attributes.peer.is_some_and(|peer| peer.encrypted) => None,
+            None if self.attributes.peer.is_some_and(|it| it.encrypted || it.is_relayed) => None,
             version => known_values(version.and_then(tls_version_number)),
         }
     }
@@ -203,9 +206,9 @@ impl ConditionContext for ConditionKeyValues<'_> {
         match condition_key {
             ConditionKey::CurrentTime => one(dates::iso(*now)),
             ConditionKey::EpochTime => one(dates::seconds(*now).to_string()),
-            ConditionKey::SourceIp => Some(self.source_ip().into_iter().collect()),
+            ConditionKey::SourceIp => self.source_ip(),
             ConditionKey::SecureTransport => {
-                one(peer.is_some_and(|peer| peer.encrypted).to_string())
+                one(peer.unwrap_or_default().secure_transport()?.to_string())
             }
             ConditionKey::Named(name) if name == TLS_VERSION_KEY => self.tls_version(),
             ConditionKey::Named(_)

@@ -206,6 +206,10 @@ impl Listener {
             let ping_at = self.last_ping + self.parameters.ping.unwrap_or(CHECK_INTERVAL);
             let deadline = ping_at.min(clock.monotonic() + CHECK_INTERVAL);
             let mut notice = timeout_at(&*clock, deadline, self.watch.next()).await;
+            let bucket = self.call.request.bucket.as_deref().unwrap_or_default();
+            if self.call.registry().confirm_current_for(bucket).await.is_err() {
+                return Ok(None);
+            }
             let Some(rights) = ListenerRights::current(&self.call) else { return Ok(None) };
             let is_idle = notice.is_none();
             while let Some(current) = notice {

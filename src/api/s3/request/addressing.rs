@@ -3,22 +3,20 @@
 //!
 //! Such a request is parsed as path-style, which can be dangerous: `DELETE /photos` deletes the
 //! bucket `photos`, although the client may mean the object `photos` in the bucket named by the
-//! host. The risk exists only if the path has no key, because `/photos/a` addresses an object in
-//! both styles. A request without a key is rejected in two cases:
-//! 1. It has a parameter or header that applies only to objects, or it lists objects without naming
-//!    a bucket.
-//! 2. It is ambiguous, and a wrong guess would modify data or return a listing in place of an
-//!    object. A request is ambiguous if it is valid in both styles and its host starts with the
-//!    name of one of the caller's buckets.
-//!
-//! The second rule does not apply to HEAD, because a HEAD request is harmless and many applications
-//! start with HeadBucket.
+//! host. Likewise, `GET /docs/a` would be answered from the bucket `docs`. A request is therefore
+//! rejected in two cases:
+//! 1. It has no key, but a parameter or header that applies only to objects, or it lists objects
+//!    without naming a bucket.
+//! 2. It is valid in both styles, and its host starts with the name of another bucket that the client
+//!    may have meant ([`may_mean`]).
 
 use http::Method;
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 use quorate_network::signature;
+use quorate_registry::settings::Right;
+use quorate_registry::{OwnerId, Registry};
 
 use super::router::SUB_RESOURCES;
 
@@ -77,8 +75,37 @@ const CHECKSUM_HEADERS: [&str; 3] =
 const LISTING_PARAMETERS: [&str; 7] =
     ["delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "start-after"];
 
+/// Returns whether a client of `account` may have meant the bucket `name`, with which the host of
+/// `request` starts.
+///
+/// Any account can create a bucket that is named like the endpoint. To keep it from blocking the
+/// path-style requests of others, a stranger's bucket counts only for buckets that came after it.
+pub(crate) fn may_mean(
+    registry: &Registry,
+    (request, account): (&Request, Option<&OwnerId>),
+    name: &str,
+) -> bool {
+    let Some(in_host) = registry.bucket(name) else { return false };
+    let has_right = |right| account.is_some_and(|account| in_host.allows(account, right));
+    let admits_others = in_host.settings.policy.is_some() || in_host.settings.acl.is_some();
+    let in_path = request.bucket.as_deref().and_then(|name| registry.bucket(name));
+    has_right(Right::Read)
+        || has_right(Right::Write)
+        || in_path.is_some_and(|it| {
+            it.owner == in_host.owner || (admits_others && in_host.created <= it.created)
+        })
+}
+
+/// Returns whether a prefix of `host` may be the name of a bucket. It allocates nothing.
+fn may_start_with_bucket(host: &str, is_bucket: impl Fn(&str) -> bool) -> bool {
+    let has = |test: fn(&u8) -> bool| host.as_bytes().iter().any(test);
+    has(u8::is_ascii_uppercase)
+        || (has(u8::is_ascii_lowercase)
+            && host.match_indices('.').any(|(at, _)| is_bucket(&host[..at])))
+}
+
 /// Rejects `request` if it appears to be intended for the bucket in its host. `is_caller_bucket`
-/// returns whether the caller has a bucket with the given name.
+/// returns whether the caller may have meant the bucket with the given name.
 ///
 /// # Errors
 /// Returns `InvalidRequest`, or `MethodNotAllowed` for a method that needs a bucket. The message
@@ -87,11 +114,11 @@ pub(crate) fn check(
     request: &Request,
     is_caller_bucket: impl Fn(&str) -> bool,
 ) -> Result<(), S3Error> {
-    if request.host_bucket.is_some() || request.key.is_some() {
+    if request.host_bucket.is_some() {
         return Ok(());
     }
     let Some(bucket) = &request.bucket else { return check_account(request) };
-    if let Some(evidence) = object_evidence(request) {
+    if let Some(evidence) = request.key.is_none().then(|| object_evidence(request)).flatten() {
         let message = format!(
             "This request was parsed as a path-style request for the bucket '{bucket}', but it \
              has a parameter or header that applies only to objects ({evidence}). Nothing was \
@@ -100,6 +127,9 @@ pub(crate) fn check(
         );
         return Err(S3Error::with(Code::InvalidRequest, message));
     }
+    if !may_start_with_bucket(&request.host, &is_caller_bucket) {
+        return Ok(());
+    }
     let hosts = signature::bucket_domain_splits(&request.host).into_iter();
     let mut hosts = hosts.filter(|(name, _)| name != bucket && is_caller_bucket(name));
     match hosts.next().filter(|_| is_ambiguous(request)) {
@@ -107,7 +137,7 @@ pub(crate) fn check(
         Some((name, domain)) => {
             let message = format!(
                 "This request is ambiguous: it could address the bucket '{bucket}', or an object \
-                 in your bucket '{name}', because the host starts with that name. Nothing was \
+                 in the bucket '{name}', because the host starts with that name. Nothing was \
                  changed. If the host includes the bucket name, add '{domain}' to \
                  s3.root_domains on every node. If the host is the endpoint itself, add \
                  '{name}.{domain}'."
@@ -225,8 +255,7 @@ fn object_headers(method: &Method) -> &'static [&'static str] {
     }
 }
 
-/// Returns whether the request is valid for both a bucket and an object, and confusing the two
-/// would be harmful.
+/// Returns whether the request is also valid for an object in the bucket of its host.
 fn is_ambiguous(request: &Request) -> bool {
     let mut names = request.query.pairs.iter().map(|(name, _)| name.as_str());
     let bucket_headers = [
@@ -237,7 +266,10 @@ fn is_ambiguous(request: &Request) -> bool {
     ];
     let creates = bucket_headers.iter().any(|name| request.headers.contains_key(*name));
     match request.method {
-        Method::GET => names.all(is_signature_parameter),
+        _ if request.key.is_some() => true,
+        Method::GET | Method::HEAD => {
+            names.all(|name| is_signature_parameter(name) || matches!(name, "acl" | "tagging"))
+        }
         Method::DELETE => names.all(|name| is_signature_parameter(name) || name == "tagging"),
         Method::PUT if names.clone().any(|name| matches!(name, "acl" | "tagging")) => true,
         Method::PUT => names.all(is_signature_parameter) && !creates && !has_body(request),
@@ -329,10 +361,13 @@ mod tests {
             ("PUT /photos?acl", None, true),
             ("GET /photos", None, true),
             ("GET /photos?X-Amz-Signature=0", None, true),
-            // These requests are clearly path-style.
-            ("PUT /photos/a", None, false),
-            ("DELETE /photos/a", None, false),
-            ("GET /photos/a?x-id=GetObject", None, false),
+            ("HEAD /photos", None, true),
+            ("GET /photos?acl", None, true),
+            ("PUT /photos/a", None, true),
+            ("DELETE /photos/a", None, true),
+            ("GET /photos/a?x-id=GetObject", None, true),
+            // These requests are clearly path-style, or stay in one bucket.
+            ("GET /storage/a", None, false),
             ("GET /photos?list-type=2", None, false),
             ("GET /photos?location", None, false),
             ("GET /photos?prefix=a", None, false),
@@ -341,9 +376,6 @@ mod tests {
             ("PUT /photos", Some("content-length: 150"), false),
             ("PUT /photos", Some("x-amz-object-ownership: ObjectWriter"), false),
             ("PUT /storage", None, false),
-            // These requests modify nothing.
-            ("HEAD /photos", None, false),
-            ("GET /photos?acl", None, false),
             ("GET /", None, false),
             ("GET /?x-id=ListBuckets", None, false),
             ("GET /?prefix=a&max-buckets=5", None, false),

@@ -106,6 +106,9 @@ impl WebsiteFrontend {
             Some(host) => host.to_str().map_err(|_| Code::InvalidUri)?,
             None => parts.uri.authority().map_or("", http::uri::Authority::as_str),
         };
+        let is_sloppy = || self.bucket_of(host).is_some_and(|bucket| bucket.level.is_sloppy());
+        let current = self.registry.confirm_current_unless(is_sloppy).await;
+        current.map_err(|_| Code::ServiceUnavailable)?;
         let bucket = self.bucket_of(host).ok_or(Code::NoSuchBucket)?;
         let website = bucket.settings.website.as_ref().ok_or(Code::NoSuchWebsiteConfiguration)?;
         let path = percent::decode(parts.uri.path()).map_err(|_| Code::InvalidUri)?;

@@ -272,7 +272,7 @@ impl NodeContext {
 
     /// Returns whether the system clock or the latest frame is unexpectedly far ahead. A frame from
     /// a peer with the same time ends the wait that one wrong peer causes.
-    fn may_have_been_suspended(&self) -> bool {
+    pub fn may_have_been_suspended(&self) -> bool {
         let peer_millis = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
         let lead = Duration::from_millis(peer_millis.saturating_sub(self.clock.wall().0));
         let is_behind_peer = lead > CLOCK_DRIFT_MAX && self.time.has_unchecked_timestamp();

@@ -98,6 +98,9 @@ struct Envelope {
     /// The headers that were removed from the request.
     headers: Vec<(String, Bytes)>,
     address: Option<String>,
+    /// The address of the unlisted proxy that hides the client, for logs.
+    #[serde(default)]
+    relay: Option<String>,
     is_encrypted: bool,
     #[serde(default)]
     tls_version: Option<String>,
@@ -145,7 +148,8 @@ fn wrap(request: &mut Request<Body>, api: ClientApi, forwarded: Forwarded) -> Op
         forwarded,
         target: uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
         headers: moved,
-        address: caller.and_then(|it| it.address).map(|address| address.to_string()),
+        address: caller.filter(|it| !it.is_relayed).and_then(|it| Some(it.address?.to_string())),
+        relay: caller.filter(|it| it.is_relayed).and_then(|it| Some(it.address?.to_string())),
         is_encrypted: caller.is_some_and(|it| it.encrypted),
         tls_version,
     };
@@ -167,8 +171,13 @@ fn unwrap(request: &mut Request<Body>, sender: String) -> Option<ClientApi> {
         headers.append(HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(&value).ok()?);
     }
     *request.uri_mut() = envelope.target.parse().ok()?;
-    let address = envelope.address.and_then(|address| address.parse().ok());
-    request.extensions_mut().insert(Caller { address, encrypted: envelope.is_encrypted });
+    let is_relayed = envelope.relay.is_some();
+    let address = envelope.address.or(envelope.relay).and_then(|address| address.parse().ok());
+    request.extensions_mut().insert(Caller {
+        address,
+        encrypted: envelope.is_encrypted,
+        is_relayed,
+    });
     request.extensions_mut().remove::<TlsVersion>();
     if let Some(version) = envelope.tls_version.as_deref().and_then(parse_tls_version) {
         request.extensions_mut().insert(version);
@@ -347,7 +356,7 @@ mod tests {
             .body(Body::empty())
             .unwrap();
         let address = Some("192.0.2.1:7".parse().unwrap());
-        request.extensions_mut().insert(Caller { address, encrypted: true });
+        request.extensions_mut().insert(Caller { address, encrypted: true, is_relayed: true });
         let mut expected = request.headers().clone();
         expected.insert("host", "b.example.org:9003".parse().unwrap());
         let forwarded = Forwarded { sender: String::new(), term: 4, hops: 1, host_bucket: None };
