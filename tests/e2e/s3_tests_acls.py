@@ -7,7 +7,10 @@ import pytest
 from botocore.client import BaseClient
 
 # The names of the tests that rely on an object's ACL or owner without asking for an ownership rule.
-NEEDS_ACLS = re.compile(r"acl|access_bucket|object_raw|presigned|object_anon|copy_not_owned|cors_origin")
+NEEDS_ACLS = re.compile(
+    "acl|access_bucket|object_raw|presigned|object_anon|copy_not_owned|cors_origin|"
+    "put_obj_copy_source|put_obj_grant|multipart_upload_owner"
+)
 
 
 @pytest.fixture(autouse=True)

@@ -203,6 +203,18 @@ def test_risky_settings_are_saved_only_after_a_confirmation(operator, cluster, s
     assert s3.get_public_access_block(Bucket=bucket)["PublicAccessBlockConfiguration"]["BlockPublicAcls"]
 
 
+def test_object_acls_are_turned_on_and_off(owner, cluster, s3, bucket):
+    owner.go(at("settings", bucket=bucket)).press("Turn ACLs on")
+    owner.confirm("Turn on")
+    owner.sees("individual objects may be public")
+    s3.put_object(Bucket=bucket, Key="k", ACL="public-read")
+    assert web.request("GET", f"{cluster.nodes[0].endpoint}/{bucket}/k").status == 200
+
+    owner.press("Turn ACLs off")
+    owner.confirm("Turn off")
+    assert web.request("GET", f"{cluster.nodes[0].endpoint}/{bucket}/k").status == 403
+
+
 def test_presets_make_a_prefix_public_and_the_bucket_private_again(owner, cluster, s3, bucket):
     enable_acls(s3, bucket)
     s3.put_object(Bucket=bucket, Key="a*/k", Body=b"x")

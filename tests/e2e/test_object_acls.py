@@ -99,13 +99,14 @@ def test_an_acl_in_a_new_bucket_is_accepted_and_never_publishes(account: Account
 def test_buckets_of_the_other_apis_have_object_acls_off(account: Account) -> None:
     node, names = account.node, [f"{it}-{account.number}" for it in ("cli", "kv", "listed")]
     node.cli("bucket", "create", names[0], "--owner", account.key[0])
-    assert Kv(node, account.key).ask("PUT", names[1]).status == 201
+    assert Kv(node, account.key).ask("PUT", names[1], kv="strong").status == 201
     account.s3.create_bucket(Bucket=names[2], ACL="public-read")
 
     for bucket in names:
         account.s3.put_object(Bucket=bucket, Key="k", ACL="public-read")
         assert anonymous(node, f"{bucket}/k") == 403
     assert (anonymous(node, names[2]), shown(node, account.s3, names[2])) == (200, "public")
+    assert anonymous(node, f"{names[2]}/missing") == 404
 
 
 def test_with_acls_on_only_those_whom_the_owner_allows_publish(account: Account) -> None:

@@ -1,5 +1,6 @@
 //! The search for public objects, which decides whether a bucket with object ACLs is private.
 
+use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Acl, Exposure, SiteAccess};
@@ -11,13 +12,14 @@ use crate::service::Catalog;
 const VERSIONS_MAX: usize = 1_000;
 
 impl Catalog {
-    /// Returns the exposure of a bucket. With object ACLs, a bucket is private only if a complete
+    /// Returns the exposure of a bucket. With object ACLs, a bucket is private only if a complete, current
     /// listing at its only writable site shows no public version.
     #[boxed]
     pub async fn exposure_of(&self, bucket: &BucketRecord) -> Exposure {
         let settings = &bucket.settings;
-        let is_complete =
-            settings.site_access == SiteAccess::Writable && !settings.is_active_active();
+        let is_complete = matches!(bucket.level, Level::Strong | Level::Strict)
+            && settings.site_access == SiteAccess::Writable
+            && !settings.is_active_active();
         if settings.exposure() != Exposure::PerObject || !is_complete {
             return settings.exposure();
         }

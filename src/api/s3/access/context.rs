@@ -329,8 +329,9 @@ impl AccessContext {
         if let Some(owner) = self.other_owner(object) {
             return self.caller.owner() == Some(&*owner);
         }
+        // With object ACLs off, the lookup still tells a caller who may list keys that one is missing.
         let may_be_own = matches!(object, ObjectState::Unread)
-            && self.bucket.settings.heeds_object_acls()
+            && self.bucket.settings.heeds_acls()
             && self.caller.owner().is_some();
         may_be_own || self.acts_for_owner(action)
     }
@@ -355,7 +356,7 @@ impl AccessContext {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
             (GrantingAcl::OfObject(_), ObjectState::Unread) => {
-                settings.heeds_object_acls() && (caller.is_some() || groups == GroupGrants::Heeded)
+                caller.is_some() || groups == GroupGrants::Heeded
             }
             (GrantingAcl::OfObject(permission), ObjectState::Found(found)) => {
                 let acl = self.bucket.object_acl(found.owner.as_ref(), found.acl.as_ref());
