@@ -225,6 +225,23 @@ def test_the_session_ends_with_the_right(node: Node, tmp_path: pathlib.Path, cha
     assert [session.status(path) for path, session in sessions.items()] == [401] * 3
 
 
+def test_a_share_link_ends_with_the_administrator_who_made_it(node: Node) -> None:
+    name, key = new_user(node, "--policy", "AdministratorAccess")
+    node.s3(ROOT).create_bucket(Bucket=name)
+    node.s3(ROOT).put_object(Bucket=name, Key="k")
+    session, wanted = (
+        Session(node, key),
+        {"bucket": name, "key": "k", "share": {"endpoint": node.endpoint, "seconds": 600}},
+    )
+    headers = {"authorization": f"Bearer {session.info['session']}"}
+    link = web.request("POST", f"{session.url}/api/links", headers=headers, json=wanted).json()["url"]
+    assert web.request("GET", link).status == 200
+
+    node.cli("user", "delete", name, "--force")
+
+    assert web.request("GET", link).status == 403
+
+
 def test_a_promoted_user_signs_in_again_and_is_named_in_the_audit_log(node: Node, log: AuditFile) -> None:
     name, key = new_user(node)
     node.s3().create_bucket(Bucket=name)
