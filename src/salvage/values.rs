@@ -48,8 +48,8 @@ impl Salvager<'_> {
         record: &KeyRecord,
     ) -> Result<KvState, String> {
         let key = Key::new(key.to_owned()).map_err(|error| error.to_string())?;
-        let keys = |generation| {
-            let key = self.keys.cluster_key(&KeyName::default_key(), generation);
+        let keys = |name: &KeyName, generation| {
+            let key = self.keys.cluster_key(name, generation);
             key.ok_or(CatalogError::Encryption(EncryptionError::OtherKey))
         };
         let read = (OsClock::new().wall(), ServiceLevel { level: Level::Eventual, degraded: true });

@@ -24,7 +24,6 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, KvMode, Purpose, StorageAmount};
 
 use super::data_types::{decode_amount, decode_members};
-use super::encryption::check_entry_key;
 use super::kv::KV_VALUE_MAX;
 use super::outgoing::{ENTRY_BYTES_MAX, EntryState, RegisterState, SiblingState};
 use super::register_merge::register_to_change;
@@ -159,12 +158,12 @@ impl<'a> KvStore<'a> {
         let reservation =
             match *source == ChangeSource::Replication && !state.stored_values().is_empty() {
                 true => {
-                    check_entry_key(bucket)?;
+                    self.check_encryption_key(bucket)?;
                     Box::pin(self.reserve_replica(name, size)).await?
                 }
                 false => None,
             };
-        let secret = match entry.is_encrypted {
+        let secret = match entry.is_encrypted && bucket.settings.encryption.is_none() {
             true => Some(self.registry.default_key().await?),
             false => self.encryption_key(bucket).await?,
         };

@@ -31,7 +31,6 @@ mod data_type_tests;
 mod future_size_tests;
 
 pub use data_types::KV_MEMBER_BYTES_MAX;
-pub use encryption::check_entry_key;
 pub use handle::{ENTRY_COVERAGE_PREFIX, KvStore, Values};
 pub use incoming::{EntryOutcome, ReceivedEntry};
 pub use kv::{

@@ -118,7 +118,7 @@ impl KvStore<'_> {
         record: &KeyRecord,
         (now, served): (UnixMillis, ServiceLevel),
     ) -> Result<KvState, CatalogError> {
-        let keys = |generation| cluster_key(self.registry, &KeyName::default_key(), generation);
+        let keys = |name: &KeyName, generation| cluster_key(self.registry, name, generation);
         decrypted_state(record, (bucket.id, key), (now, served), &keys)
     }
 }

@@ -113,12 +113,13 @@ def test_a_deny_tests_the_transport_the_address_the_signature_and_the_condition(
     assert [it["status"] for it in batch(plain, bucket, [put("a"), put("b", if_none_match="*")])] == [403, 204]
 
 
-def test_entries_obey_the_encryption_rule_or_are_rejected(new_cluster: Callable[..., Cluster]) -> None:
+def test_entries_obey_the_encryption_rule(new_cluster: Callable[..., Cluster]) -> None:
     cluster = new_cluster(1, partitions=FEW_PARTITIONS)
     node, mark = cluster.nodes[0], secrets.token_hex(16)
     s3, api = node.s3(), Kv(node)
     node.cli("encryption", "create", "finance")
-    for bucket in (create_bucket(cluster, mode) for mode in MODES):
+    buckets = [create_bucket(cluster, mode) for mode in MODES]
+    for bucket in buckets:
         assert api.put(bucket, "k", mark.encode(), headers={SSE: "AES256"}).status == 501
         restrict(s3, bucket, "s3:PutObject", Condition={"Null": {f"s3:{SSE}": "true"}})
         rejected = api.put(bucket, "k", mark.encode())
@@ -129,11 +130,17 @@ def test_entries_obey_the_encryption_rule_or_are_rejected(new_cluster: Callable[
             assert api.put(bucket, algorithm, mark.encode()).status == 204
             assert update(api, bucket, f"{algorithm}/set", add=mark).json()["value"] == [mark]
             assert api.get(bucket, algorithm).body == mark.encode()
-
         encrypt(s3, bucket, "aws:kms", KMSMasterKeyID="finance")
-        rejected = api.put(bucket, "k", b"v")
-        assert rejected.status == 501 and b"'finance'" in rejected.body
-        assert api.delete(bucket, "AES256").status == 204
+        assert api.put(bucket, "named", mark.encode()).status == 204
+
+    node.cli("encryption", "rotate", "finance")
+    assert node.cli("encryption", "retire", "finance", "1", check=False).returncode == 1
+    node.cli("encryption", "rewrap")
+    node.cli("encryption", "retire", "finance", "1")
+    assert [api.get(it, "named").body for it in buckets] == [mark.encode()] * 2
+    node.cli("encryption", "rotate", "finance")
+    node.cli("encryption", "retire", "finance", "2", "--lose-what-it-opens")
+    assert [api.get(it, key).status for it in buckets for key in ("named", "AES256")] == [500, 200] * 2
 
     api.put(create_bucket(cluster, "strong"), "k", b"clear text")
     cluster.kill_all()

@@ -9,6 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cluster import PATIENCE_SECONDS, until
+from kv import Kv
 from vault import POLICY, Vault
 
 pytestmark = pytest.mark.needs("vault")
@@ -100,6 +101,17 @@ def test_the_documented_policy_serves_writes_and_reads_with_few_requests(vault, 
     assert failure(put, nodes[0], "missing") == (400, "KMS.NotFoundException")
     assert not findings(nodes[0])
     assert all(vault.token_file.read_text().strip() not in node.log_text() for node in nodes)
+
+
+def test_entries_are_rejected_in_a_bucket_whose_default_key_is_in_vault(vault, nodes):
+    s3, rule = nodes[0].s3(), {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": new_key(vault)}
+    s3.create_bucket(Bucket="entries")
+    rules = {"Rules": [{"ApplyServerSideEncryptionByDefault": rule}]}
+    s3.put_bucket_encryption(Bucket="entries", ServerSideEncryptionConfiguration=rules)
+
+    rejected = Kv(nodes[0]).put("entries", "k", b"v")
+
+    assert rejected.status == 501 and b"Vault" in rejected.body
 
 
 def test_a_new_object_is_readable_through_every_node_while_vault_is_sealed(vault, nodes):

@@ -87,7 +87,7 @@ impl Call<'_> {
     /// Returns the error of the write.
     pub(super) async fn write(&self, key: &Key, write: KvWrite) -> Result<KvState, KvError> {
         if write.change != KvChange::Delete {
-            check_protectable(self.bucket)?;
+            check_protectable(self.catalog.kv(), self.bucket)?;
         }
         let mut announcement = Announcement(Some(self.hub), self.bucket, key);
         let written = self.catalog.kv().write(self.bucket, key, write).await;

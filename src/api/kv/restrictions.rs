@@ -11,7 +11,7 @@ use quorate_registry::settings::policy::{
     ConditionContext, ConditionKey, EntryDenial, EvaluationStage, PolicyQuery, S3_ARN_PREFIX,
 };
 use quorate_registry::{BucketRecord, Principal, Registry};
-use quorate_values::check_entry_key;
+use quorate_values::KvStore;
 
 use super::error::{Kind, KvError};
 use super::route::Operation;
@@ -176,11 +176,13 @@ impl Requester<'_> {
 ///
 /// # Errors
 /// Returns `not_implemented`.
-pub(super) fn check_protectable(bucket: &BucketRecord) -> Result<(), KvError> {
+pub(super) fn check_protectable(store: KvStore<'_>, bucket: &BucketRecord) -> Result<(), KvError> {
     if bucket.lock.as_ref().is_some_and(|rule| rule.default.is_some()) {
         let message = "cannot store the value, because the bucket has a default retention and \
                        key-value entries cannot be locked; use another bucket, or store an object";
         return Err(KvError::new(Kind::NotImplemented, message));
     }
-    check_entry_key(bucket).map_err(|error| KvError::new(Kind::NotImplemented, error.to_string()))
+    store
+        .check_encryption_key(bucket)
+        .map_err(|error| KvError::new(Kind::NotImplemented, error.to_string()))
 }

@@ -12,7 +12,6 @@ use crate::value_rows::{KvRow, KvValue, RegisterRow};
 use quorate_base::codec::{Format, FormatError, decode_format, encode_format};
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Change, ReplicationError, RowKey, TableId};
-use quorate_registry::KeyName;
 
 /// The tables that hold wrapped keys or encrypted values. A `RowCursor` indexes this list, so
 /// only append to it.
@@ -42,7 +41,7 @@ impl WrappedPart<'_> {
         match self {
             Self::ObjectKey(encryption) => encryption.kept_by.key_generation(),
             Self::Value(value) => {
-                Some(KeyGeneration::of_cluster(KeyName::default_key(), value.generation?))
+                value.master_key().map(|(name, number)| KeyGeneration::of_cluster(name, number))
             }
         }
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::cipher::WRAPPING_BYTES;
 use quorate_base::codec::Crc32c;
 use quorate_base::env::UnixMillis;
+use quorate_registry::KeyName;
 
 /// The format number of a row with an encrypted value.
 const ENCRYPTED_FORMAT: u16 = 2;
@@ -73,6 +74,8 @@ pub struct KvValue {
     pub bytes: Option<Bytes>,
     /// The generation of the cluster key that encrypts the value, or `None` for plaintext.
     pub generation: Option<u32>,
+    /// The name of that key, or `None` for the key `default`.
+    pub key_name: Option<Box<KeyName>>,
     /// The attributes, or `None` if all of them have their defaults.
     pub attributes: Option<Box<Attributes>>,
 }
@@ -89,6 +92,8 @@ struct StoredValue {
     bytes: Option<Bytes>,
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
     generation: Option<u32>,
+    #[serde(rename = "z", default, skip_serializing_if = "Option::is_none")]
+    key_name: Option<Box<KeyName>>,
 }
 
 /// A value whose bytes do not match its checksum or length.
@@ -100,18 +105,20 @@ impl TryFrom<StoredValue> for KvValue {
     type Error = CorruptValue;
 
     fn try_from(stored: StoredValue) -> Result<Self, CorruptValue> {
-        let StoredValue { attributes, crc, length, bytes, generation } = stored;
+        let StoredValue { attributes, crc, length, bytes, generation, key_name } = stored;
         let intact = bytes
             .as_ref()
             .is_none_or(|bytes| u32::try_from(bytes.len()) == Ok(length) && crc.matches(bytes));
-        intact.then_some(Self { crc, length, bytes, generation, attributes }).ok_or(CorruptValue)
+        intact
+            .then_some(Self { crc, length, bytes, generation, key_name, attributes })
+            .ok_or(CorruptValue)
     }
 }
 
 impl From<KvValue> for StoredValue {
     fn from(value: KvValue) -> Self {
-        let KvValue { crc, length, bytes, generation, attributes } = value;
-        Self { attributes, crc, length, bytes, generation }
+        let KvValue { crc, length, bytes, generation, key_name, attributes } = value;
+        Self { attributes, crc, length, bytes, generation, key_name }
     }
 }
 
@@ -119,12 +126,18 @@ impl KvValue {
     /// Creates a plaintext value.
     pub fn new(bytes: Bytes) -> Self {
         let (crc, length) = (Crc32c::of(&bytes), u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-        Self { crc, length, bytes: Some(bytes), generation: None, attributes: None }
+        Self { crc, length, bytes: Some(bytes), generation: None, key_name: None, attributes: None }
     }
 
-    /// Creates a value that is encrypted under `generation` of the cluster key.
+    /// Creates a value that is encrypted under `generation` of the key `default`.
     pub fn encrypted(bytes: Bytes, generation: u32) -> Self {
         Self { generation: Some(generation), ..Self::new(bytes) }
+    }
+
+    /// Returns the name and the generation of the key that encrypts the value.
+    pub fn master_key(&self) -> Option<(KeyName, u32)> {
+        let generation = self.generation?;
+        Some((self.key_name.as_deref().cloned().unwrap_or_else(KeyName::default_key), generation))
     }
 
     /// Returns this value with other attributes.
