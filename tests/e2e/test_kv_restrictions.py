@@ -86,6 +86,16 @@ def test_a_deny_covers_every_route(account: Account, action: str, path: str, exp
         assert owner.scan(bucket, values="true", prefix="open/").status == 200
 
 
+def test_a_deny_of_permanent_deletions_covers_the_entries_of_a_versioned_bucket(account: Account) -> None:
+    api, bucket = Kv(account.node, account.key), account.bucket()
+    restrict(account.s3, bucket, "s3:DeleteObjectVersion")
+    assert api.delete(bucket, "k").status == 204
+
+    account.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+
+    assert code(api.delete(bucket, "k")) == DENIED
+
+
 def test_a_user_that_may_only_use_entries_keeps_them(account: Account) -> None:
     bucket = account.bucket()
     key = account.user("entries", allow("kv:*"), {"Effect": "Deny", "NotAction": "kv:*", "Resource": "*"})
@@ -155,7 +165,8 @@ def test_a_default_retention_rejects_new_values(account: Account) -> None:
     account.s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=rule)
 
     assert b"default retention" in api.put(bucket, "k", b"v").body
-    assert [it["status"] for it in batch(api, bucket, [put("k"), {"op": "update", "key": "n", "add": "x"}])] == [501] * 2
+    operations = [put("k"), {"op": "update", "key": "n", "add": "x"}]
+    assert [it["status"] for it in batch(api, bucket, operations)] == [501, 501]
     assert keys(api.scan(bucket)) == ["earlier"]
 
 
@@ -164,7 +175,8 @@ def test_the_mode_of_a_new_bucket_follows_its_level(cluster: Cluster, bucket: st
     for level, mode in {"strong": "strong", "strict": "strong", "quorum": "siblings", "eventual": "siblings"}.items():
         s3 = node.s3()
         s3.meta.events.register(
-            "before-sign.s3.CreateBucket", lambda request, it=level, **_: request.headers.add_header("x-quorate-level", it)
+            "before-sign.s3.CreateBucket",
+            lambda request, it=level, **_: request.headers.add_header("x-quorate-level", it),
         )
         s3.create_bucket(Bucket=f"{bucket}-s3-{level}")
         node.cli("bucket", "create", f"{bucket}-{level}", "--level", level, "--owner", cluster.key[0])

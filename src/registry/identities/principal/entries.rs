@@ -56,7 +56,19 @@ impl Principal {
         bucket: &BucketRecord,
         query: &PolicyQuery<'_>,
     ) -> Option<EntryDenial> {
-        let action = object_action(query.action)?;
+        // An entry has no versions, so its deletion is permanent even where an object's is not.
+        let is_permanent = query.action == "kv:DeleteValue" && bucket.is_versioned();
+        let permanent = is_permanent.then_some("s3:DeleteObjectVersion");
+        let mut actions = object_action(query.action).into_iter().chain(permanent);
+        actions.find_map(|action| self.denial_of(action, bucket, query))
+    }
+
+    fn denial_of(
+        &self,
+        action: &'static str,
+        bucket: &BucketRecord,
+        query: &PolicyQuery<'_>,
+    ) -> Option<EntryDenial> {
         let own = CallerFacts { principal: self, is_foreign: false, request: query.facts };
         if let Some(policy) = &bucket.settings.policy {
             let facts = CallerFacts { is_foreign: bucket.owner != *self.account(), ..own };
