@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 import urllib.parse
 from dataclasses import dataclass, field
 
@@ -11,7 +12,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 import access_model as m
-from cluster import PATIENCE_SECONDS, REGION, until
+from cluster import BINARY, PATIENCE_SECONDS, REGION, clean_environment, until
 
 DOMAIN = "sites.test"
 WEB = urllib3.PoolManager(num_pools=16, maxsize=16, retries=False, timeout=90)
@@ -173,7 +174,10 @@ class Gateway:
     def displays(self, bucket, owner, operator):
         """Returns whether each display calls the bucket public."""
         (listed,) = (it for it in self.admin("GET", "/v1/buckets") if it["name"] == bucket.name)
+        env = clean_environment(QUORATE_ADMIN_URL=self.admin_url, QUORATE_ADMIN_TOKEN=self.token)
+        info = subprocess.check_output([BINARY, "bucket", "info", bucket.name], env=env, text=True, timeout=90)
         shown = {
+            "bucket info": re.search(r"^ *Public\W+(\w+)", info, re.MULTILINE)[1] != "no",
             "admin API": self.admin("GET", f"/v1/buckets/{bucket.name}")["public"],
             "admin API's list": listed["public"],
             "console": self.console(operator, "GET", f"/api/buckets/{bucket.name}").json()["is_public"],

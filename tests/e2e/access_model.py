@@ -106,10 +106,13 @@ class Object:
 
 @dataclass(eq=False, repr=False)
 class Bucket(Named):
+    """`acl` always applies. The ACLs and owners of objects apply only with `has_acls`."""
+
     owner: Account
     kv: str
     grants: dict = field(default_factory=dict)
     policy: list = field(default_factory=list)
+    acl: dict = field(default_factory=dict)
     has_acls: bool = False
     blocks_public: bool = False
     objects: dict = field(default_factory=dict)
@@ -126,11 +129,16 @@ class Bucket(Named):
         for found in self.objects.values():
             if found.owner in (self.owner, owner):
                 found.owner = None
-            if self.owner in found.acl:
-                found.acl[owner] = found.acl.pop(self.owner)
+        for acl in (self.acl, *(it.acl for it in self.objects.values())):
+            if self.owner in acl:
+                acl[owner] = acl.pop(self.owner)
         self.policy = [it for it in self.policy if it.effect == "Deny" or account_of(it.principal) is not self.owner]
         self.grants.pop(owner, None)
         self.owner = owner
+
+    def acl_allows(self, acl, caller, action):
+        grantees = [it for it, permission in acl.items() if permission == "FULL_CONTROL" or action in (GET, LIST)]
+        return any(caller.matches(it) for it in grantees if not (self.blocks_public and it in (EVERYONE, SIGNED)))
 
     def owner_for(self, writer):
         return writer.account if self.has_acls and not self.acts_for_owner(writer, PUT) else None
@@ -172,7 +180,7 @@ def allows_acl(caller, action, bucket, key, acl):
     if allows(caller, PUT_ACL, replace(bucket, has_acls=False), key):
         return True
     owner = bucket.owner_for(caller) if action == PUT else bucket.objects[key].owner
-    is_delegated = action == PUT_ACL and caller.account is not owner
+    is_delegated = caller.account in bucket.acl or (action == PUT_ACL and caller.account is not owner)
     return None if is_delegated or set(acl) <= {owner, bucket.owner} else False
 
 
@@ -205,13 +213,14 @@ def _bucket_allows(caller, action, bucket, key, allowing):
     for_owner = bucket.acts_for_owner(caller, action)
     is_restricted = bucket.blocks_public and bucket.has_public_policy()
     is_allowed = for_owner or (bool(allowing) and not is_restricted)
+    if action in (LIST, PUT, DELETE):
+        return is_allowed or bucket.acl_allows(bucket.acl, caller, action)
     if action not in (GET, GET_ACL, PUT_ACL) or not bucket.has_acls:
         return is_allowed
     found = bucket.objects[key]
-    grantees = [it for it, permission in found.acl.items() if permission == "FULL_CONTROL" or action == GET]
-    if bucket.blocks_public:
-        grantees = [it for it in grantees if it not in (EVERYONE, SIGNED)]
-    return any(map(caller.matches, grantees)) or (caller.account is found.owner if found.owner else is_allowed)
+    return bucket.acl_allows(found.acl, caller, action) or (
+        caller.account is found.owner if found.owner else is_allowed
+    )
 
 
 def is_public(bucket):
@@ -220,4 +229,5 @@ def is_public(bucket):
     requests = [(LIST, bucket, None), *((action, bucket, key) for action in (GET, PUT, DELETE) for key in KEYS)]
     if any(allows(caller, *request) for caller in (ANONYMOUS, stranger) for request in requests):
         return True
-    return None if bucket.has_acls or any(it.principal == EVERYONE for it in bucket.policy) else False
+    audience = [*bucket.acl, *(it.principal for it in bucket.policy)]
+    return None if bucket.has_acls or EVERYONE in audience or SIGNED in audience else False

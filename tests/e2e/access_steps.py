@@ -93,9 +93,9 @@ class Store:
         if bucket.owner.deleted:
             self.set_owner(bucket, self.accounts[bucket.owner.name])
 
-    def _configure(self, bucket, method, suffix, body=None):
+    def _configure(self, bucket, method, suffix, body=None, headers=None):
         self._adopt(bucket)
-        return succeeds(self.via.s3(self.root(bucket.owner), method, f"/{bucket.name}{suffix}", body))
+        return succeeds(self.via.s3(self.root(bucket.owner), method, f"/{bucket.name}{suffix}", body, headers))
 
     def _end_sessions(self, is_source):
         for caller in self.callers:
@@ -223,6 +223,11 @@ class Store:
     def delete_policy(self, bucket):
         self._configure(bucket, "DELETE", "?policy=")
         bucket.policy = []
+
+    def put_bucket_acl(self, bucket, acl):
+        headers, grants = self._acl(acl)
+        self._configure(bucket, "PUT", "?acl=", None, headers)
+        bucket.acl = dict(grants)
 
     def toggle_acls(self, bucket):
         if bucket.has_acls:

@@ -83,9 +83,9 @@ class Check:
     def compare_displays(self, gateway):
         store = self.store
         for bucket in store.buckets.values():
-            shown = gateway.displays(bucket, store.root(bucket.owner), store.root(store.accounts["main"]))
-            expected = m.is_public(bucket)
-            assert expected is None or set(shown.values()) == {expected}, f"{gateway} calls {bucket} public: {shown}"
+            if (expected := m.is_public(bucket)) is not None:
+                shown = gateway.displays(bucket, store.root(bucket.owner), store.root(store.accounts["main"]))
+                assert set(shown.values()) == {expected}, f"{gateway} calls {bucket} public: {shown}"
 
     def change(self, name, *arguments):
         self.store.via = self.random.choice(self.running())
@@ -206,6 +206,9 @@ def server(tmp_path):
         yield [Gateway(made.name, *urls, made.token, made.process)]
 
 
+# Short scenarios precede the random steps of the quick test, so that it always covers them.
+
+
 def cast(check):
     """Returns a bucket, its owner and another account."""
     return check.store.buckets["shop"], check.store.accounts["main"], check.store.accounts["beta"]
@@ -261,11 +264,6 @@ SCENARIOS = [
     a_former_owner_retains_nothing,
     a_resumed_node_accepts_no_deleted_key,
 ]
-
-
-@pytest.mark.parametrize("scenario", SCENARIOS)
-def test_tmp(nodes, scenario):
-    scenario(Check(nodes, 1))
 
 
 def test_a_cluster_follows_the_model(nodes):
