@@ -1,5 +1,6 @@
 """Sends requests to real nodes through every API, and reports whether they were allowed."""
 
+import itertools
 import json
 import re
 import subprocess
@@ -16,6 +17,7 @@ from cluster import BINARY, PATIENCE_SECONDS, REGION, clean_environment, until
 
 DOMAIN = "sites.test"
 WEB = urllib3.PoolManager(num_pools=16, maxsize=16, retries=False, timeout=90)
+ADDRESSES = itertools.cycle([f"127.1.{third}.{fourth}" for third in range(16) for fourth in range(1, 255)])
 S3_REQUESTS = {
     m.GET: ("GET", "/{bucket}/{key}"),
     m.PUT: ("PUT", "/{bucket}/{key}.new"),
@@ -123,7 +125,9 @@ class Gateway:
         if caller in self.console_sessions and (response := request()).status not in ended:
             return response
         claim = {"access_key_id": caller.key[0], "secret_access_key": caller.key[1]}
-        response = answered(lambda: WEB.request("POST", f"{url}/api/session", json=claim))
+        # Each sign-in has its own address, so that the failures of a deleted key do not throttle its successor.
+        with urllib3.PoolManager(retries=False, timeout=90, source_address=(next(ADDRESSES), 0)) as client:
+            response = answered(lambda: client.request("POST", f"{url}/api/session", json=claim))
         if response.status != 201:
             return response
         self.console_sessions[caller] = response.json()["session"]
