@@ -1,5 +1,5 @@
 //! The compaction worker. It reclaims the space of deleted extents and rows in small background
-//! steps, and then rests until the node is active again or dead chunks are due to be erased.
+//! steps, and then rests until the node is active again or dead chunks or rows are due to be erased.
 //!
 //! # Failure handling
 //! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
@@ -142,7 +142,7 @@ impl Compactor {
                 log::error!(%error, "compaction stopped");
                 return None;
             }
-            Err(error) => log::warn!(%error, "segment compaction failed"),
+            Err(error) => log::warn!(%error, "compaction failed"),
             Ok(()) => {}
         }
         let context = &self.shared.context;
@@ -165,12 +165,24 @@ impl Compactor {
                 run.or_insert_with(|| self.shared.start(work.boxed()));
             }
         }
+        rest = rest.min(self.supervise_erasure());
         self.supervise_rows(now);
         // One poll dates a dead chunk and a later poll erases it, so a short limit needs more polls.
         let interval = zero_after.map_or(IDLE_INTERVAL, |limit| limit / 3);
         let next = NextStep::after(interval.clamp(DYING_INTERVAL, IDLE_INTERVAL));
         let next = if self.runs.is_empty() { next.unless_idle_for(rest) } else { next };
         Some(next.with_error_of(&outcome))
+    }
+
+    /// Starts a task that erases deleted rows if they are due, and returns the time until they are.
+    fn supervise_erasure(&mut self) -> Duration {
+        let wait = self.shared.time_until_erasure().unwrap_or(REST_MAX);
+        if wait.is_zero() {
+            let shared = Arc::clone(&self.shared);
+            let work = async move { shared.erase_rows().await };
+            self.runs.entry(Target::Rows).or_insert_with(|| self.shared.start(work.boxed()));
+        }
+        wait
     }
 
     /// Starts a task that measures the deleted rows if they may have changed. The task also compacts
@@ -219,6 +231,32 @@ impl DiskCompactor {
 
     fn rows_written(&self) -> Option<u64> {
         self.context.coordinator.replica().rows().meta().rows_written()
+    }
+
+    /// Returns the age at which deleted rows are erased, which is a third of the whole deadline. A
+    /// metadata backup can keep them for another half.
+    fn erase_after(&self) -> Option<Duration> {
+        self.context.segments.zero_after().map(|half| half / 3 * 2)
+    }
+
+    fn time_until_erasure(&self) -> Option<Duration> {
+        let replica = self.context.coordinator.replica();
+        // A compaction that reaches a corrupt block stops the store.
+        let after = self.erase_after().filter(|_| replica.corrupt_reads().is_empty())?;
+        replica.rows().meta().time_until_erasure(self.context.clock().wall(), after)
+    }
+
+    async fn erase_rows(&self) -> Result<(), StoreError> {
+        let (replica, node) =
+            (self.context.coordinator.replica(), self.context.coordinator.context());
+        while let Some((Duration::ZERO, after)) = self.time_until_erasure().zip(self.erase_after())
+        {
+            let (boot, now) = (node.boot, self.context.clock().wall());
+            replica.rows().scan_with(move |meta| meta.erase_step(boot, now, after)).await?;
+            let pause = replica.pacer().pause_for(Backlog::Compaction);
+            self.context.clock().sleep(pause.max(PAUSE_MIN)).await;
+        }
+        Ok(())
     }
 
     /// Measures the deleted rows, and compacts them until `until` rows have been written in total.

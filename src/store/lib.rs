@@ -31,6 +31,7 @@ mod private_directory;
 mod read_batches;
 mod record_reads;
 mod rocks;
+mod rocks_erasure;
 mod rocks_files;
 mod rocks_messages;
 mod rocks_opener;
@@ -87,6 +88,8 @@ pub use segment::{
 };
 pub use segment::{FoundChunks, LostSegments, OfflineSegments};
 
+#[cfg(test)]
+mod rocks_erasure_tests;
 #[cfg(test)]
 mod rocks_options_tests;
 #[cfg(test)]

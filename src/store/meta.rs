@@ -5,12 +5,14 @@
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::corrupt_reads::CorruptRead;
 use super::error::StoreError;
 use super::row_expiry::RowExpiry;
+use quorate_base::env::UnixMillis;
 
 /// The initial capacity of a batch, which suffices for a PUT or a DELETE of a small object.
 const TYPICAL_OPERATIONS: usize = 8;
@@ -167,6 +169,7 @@ pub fn decode_sum(bytes: &[u8]) -> u128 {
 pub struct Batch {
     operations: Vec<Operation>,
     guards: Vec<BatchGuard>,
+    replaces_rows: bool,
 }
 
 /// A guard that stays alive until its batch is written or dropped.
@@ -192,7 +195,7 @@ impl Batch {
     /// Creates an empty batch.
     #[must_use]
     pub const fn new() -> Self {
-        Self { operations: Vec::new(), guards: Vec::new() }
+        Self { operations: Vec::new(), guards: Vec::new(), replaces_rows: false }
     }
 
     fn push(&mut self, operation: Operation) {
@@ -210,6 +213,20 @@ impl Batch {
     /// Removes a row.
     pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
         self.push(Operation::Delete { family, key: key.into() });
+    }
+
+    /// Declares that the batch overwrites existing rows, whose old values must leave the disk.
+    pub const fn note_replacement(&mut self) {
+        self.replaces_rows = true;
+    }
+
+    /// Returns the rows that the batch deletes, or may overwrite.
+    pub(super) fn obsoleted_rows(&self) -> impl Iterator<Item = (Family, &[u8])> {
+        self.operations.iter().filter_map(|operation| match operation {
+            Operation::Put { family, key, .. } if self.replaces_rows => Some((*family, &key[..])),
+            Operation::Delete { family, key } => Some((*family, &key[..])),
+            Operation::Put { .. } | Operation::Add { .. } => None,
+        })
     }
 
     /// Keeps `guard` alive until this batch and all its clones have been written or dropped.
@@ -489,6 +506,29 @@ pub trait MetaStore: Send + Sync + 'static {
     /// Returns the errors of [`MetaStore::write`].
     fn reclaim(&self) -> Result<bool, StoreError> {
         Ok(false)
+    }
+
+    /// Returns the time until [`MetaStore::erase_step`] has work, or `None` if only a write can create
+    /// work. This method does not block.
+    fn time_until_erasure(&self, _now: UnixMillis, _after: Duration) -> Option<Duration> {
+        None
+    }
+
+    /// Does one step toward removing from all files the rows that were deleted or replaced `after`
+    /// ago. `boot` is the node's boot counter.
+    ///
+    /// # Errors
+    /// Returns an error if the disk is too full or fails. The step can then be repeated.
+    fn erase_step(&self, _boot: u32, _now: UnixMillis, _after: Duration) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Removes the deleted and replaced rows of a small family from all files at once.
+    ///
+    /// # Errors
+    /// Returns an error if the disk is too full or fails.
+    fn erase_family(&self, _family: Family) -> Result<(), StoreError> {
+        Ok(())
     }
 
     /// Updates the gauges that are specific to this storage engine.

@@ -18,6 +18,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -37,6 +38,7 @@ use super::meta::{
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
 use super::page_cache::ReadTimer;
+use super::rocks_erasure::Erasure;
 use super::rocks_messages::{is_corruption, is_disk_full, is_wal_failure};
 use super::rocks_opener::{DatabaseOpener, REBUILD_ADVICE, log_bytes_in, markers_of, open_error};
 use super::rocks_options::{InlineStorage, MetaOptions};
@@ -47,7 +49,7 @@ use super::row_changes::{RowChange, net_changes};
 use super::row_expiry::{ExpiryFilter, RowExpiry};
 use super::sync_record::{SyncRecorder, SyncedWrite};
 use super::wal_markers::WalMarkers;
-use quorate_base::env::{is_async_thread, leave_runtime, log, note_disk_call};
+use quorate_base::env::{UnixMillis, is_async_thread, leave_runtime, log, note_disk_call};
 use quorate_base::types::ByteCount;
 
 /// Bytes reserved in a write batch for the framing of each row, and for the header and the marker.
@@ -56,7 +58,8 @@ const FRAMING_BYTES: usize = 34;
 /// A RocksDB database in its own directory. A synced write is on stable storage when it returns.
 pub struct RocksMeta {
     pub(super) database: DB,
-    path: PathBuf,
+    pub(super) path: PathBuf,
+    pub(super) erasure: Erasure,
     share: StoreShare,
     pub(super) buffers: WriteBufferManager,
     pub(super) tuner: Mutex<Tuner>,
@@ -143,6 +146,7 @@ impl RocksMeta {
         let mut uncached = ReadOptions::default();
         uncached.fill_cache(false);
         Ok(Self {
+            erasure: Erasure::new(database.latest_sequence_number()),
             database,
             path: path.to_owned(),
             share,
@@ -249,9 +253,51 @@ impl RocksMeta {
         rows.status().map_err(|error| self.read_error(&error, CorruptRead::of_range(family, range)))
     }
 
-    fn free_bytes(&self) -> Option<u64> {
+    pub(super) fn free_bytes(&self) -> Option<u64> {
         let space = rustix::fs::statvfs(&self.path).ok()?;
         Some(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
+    /// Writes `batches` and the keys of their erasure marks atomically.
+    fn write_marked(
+        &self,
+        batches: &[Batch],
+        marks: &[Vec<u8>],
+        durability: Durability,
+    ) -> Result<(), StoreError> {
+        let changes = net_changes(batches);
+        let bytes: usize = batches.iter().map(Batch::weight).sum();
+        let mut all = WriteBatch::with_capacity_bytes(bytes + (changes.len() + 1) * FRAMING_BYTES);
+        let marker = self.synced.load(Ordering::Acquire);
+        if durability == Durability::Synced {
+            all.put_log_data(self.markers.encode(marker));
+        }
+        for ((family, key), change) in changes {
+            let family = self.family(family)?;
+            match change {
+                RowChange::Put(value) => all.put_cf(family, key, value),
+                RowChange::Delete => all.delete_cf(family, key),
+                RowChange::Add(amount) => all.merge_cf(family, key, encode_sum(amount)),
+            }
+        }
+        for mark in marks {
+            all.put_cf(self.family(Family::Local)?, mark, b"");
+        }
+        // Each row gets a sequence number in WAL order. Concurrent writes can only move this batch
+        // later in the WAL, and a sync covers everything before the batch, so `through` is a safe
+        // lower bound.
+        let rows = u64::try_from(all.len()).unwrap_or_default();
+        let through = self.database.latest_sequence_number().saturating_add(rows);
+        let mut options = WriteOptions::default();
+        options.set_sync(durability == Durability::Synced);
+        self.database
+            .write_opt(all, &options)
+            .map_err(|error| self.write_error(error.into_string()))?;
+        if durability == Durability::Synced {
+            self.synced.fetch_max(through, Ordering::AcqRel);
+            self.recorder.note(SyncedWrite { through, marker });
+        }
+        Ok(())
     }
 
     fn rows_estimated(&self, family: Family) -> u64 {
@@ -375,36 +421,7 @@ impl MetaStore for RocksMeta {
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
         note_disk_call("write rows");
         self.check_running()?;
-        let changes = net_changes(batches);
-        let bytes: usize = batches.iter().map(Batch::weight).sum();
-        let mut all = WriteBatch::with_capacity_bytes(bytes + (changes.len() + 1) * FRAMING_BYTES);
-        let marker = self.synced.load(Ordering::Acquire);
-        if durability == Durability::Synced {
-            all.put_log_data(self.markers.encode(marker));
-        }
-        for ((family, key), change) in changes {
-            let family = self.family(family)?;
-            match change {
-                RowChange::Put(value) => all.put_cf(family, key, value),
-                RowChange::Delete => all.delete_cf(family, key),
-                RowChange::Add(amount) => all.merge_cf(family, key, encode_sum(amount)),
-            }
-        }
-        // Each row gets a sequence number in WAL order. Concurrent writes can only move this batch
-        // later in the WAL, and a sync covers everything before the batch, so `through` is a safe
-        // lower bound.
-        let rows = u64::try_from(all.len()).unwrap_or_default();
-        let through = self.database.latest_sequence_number().saturating_add(rows);
-        let mut options = WriteOptions::default();
-        options.set_sync(durability == Durability::Synced);
-        self.database
-            .write_opt(all, &options)
-            .map_err(|error| self.write_error(error.into_string()))?;
-        if durability == Durability::Synced {
-            self.synced.fetch_max(through, Ordering::AcqRel);
-            self.recorder.note(SyncedWrite { through, marker });
-        }
-        Ok(())
+        self.erasure.with_marks(batches, |marks| self.write_marked(batches, marks, durability))
     }
 
     fn sync(&self) -> Result<(), StoreError> {
@@ -481,6 +498,22 @@ impl MetaStore for RocksMeta {
         // The buffers and the collection of blob files follow the sizes that have just changed.
         self.tune();
         Ok(has_progressed)
+    }
+
+    fn time_until_erasure(&self, now: UnixMillis, after: Duration) -> Option<Duration> {
+        self.erasure.wait(now, after)
+    }
+
+    fn erase_step(&self, boot: u32, now: UnixMillis, after: Duration) -> Result<(), StoreError> {
+        note_disk_call("erase rows");
+        self.check_running()?;
+        self.advance_erasure(boot, now, after)
+    }
+
+    fn erase_family(&self, family: Family) -> Result<(), StoreError> {
+        note_disk_call("erase rows");
+        self.check_running()?;
+        self.erase_now(family)
     }
 
     fn figures(&self) -> MetaStats {

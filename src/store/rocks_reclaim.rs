@@ -31,7 +31,7 @@ const ENTRY_BYTES_MIN: u64 = 32;
 /// The number of files of the last level that one step rewrites.
 const FILES_PER_STEP: usize = 4;
 /// An upper estimate of the bytes that one step writes, apart from the contents of level 0.
-const STEP_BYTES: u64 = 1 << 30;
+pub(super) const STEP_BYTES: u64 = 1 << 30;
 
 /// The contents of one column family, in its memtables and its files.
 struct FamilyUsage {
@@ -109,7 +109,7 @@ impl FamilyUsage {
     }
 }
 
-fn size_of_files<'a>(files: impl IntoIterator<Item = &'a LiveFile>) -> u64 {
+pub(super) fn size_of_files<'a>(files: impl IntoIterator<Item = &'a LiveFile>) -> u64 {
     files.into_iter().map(|file| file.size as u64).sum()
 }
 
@@ -119,7 +119,7 @@ impl RocksMeta {
         Family::ALL.iter().map(|family| FamilyUsage::of(self, *family, &files)).collect()
     }
 
-    fn buffered_bytes(&self) -> u64 {
+    pub(super) fn buffered_bytes(&self) -> u64 {
         u64::try_from(self.buffers.get_usage()).unwrap_or(u64::MAX)
     }
 

@@ -453,6 +453,9 @@ impl Replica {
         let partition = self.local_status.partition_now(write.row, write.partition);
         self.index_change(&mut batch, write.row, partition, (value, Some(&stored)));
         batch.put(write.row.table.family(), key.clone(), stored);
+        if value.is_some() {
+            batch.note_replacement();
+        }
         if write.row.table == TableId::Objects {
             match bytes {
                 InlineSource::Incoming(_) => {
