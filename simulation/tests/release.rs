@@ -231,7 +231,7 @@ fn components(services: &Services) -> Vec<(&'static str, References)> {
 /// Uses the notifications, objects, uploads and values of the first node.
 async fn use_all_frontends(site: &Site) {
     let client = site.client(0);
-    let target = Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap());
+    let target = Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap()).open_to_all();
     let added = site.command(|node| async move { node.registry().add_target(target).await });
     let rules = format!(
         "<NotificationConfiguration><QueueConfiguration><Queue>{}</Queue>\

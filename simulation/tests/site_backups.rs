@@ -24,7 +24,8 @@ async fn add_backup(site: &Site, url: &str) {
         access_key_id: ACCESS_KEY.to_owned(),
         secret_access_key: Secret(SECRET_KEY.to_owned()),
     };
-    let target = Target { s3: Some(s3), ..Target::new("backup", url.parse().unwrap()) };
+    let target =
+        Target { s3: Some(s3), ..Target::new("backup", url.parse().unwrap()).open_to_all() };
     site.command(|node| async move { node.registry().add_target(target).await }).await.unwrap();
 }
 

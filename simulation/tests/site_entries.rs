@@ -95,8 +95,10 @@ impl Pair {
             access_key_id: ACCESS_KEY.to_owned(),
             secret_access_key: Secret(SECRET_KEY.to_owned()),
         };
-        let target =
-            Target { s3: Some(s3), ..Target::new("backup", "https://west-1".parse().unwrap()) };
+        let target = Target {
+            s3: Some(s3),
+            ..Target::new("backup", "https://west-1".parse().unwrap()).open_to_all()
+        };
         self.east
             .command(|node| async move { node.registry().add_target(target).await })
             .await

@@ -131,8 +131,9 @@ pub(super) struct TargetArgs {
     /// PEM file with the certificates that TLS connections trust [default: the system's roots]
     #[arg(long, value_name = "PATH")]
     ca_file: Option<PathBuf>,
-    /// Buckets that may use the target: a name, a pattern such as 'logs-*', or account:ACCOUNT;
-    /// repeat the flag or separate entries with commas [default: every bucket]
+    /// Buckets that may use the target: a name, a pattern such as 'logs-*', account:ACCOUNT, or
+    /// '*' for every bucket of every account; repeat the flag or separate entries with commas
+    /// [default: the root account, or else the only account]
     #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
     allow: Vec<String>,
     /// Layout of events [default: minio]
@@ -232,9 +233,9 @@ pub(super) async fn run(
             let target = admin.call(endpoints::ADD_TARGET, [], &request).await?;
             Report::formatted(output, &target, |report| {
                 let TargetInfo { name, arn, kind, .. } = report;
-                let kind = kind.name();
+                let (kind, allowed) = (kind.name(), allowed(report));
                 format!(
-                    "Added {kind} target {name}.\nARN: {arn}\nNext: quorate target test {name}\n"
+                    "Added {kind} target {name}.\nARN: {arn}\nAllowed: {allowed}\nNext: quorate target test {name}\n"
                 )
             })
         }
@@ -334,10 +335,25 @@ fn render_list(targets: &[TargetInfo]) -> String {
     table.render() + &incomplete_note(first)
 }
 
+/// Describes the buckets that may use a target.
+fn allowed(target: &TargetInfo) -> String {
+    let (entries, owners) = (target.allow.join(", "), target.owners.join(", "));
+    if target.allow.iter().any(|entry| entry == "*") {
+        "every bucket of every account".to_owned()
+    } else if entries.is_empty() {
+        "the root account, and the buckets that use the target".to_owned()
+    } else if target.allow.iter().all(|entry| entry.starts_with("account:")) {
+        entries
+    } else if owners.is_empty() {
+        format!("{entries} (names apply to every account)")
+    } else {
+        format!("{entries} (names apply only to the accounts {owners})")
+    }
+}
+
 fn render_info(target: &TargetInfo) -> String {
     let is_for_events = target.kind != TargetKind::S3;
-    let allow =
-        if target.allow.is_empty() { "every bucket".into() } else { target.allow.join(", ") };
+    let allow = allowed(target);
     let format = if target.format == PayloadFormat::Aws { "aws" } else { "minio" };
     let overflow = if target.overflow == OverflowPolicy::Drop { "drop" } else { "block" };
     let fields = [

@@ -91,7 +91,9 @@ class Webhook:
 
 
 def target(node: Any, *arguments: object) -> Any:
-    """Runs `quorate target`, and returns its JSON output."""
+    """Runs `quorate target`, and returns its JSON output. A new target is open to all accounts by default."""
+    if arguments[0] == "add" and "--allow" not in arguments:
+        arguments += ("--allow", "*")
     return json.loads(node.cli("target", *map(str, arguments), "-o", "json").stdout)
 
 

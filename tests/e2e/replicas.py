@@ -29,6 +29,7 @@ def new_bucket(s3: Any, versioned: bool = False, **options: Any) -> str:
 def add_target(node: Node, url: str, bucket: str, key: tuple[str, ...], *flags: str) -> str:
     """Adds an S3 target that has the name of the remote bucket, and returns its ARN."""
     credentials = ["--access-key-id", key[0], f"--secret-access-key={key[1]}"]
+    flags += () if "--allow" in flags else ("--allow", "*")
     added = node.cli("target", "add", bucket, url, "--bucket", bucket, *credentials, *flags, "-o", "json")
     return str(json.loads(added.stdout)["arn"])
 

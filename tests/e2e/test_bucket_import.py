@@ -44,7 +44,7 @@ class Migration:
         self.name = f"i-{secrets.token_hex(6)}"
         self.node, self.old, self.new = cluster.nodes[0], cluster.client(endpoint, key), cluster.nodes[1].s3()
         self.old.create_bucket(Bucket=self.name)
-        flags = ["--bucket", self.name, "--access-key-id", key[0], "--secret-access-key", key[1]]
+        flags = ["--bucket", self.name, "--access-key-id", key[0], "--secret-access-key", key[1], "--allow", "*"]
         self.arn = json.loads(self.node.cli("target", "add", self.name, endpoint, *flags, "-o", "json").stdout)["arn"]
 
     def at(self, key, **more):

@@ -332,6 +332,7 @@ def test_mc_event_with_a_webhook_from_minio_variables(cluster, hook, tmp_path):
     cluster.wait_until_connected()
     for each in cluster.nodes:
         each.wait("cluster")
+    target(node, "set", "PRIMARY", "--allow", f"account:{cluster.key[0]}")
     mc = Shell(node.s3_port, cluster.key, tmp_path)
 
     mc(f"mc mb store/by-mc && mc event add store/by-mc {arn} --suffix .txt")

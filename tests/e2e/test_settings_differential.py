@@ -316,7 +316,7 @@ def test_an_import_lists_around_names_that_minio_rejects(node: Node, stores: Sto
     for key in remote:
         theirs.s3.put_object(Bucket=bucket, Key=key, Body=b"x" * 1000)
     credential = ["--access-key-id", theirs.key[0], "--secret-access-key", theirs.key[1]]
-    node.cli("target", "add", bucket, theirs.s3.meta.endpoint_url, "--bucket", bucket, *credential)
+    node.cli("target", "add", bucket, theirs.s3.meta.endpoint_url, "--bucket", bucket, "--allow", bucket, *credential)
     node.cli("bucket", "import", bucket, "--from", bucket, "--bandwidth", "1", "--manual-finish")
     for key in local:
         ours.s3.put_object(Bucket=bucket, Key=key, Body=b"x")

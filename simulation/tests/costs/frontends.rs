@@ -48,7 +48,8 @@ impl Bench {
             client.s3_ok(bucket, S3Request::bucket(Method::PUT)).await.unwrap();
         }
         kv(&client, (Method::PUT, "values?kv=strong"), &[], "").await;
-        let target = Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap());
+        let target =
+            Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap()).open_to_all();
         let added = site.command(|node| async move { node.registry().add_target(target).await });
         let rules = format!(
             "<NotificationConfiguration><QueueConfiguration><Queue>{}</Queue>\

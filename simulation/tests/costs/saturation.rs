@@ -133,7 +133,8 @@ impl Run {
         let change = SettingsChange::Lifecycle(vec![rule], <_>::default());
         let bucket = node.registry().bucket("expiring").unwrap();
         node.registry().change_settings(&bucket, change).await.unwrap();
-        let target = Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap());
+        let target =
+            Target::new("hook", format!("https://{WEBHOOK}/").parse().unwrap()).open_to_all();
         let rules = format!(
             "<NotificationConfiguration><QueueConfiguration><Queue>{}</Queue>\
              <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>",

@@ -77,7 +77,7 @@ impl Source {
             secret_access_key: Secret("secret".to_owned()),
         };
         let (node, url) = (harness.node(1), "http://127.0.0.1:9000".parse().unwrap());
-        let target = Target { s3: Some(remote), ..Target::new("copy", url) };
+        let target = Target { s3: Some(remote), ..Target::new("copy", url).open_to_all() };
         node.registry().add_target(target).await.unwrap();
         let rule = ReplicationRule { enabled: true, delete_markers: true, ..<_>::default() };
         let rules = BTreeMap::from([("copy".to_owned(), vec![rule])]);

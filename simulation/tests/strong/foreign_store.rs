@@ -100,8 +100,10 @@ async fn add_target(harness: &TestCluster) {
         access_key_id: "id".to_owned(),
         secret_access_key: Secret("secret".to_owned()),
     };
-    let target =
-        Target { s3: Some(remote), ..Target::new("old", "http://127.0.0.1:9000".parse().unwrap()) };
+    let target = Target {
+        s3: Some(remote),
+        ..Target::new("old", "http://127.0.0.1:9000".parse().unwrap()).open_to_all()
+    };
     harness.node(1).registry().add_target(target).await.unwrap();
 }
 

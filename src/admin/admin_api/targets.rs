@@ -29,8 +29,9 @@ pub struct TargetRequest {
     pub auth_token: Option<String>,
     /// The PEM certificates that TLS connections trust. An empty string restores the system's roots.
     pub ca_pem: Option<String>,
-    /// The buckets that may use the target: names, patterns with `*`, and `account:ACCOUNT`. An empty
-    /// list allows every bucket.
+    /// The buckets that may use the target: names, patterns with `*`, and `account:ACCOUNT`. Names and
+    /// patterns apply to the operator's account and to the owners of the buckets that they match now.
+    /// The entry `*` allows every account. The default, and an empty list, is the operator's account.
     pub allow: Option<Vec<String>>,
     /// The layout of events; the default is `minio`.
     pub format: Option<PayloadFormat>,
@@ -95,8 +96,11 @@ pub struct TargetInfo {
     pub has_auth_token: bool,
     /// Whether the target has its own CA certificates.
     pub has_ca: bool,
-    /// The buckets that may use the target; empty if every bucket may.
+    /// The buckets that may use the target: names, patterns, `account:NUMBER`, or `*` for every account.
     pub allow: Vec<String>,
+    /// The numbers of the accounts to which the names and patterns apply; empty if they apply to all.
+    #[serde(default)]
+    pub owners: Vec<String>,
     /// The layout of events.
     pub format: PayloadFormat,
     /// The number of pending events at which `overflow` applies.
@@ -199,6 +203,7 @@ impl TargetInfo {
             has_auth_token: target.auth_token.is_some(),
             has_ca: target.ca_pem.is_some(),
             allow: target.allow.clone(),
+            owners: target.owners.clone(),
             format: target.format,
             backlog_limit: target.backlog_limit,
             overflow: target.overflow,

@@ -162,6 +162,9 @@ impl NodeProcess {
         if let Some((migrator, request)) = migrator.zip(take_over.as_ref()) {
             migrator.update_take_over(request).await;
         }
+        while self.node.registry().pin_target_users().await.is_err() {
+            clock.sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Enables encryption of all new objects, and retries indefinitely. This step runs before the

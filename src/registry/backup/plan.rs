@@ -180,6 +180,7 @@ impl BackupPlan {
         let buckets = connected.s3.take().zip(target.s3.as_ref());
         connected.s3 = buckets.map(|(own, it)| RemoteBucket { bucket: it.bucket.clone(), ..own });
         connected.allow.clone_from(&target.allow);
+        connected.owners.clone_from(&target.owners);
         connected.connection.role = target.connection.role;
         connected
     }

@@ -6,6 +6,7 @@
 //! secret or allow list applies to pending changes too. A component that caches a connection can
 //! compare targets with `==` to notice such a change.
 
+mod access;
 mod connection;
 mod url;
 
@@ -27,7 +28,6 @@ use crate::identities::Secret;
 use crate::records::BucketRecord;
 use crate::service::Registry;
 use crate::settings::Purpose;
-use crate::settings::policy::AccountNumber;
 use quorate_base::env::UnixMillis;
 
 pub use connection::ConnectionSettings;
@@ -129,9 +129,13 @@ pub struct Target {
     pub ca_pem: Option<String>,
     /// The bearer token of a webhook, or the token of a NATS server.
     pub auth_token: Option<Secret>,
-    /// The buckets that may use the target: names, patterns with `*`, and `account:NUMBER`. An empty
-    /// list allows every bucket.
+    /// The buckets that may use the target: names, patterns with `*`, and `account:NUMBER`. The entry
+    /// `*` allows every bucket of every account. The registry never stores an empty list.
     pub allow: Vec<String>,
+    /// The numbers of the accounts whose buckets match the names and patterns in `allow`. If there are
+    /// none in a stored target, those entries apply to every account.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<String>,
     /// The layout of events.
     pub format: PayloadFormat,
     /// The number of pending events at which `overflow` applies.
@@ -160,7 +164,7 @@ pub enum TargetError {
 }
 
 impl Target {
-    /// Returns a target with default settings, which every bucket may use.
+    /// Returns a target with default settings. The registry lets only the operator use it.
     #[must_use]
     pub fn new(name: &str, url: TargetUrl) -> Self {
         Self {
@@ -171,6 +175,7 @@ impl Target {
             ca_pem: None,
             auth_token: None,
             allow: Vec::new(),
+            owners: Vec::new(),
             format: PayloadFormat::default(),
             backlog_limit: DEFAULT_BACKLOG_LIMIT,
             overflow: OverflowPolicy::default(),
@@ -196,22 +201,6 @@ impl Target {
     pub fn arn(&self) -> String {
         let service = if self.kind() == TargetKind::S3 { "s3" } else { "sqs" };
         format!("arn:aws:{service}:::{}", self.name)
-    }
-
-    /// Returns whether `bucket` may use the target.
-    #[must_use]
-    pub fn allows(&self, bucket: &BucketRecord) -> bool {
-        self.allows_name(bucket.name.as_str(), &bucket.owner)
-    }
-
-    /// Works like [`Target::allows`] for a bucket that need not exist.
-    #[must_use]
-    pub fn allows_name(&self, name: &str, owner: &crate::OwnerId) -> bool {
-        let matches = |entry: &String| match entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
-            Some(number) => AccountNumber::parse(number) == Some(AccountNumber::of(&owner.0)),
-            None => matches_pattern(entry, name),
-        };
-        self.allow.is_empty() || self.allow.iter().any(matches)
     }
 
     /// Returns the certificates of [`Target::ca_pem`], or `None` if the system's roots apply.
@@ -267,7 +256,7 @@ impl Target {
         )?;
         self.trusted_roots()?;
         require(self.backlog_limit > 0, "the backlog limit must be at least 1")?;
-        match self.allow.iter().find(|entry| !is_allow_entry(entry)) {
+        match self.allow.iter().find(|entry| !access::is_allow_entry(entry)) {
             None => Ok(()),
             Some(entry) => Err(TargetError::Invalid(format!(
                 "cannot allow '{entry}': use a bucket name, a pattern such as 'logs-*', or \
@@ -279,24 +268,6 @@ impl Target {
 
 fn is_printable(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
-}
-
-fn is_allow_entry(entry: &str) -> bool {
-    let is_legal =
-        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-*".contains(&byte);
-    match entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
-        Some(number) => AccountNumber::parse(number).is_some(),
-        None => (1..=63).contains(&entry.len()) && entry.bytes().all(is_legal),
-    }
-}
-
-/// Returns whether `name` matches a pattern in which `*` stands for any text.
-fn matches_pattern(pattern: &str, name: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = name.strip_prefix(first).and_then(|name| name.strip_suffix(last));
-    let skip = |text, part: &str| str::split_once(text, part).map(|(_, after)| after);
-    inner.and_then(|inner| middle.split('*').try_fold(inner, skip)).is_some()
 }
 
 /// Returns the target name in an ARN, and the kind of target if the ARN specifies it.
@@ -382,7 +353,18 @@ impl Registry {
         let now = self.coordinator.context().clock.wall();
         let add = |stored: &mut Option<Target>| {
             let created = stored.as_ref().map_or(now, |stored| stored.created);
-            let target = Target { created, ..target.clone() };
+            let mut target = Target { created, ..target.clone() };
+            let is_default =
+                |it: &&Target| it.allow.iter().all(|it| it.starts_with(ALLOW_ACCOUNT_PREFIX));
+            if let Some(stored) =
+                stored.as_ref().filter(is_default).filter(|_| target.allow.is_empty())
+            {
+                target.allow.clone_from(&stored.allow);
+            } else {
+                self.resolve_for_operator(&mut target);
+            }
+            // A repeated request must succeed although accounts or buckets were created meanwhile.
+            stored.iter().for_each(|stored| target.owners.clone_from(&stored.owners));
             match stored.as_ref() {
                 Some(stored) if *stored != target => Err(TargetError::Exists(target.name)),
                 None if self.document_names(DOCUMENT_PREFIX).len() >= TARGETS_MAX => Err(
@@ -416,9 +398,14 @@ impl Registry {
         let update = |stored: &mut Option<Target>| {
             let target =
                 stored.as_mut().ok_or_else(|| TargetError::NoSuchTarget(name.to_owned()))?;
-            let was_s3 = target.s3.is_some();
+            self.pin_users(target);
+            let (was_s3, allow, owners) =
+                (target.s3.is_some(), target.allow.clone(), target.owners.clone());
             edit(target)?;
             self.check_disabling(target)?;
+            if target.allow != allow || target.owners != owners {
+                self.resolve_for_operator(target);
+            }
             if target.name != name || target.s3.is_some() != was_s3 {
                 let reason = "an S3 target and an event target cannot replace each other; add a \
                               target with another name";

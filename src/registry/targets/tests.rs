@@ -7,7 +7,7 @@ use crate::records::BucketRecord;
 use crate::settings::policy::AccountNumber;
 use quorate_cluster::tables::Level;
 
-use super::{Target, TargetUrl, matches_pattern, parse_target_arn};
+use super::{Target, TargetUrl, parse_target_arn};
 
 fn url(text: &str) -> TargetUrl {
     text.parse().unwrap()
@@ -68,7 +68,19 @@ fn allow_list_matches_names_patterns_and_accounts() {
     let own = format!("account:{}", AccountNumber::of(&bucket.owner.0));
     assert!(["bucket", "b*", "*", "b*ck*t", own.as_str()].into_iter().all(allows));
     assert!(!["buck", "b*x*t", "account:000000000001"].into_iter().any(allows));
-    assert!(!matches_pattern("ab*ba", "aba"));
+    assert!(!super::access::matches_pattern("ab*ba", "aba"));
+}
+
+#[test]
+fn names_and_patterns_match_only_the_buckets_of_their_accounts() {
+    let bucket = BucketRecord::example(Level::Strong);
+    let allows = |entry: &str, owner: &str| {
+        let (allow, owners) = (vec![entry.to_owned()], vec![AccountNumber::of(owner).to_string()]);
+        Target { allow, owners, ..Target::new("t", url("http://h")) }.allows(&bucket)
+    };
+    assert!(allows("b*", &bucket.owner.0) && allows("*", "another"));
+    assert!(!["bucket", "b*", "**"].into_iter().any(|entry| allows(entry, "another")));
+    assert!(!Target::new("t", url("http://h")).allows(&bucket));
 }
 
 proptest! {

@@ -68,9 +68,8 @@ impl Enrollment<'_> {
     }
 
     fn target(&self) -> Target {
-        let name = self.bucket.name.as_str();
-        let (name, allow) = (backup_label(name), vec![name.to_owned()]);
-        let mut target = Target { name, allow, ..self.plan.destination.clone() };
+        let name = backup_label(self.bucket.name.as_str());
+        let mut target = Target { name, ..self.plan.destination.clone() }.reserved_for(self.bucket);
         let role = if self.copy.is_exact { TargetRole::ExactBackup } else { TargetRole::Archive };
         target.connection.role = Some(role);
         if let Some(remote) = &mut target.s3 {

@@ -45,7 +45,7 @@ fn s3_target(name: &str, bucket: &str) -> anyhow::Result<Target> {
         access_key_id: ACCESS_KEY.to_owned(),
         secret_access_key: Secret(SECRET_KEY.to_owned()),
     };
-    Ok(Target { s3: Some(s3), ..Target::new(name, "https://backup-1".parse()?) })
+    Ok(Target { s3: Some(s3), ..Target::new(name, "https://backup-1".parse()?).open_to_all() })
 }
 
 impl Run {
@@ -105,8 +105,11 @@ impl Run {
 
     async fn set_rules(&self, home: &Site) -> anyhow::Result<()> {
         if self.features.has(Feature::Events) {
-            let arn = add_target(home, Target::new("hook", format!("https://{WEBHOOK}/").parse()?))
-                .await?;
+            let arn = add_target(
+                home,
+                Target::new("hook", format!("https://{WEBHOOK}/").parse()?).open_to_all(),
+            )
+            .await?;
             let rule = format!(
                 "<QueueConfiguration><Queue>{arn}</Queue><Event>s3:ObjectCreated:*</Event>\
                  <Event>s3:ObjectRemoved:*</Event></QueueConfiguration>"

@@ -68,7 +68,10 @@ impl TargetRequest {
         if let Some(pem) = &self.ca_pem {
             target.ca_pem = present(pem);
         }
-        self.allow.iter().for_each(|allow| target.allow.clone_from(allow));
+        if let Some(allow) = &self.allow {
+            target.allow.clone_from(allow);
+            target.owners.clear();
+        }
         target.format = self.format.unwrap_or(target.format);
         target.backlog_limit = self.backlog_limit.unwrap_or(target.backlog_limit);
         target.overflow = self.overflow.unwrap_or(target.overflow);
@@ -227,7 +230,14 @@ async fn change(
 ) -> ApiResult<TargetInfo> {
     let request = parse(&control, input)?;
     let (registry, _) = control.identity_registry()?;
-    let changed = Box::pin(registry.update_target(&name, |target| request.apply(target))).await;
+    let edit = |target: &mut Target| {
+        request.apply(target)?;
+        if request.allow.is_some() {
+            registry.resolve_for_operator(target);
+        }
+        Ok(())
+    };
+    let changed = Box::pin(registry.update_target(&name, edit)).await;
     describe(&control, Arc::new(changed.map_err(|error| control.target_error(error))?)).await
 }
 

@@ -11,7 +11,7 @@ import { actions, badge, button, card, empty, facts, heading, note, pasteable, t
 /**
  * @typedef {{ bucket: string, purpose: string, pending: number, last_error: ?string }} Use
  * @typedef {{ name: string, arn: string, kind: string, url: string, bucket: ?string, region: ?string, access_key_id: ?string,
- *   has_auth_token: boolean, has_ca: boolean, allow: string[], format: string, backlog_limit: number, overflow: string,
+ *   has_auth_token: boolean, has_ca: boolean, allow: string[], owners: string[], format: string, backlog_limit: number, overflow: string,
  *   created_unix_ms: number, used_by: Use[], pending: number, lag_seconds: number, last_error: ?string,
  *   unresponsive_nodes: string[], proxy: ?string, has_session_token: boolean, credentials_file: ?string, profile: ?string,
  *   web_identity_token_file: ?string, role_arn: ?string, sts_url: ?string, read_only: boolean, disabled: boolean, incomplete_buckets: string[] }} Target
@@ -55,7 +55,9 @@ const flags = (values, now) => changes(values, now).flatMap(flag);
 /** @type {(values: Values, now?: Target) => object} */
 function requestOf({ allow, backlog_limit: limit, ...texts }, now) {
   const entries = allow.split(',').map((it) => it.trim()).filter(Boolean);
-  return { ...Object.fromEntries(changes(texts, now)), allow: entries, backlog_limit: limit ? Number(limit) : undefined };
+  // Sending an unchanged list would bind its names to the accounts that have created such buckets since.
+  const changed = entries.join() === now?.allow.join() ? undefined : entries;
+  return { ...Object.fromEntries(changes(texts, now)), allow: changed, backlog_limit: limit ? Number(limit) : undefined };
 }
 
 /** @type {(isS3: boolean, now?: Target) => object[]} */
@@ -81,8 +83,8 @@ function fields(isS3, now) {
   ];
   return [{ label: 'URL', name: 'url', required, placeholder: now?.url, help }, ...own,
     { label: 'HTTP proxy', name: 'proxy', value: now?.proxy, placeholder: 'none', help: 'http://[USER:PASSWORD@]HOST:PORT. When you change it, enter the password again.' },
-    { label: 'Allowed buckets', name: 'allow', required: true, value: now && (now.allow.join(', ') || '*'),
-      help: 'Names, patterns such as logs-*, or account:ACCOUNT, separated by commas. Enter * to let every bucket use this target.' },
+    { label: 'Allowed buckets', name: 'allow', required: true, value: now?.allow.join(', '),
+      help: 'Names, patterns such as logs-*, or account:ACCOUNT, separated by commas. Enter * to let every account use this target.' },
     { label: 'CA certificates (PEM)', name: 'ca_pem', type: 'textarea', rows: 2, placeholder: placeholder ?? "the system's root certificates" }];
 }
 
@@ -134,7 +136,8 @@ const details = (it) => tell(it.name, pasteable(it.arn), facts({
   URL: it.url, Bucket: it.bucket, Region: it.region, 'Access key ID': it.access_key_id, Token: it.has_auth_token && 'set', 'CA certificates': it.has_ca && 'custom',
   'Session token': it.has_session_token && 'set', 'Credentials file': it.credentials_file, Profile: it.profile, 'Web identity token file': it.web_identity_token_file,
   'Role ARN': it.role_arn, 'STS URL': it.sts_url, Access: it.read_only && 'read-only', State: it.disabled && 'disabled', 'HTTP proxy': it.proxy,
-  'Allowed buckets': it.allow.join(', ') || 'every bucket', 'Event format': it.kind !== 's3' && it.format,
+  'Allowed buckets': it.allow.includes('*') ? 'every bucket of every account' : it.allow.join(', '),
+  'Accounts of these names': it.owners.join(', '), 'Event format': it.kind !== 's3' && it.format,
   'Backlog limit': it.kind !== 's3' && `${it.backlog_limit}, then ${it.overflow}`, Created: moment(it.created_unix_ms),
 }), usesTable(it.used_by));
 

@@ -336,7 +336,7 @@ async fn back_up(all: &Deployment, home: &Site, north: &Site) -> Result<()> {
         secret_access_key: Secret(SECRET_KEY.to_owned()),
     };
     let url = "https://north-1".parse().unwrap();
-    let target = Target { s3: Some(s3), ..Target::new("backup", url) };
+    let target = Target { s3: Some(s3), ..Target::new("backup", url).open_to_all() };
     home.command(|node| async move { node.registry().add_target(target).await }).await?;
     configure(home, "replication", REPLICATION).await
 }

@@ -1,0 +1,156 @@
+//! The allow list of a target, which decides whose buckets may use the operator's credentials.
+//!
+//! # Invariants
+//! 1. Only the entry `*` admits an account that the operator's command neither named nor found.
+//!    Anyone can create a bucket of any name, so names and patterns are bound to accounts.
+//! 2. The default is stored as `account:` entries, because the previous release reads an empty list
+//!    as every bucket.
+//!
+//! # Failure handling
+//! - *The previous release stored an empty list.* It admits only the root account and the buckets
+//!   that already use the target, until [`Registry::pin_target_users`] stores their accounts.
+
+use quorate_base::types::SortedSet;
+use quorate_macros::boxed;
+
+use super::{ALLOW_ACCOUNT_PREFIX, Target, TargetError};
+use crate::error::RegistryError;
+use crate::records::{BucketRecord, OwnerId};
+use crate::service::Registry;
+use crate::settings::Purpose;
+use crate::settings::policy::AccountNumber;
+
+/// The entry that allows every bucket of every account.
+const EVERYONE: &str = "*";
+
+fn number_of(owner: &OwnerId) -> String {
+    AccountNumber::of(&owner.0).to_string()
+}
+
+fn entry_of(owner: &OwnerId) -> String {
+    format!("{ALLOW_ACCOUNT_PREFIX}{}", number_of(owner))
+}
+
+pub(super) fn is_allow_entry(entry: &str) -> bool {
+    let is_legal =
+        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-*".contains(&byte);
+    match entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
+        Some(number) => AccountNumber::parse(number).is_some(),
+        None => (1..=63).contains(&entry.len()) && entry.bytes().all(is_legal),
+    }
+}
+
+/// Returns whether `name` matches a pattern in which `*` stands for any text.
+pub(super) fn matches_pattern(pattern: &str, name: &str) -> bool {
+    let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = name.strip_prefix(first).and_then(|name| name.strip_suffix(last));
+    let skip = |text, part: &str| str::split_once(text, part).map(|(_, after)| after);
+    inner.and_then(|inner| middle.split('*').try_fold(inner, skip)).is_some()
+}
+
+impl Target {
+    /// Returns whether `bucket` may use the target.
+    #[must_use]
+    pub fn allows(&self, bucket: &BucketRecord) -> bool {
+        let mut subscriptions = bucket.settings.subscriptions.iter();
+        self.allows_name(bucket.name.as_str(), &bucket.owner)
+            || (self.allow.is_empty()
+                && subscriptions.any(|it| it.target == self.name && it.purpose() != Purpose::Site))
+    }
+
+    /// Works like [`Target::allows`] for a bucket that need not exist.
+    #[must_use]
+    pub fn allows_name(&self, name: &str, owner: &OwnerId) -> bool {
+        let is_owner =
+            |number: &str| AccountNumber::parse(number) == Some(AccountNumber::of(&owner.0));
+        let is_bound = || self.owners.is_empty() || self.owners.iter().any(|it| is_owner(it));
+        let matches = |entry: &String| match entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
+            Some(number) => is_owner(number),
+            None => entry == EVERYONE || (matches_pattern(entry, name) && is_bound()),
+        };
+        self.allow.iter().any(matches)
+            || (self.allow.is_empty() && *owner == Registry::root_account())
+    }
+
+    /// Returns whether the allow list names the account `owner` and nothing else.
+    #[must_use]
+    pub fn allows_only(&self, owner: &OwnerId) -> bool {
+        self.allow == [entry_of(owner)]
+    }
+
+    /// Returns the target with an allow list of one bucket.
+    #[must_use]
+    pub fn reserved_for(self, bucket: &BucketRecord) -> Self {
+        Self {
+            allow: vec![bucket.name.to_string()],
+            owners: vec![number_of(&bucket.owner)],
+            ..self
+        }
+    }
+
+    /// Returns the target with an allow list of every bucket of every account.
+    #[must_use]
+    pub fn open_to_all(self) -> Self {
+        Self { allow: vec![EVERYONE.to_owned()], owners: Vec::new(), ..self }
+    }
+}
+
+impl Registry {
+    /// Completes a new allow list that the account `operator` declares. An empty list gets that
+    /// account. Names and patterns are bound to it, and to the owners of the buckets that they match.
+    pub fn resolve_allow(&self, target: &mut Target, operator: &OwnerId) {
+        if target.allow.is_empty() {
+            target.allow.push(entry_of(operator));
+        }
+        let is_pattern = |it: &&String| *it != EVERYONE && !it.starts_with(ALLOW_ACCOUNT_PREFIX);
+        let patterns: Vec<&String> = target.allow.iter().filter(is_pattern).collect();
+        let mut buckets = if patterns.is_empty() { Vec::new() } else { self.buckets() };
+        buckets
+            .retain(|bucket| patterns.iter().any(|it| matches_pattern(it, bucket.name.as_str())));
+        let owners = buckets.iter().map(|it| &it.owner).chain(patterns.first().map(|_| operator));
+        target.owners = owners.map(number_of).collect::<SortedSet<_>>().into_iter().collect();
+    }
+
+    /// Completes a new allow list for the operator's account, unless the caller has done so.
+    pub fn resolve_for_operator(&self, target: &mut Target) {
+        if target.allow.is_empty() || target.owners.is_empty() {
+            self.resolve_allow(target, &self.operator_account());
+        }
+    }
+
+    /// Returns the root account, or else the only account of a cluster that has no root credential.
+    fn operator_account(&self) -> OwnerId {
+        let credentials = self.credentials();
+        let only =
+            credentials.first().filter(|one| credentials.iter().all(|it| it.owner == one.owner));
+        only.map_or_else(Self::root_account, |only| only.owner.clone())
+    }
+
+    /// Replaces an empty stored list by the operator's account and the accounts that use the target.
+    pub(super) fn pin_users(&self, target: &mut Target) {
+        if target.allow.is_empty() {
+            let (users, operator) =
+                (self.buckets_using_target(&target.name), self.operator_account());
+            let owners = users.iter().map(|it| &it.owner).chain([&operator]);
+            target.allow = owners.map(entry_of).collect::<SortedSet<_>>().into_iter().collect();
+        }
+    }
+
+    /// Stores the accounts of every target that has no allow list.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    #[boxed]
+    pub async fn pin_target_users(&self) -> Result<(), RegistryError> {
+        for target in self.targets() {
+            if target.allow.is_empty()
+                && let Err(TargetError::Registry(error)) =
+                    self.update_target(&target.name, |_| Ok(())).await
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
