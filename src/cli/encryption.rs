@@ -40,7 +40,7 @@ pub(super) enum EncryptionCommand {
         #[arg(long)]
         full: bool,
     },
-    /// Encrypt all new objects and values, even if the client does not request it
+    /// Encrypt all new objects and values, at all sites, even if the client does not request it
     On,
     /// Encrypt new data only if the request or the bucket's settings require it
     Off,

@@ -21,7 +21,8 @@ pub(super) enum SecretCommand {
     /// Show rotation progress on each node (exit code 3 if the previous secret cannot be dropped
     /// yet)
     Status,
-    /// Re-encrypt all credentials and encryption keys with the new secret, once every member has it
+    /// Re-encrypt all credentials and encryption keys with the new secret, once every member has it;
+    /// a generated secret that a configured one replaces is erased from the data disks
     Rewrap,
     /// Replace the automatically generated secret of a single node; the old secret is kept as the
     /// previous secret

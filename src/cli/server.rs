@@ -18,9 +18,7 @@ use quorate_base::env::{
     log, mark_async_thread,
 };
 use quorate_base::types::with_causes;
-use quorate_node::config::{
-    Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
-};
+use quorate_node::config::{Config, FilelessMode, Log, LogFormat, MinioVariables, RootCredential};
 use quorate_node::supervision::Supervision;
 use quorate_node::{InitialSetup, Reloader, SegmentLoss, ServeOptions};
 use quorate_store::raise_descriptor_limit;
@@ -97,14 +95,10 @@ impl ServerArgs {
         options: &NodeOptions,
         resolved: &ResolvedConfig,
     ) -> anyhow::Result<StartupMessage> {
-        let ResolvedConfig { config, generated, initial_resources, fileless, .. } = resolved;
+        let ResolvedConfig { config, initial_resources, fileless, .. } = resolved;
         if let Some(take_over) = &options.take_over {
             let now = OsClock::new().wall();
-            let secret = match generated.as_ref().is_some_and(GeneratedSettings::has_secret) {
-                true => quorate_migration::SecretLocation::Drives,
-                false => quorate_migration::SecretLocation::Configuration,
-            };
-            take_over.check(initial_resources.minio_root(), secret, now)?;
+            take_over.check(initial_resources.minio_root(), now)?;
         }
         for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(
@@ -115,12 +109,11 @@ impl ServerArgs {
         }
         self.minio.warn_about_ignored_flags();
         value_parsers::warn_about_comments();
-        if initial_resources.encrypts_all
-            && generated.as_ref().is_some_and(GeneratedSettings::has_secret)
-        {
-            log::warn!(
-                "generated a cluster secret and stored it in the data directory, so anyone who can \
-                 read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
+        if initial_resources.encrypts_all && resolved.is_new() {
+            bail!(
+                "cannot apply MINIO_KMS_AUTO_ENCRYPTION without a secret from outside the data \
+                 disks; set MINIO_KMS_SECRET_KEY, or set QUORATE_CLUSTER__SECRET to the output of \
+                 'openssl rand -hex 32'"
             );
         }
         let is_dev = *fileless == Some(FilelessMode::Dev);

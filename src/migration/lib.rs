@@ -19,4 +19,4 @@ pub use check::{CheckReport, SpaceEstimate, check};
 pub use inventory::{OPENER, source_of};
 pub use salvaged::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
 pub use start::Migrator;
-pub use take_over::{MIGRATION_GUIDE, MinioSettings, OWN_DIRECTORY, SecretLocation, TakeOver};
+pub use take_over::{MIGRATION_GUIDE, MinioSettings, OWN_DIRECTORY, TakeOver};

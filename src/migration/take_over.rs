@@ -55,15 +55,6 @@ fn refusal(not_kept: &[String]) -> String {
     )
 }
 
-/// The place where a server keeps its cluster secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SecretLocation {
-    /// The operator supplies the secret.
-    Configuration,
-    /// The server generates the secret, and stores it beside the data.
-    Drives,
-}
-
 impl TakeOver {
     /// Describes the takeover of `drives`.
     #[must_use]
@@ -99,12 +90,7 @@ impl TakeOver {
     ///
     /// # Errors
     /// Returns an error that lists what would be lost.
-    pub fn check(
-        &self,
-        root: Option<Secret>,
-        cluster_secret: SecretLocation,
-        now: UnixMillis,
-    ) -> anyhow::Result<()> {
+    pub fn check(&self, root: Option<Secret>, now: UnixMillis) -> anyhow::Result<()> {
         let has_node = |directory: PathBuf| directory.join(IDENTITY_FILE).exists();
         if self.spec.paths.iter().any(|drive| has_node(drive.join(OWN_DIRECTORY))) {
             return Ok(());
@@ -117,15 +103,10 @@ impl TakeOver {
         }
         let mut spec = self.clone().with_root(root).spec;
         let read = Inventory::of_directory(&mut spec, "minioadmin", now);
-        let mut plan = read
+        let plan = read
             .map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?
             .0
             .plan(&self.targets);
-        if spec.kms_key.is_some() && cluster_secret == SecretLocation::Drives {
-            let reason = "the protection of encrypted objects: set QUORATE_CLUSTER__SECRET to a long \
-                          random text, or a generated secret on the drives will open their keys";
-            plan.not_kept.push(reason.to_owned());
-        }
         ensure!(
             plan.not_kept.is_empty() || self.options.skips_unsupported,
             refusal(&plan.not_kept)

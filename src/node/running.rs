@@ -94,6 +94,9 @@ impl RunningNode {
         }
         let node = start_node(&config, &supervision, &secrets, stored_state, &links).await?;
         let release = supervision.0.is_some().then(|| ReleaseOnDrop(Arc::clone(&node)));
+        if has_real_disk {
+            node.note_secret_on_disks(&config, &initial_resources).await?;
+        }
         let awaits_take_over = take_over.is_some() || is_on_minio_drive(&config, &node).await;
         node.awaits_take_over.store(awaits_take_over, Ordering::Relaxed);
         start_workers(&config, &node)?;

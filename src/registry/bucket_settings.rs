@@ -60,6 +60,9 @@ impl Registry {
         if let SettingsChange::RateLimits(limits) = &change {
             check_rate_limits(*limits)?;
         }
+        if let SettingsChange::Encryption(rule) = &change {
+            self.check_encryption_rule(bucket.settings.encryption.as_ref(), rule.as_ref())?;
+        }
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change_bucket(RegistryRequest::ChangeSettings { name, id, change }, bucket).await
     }

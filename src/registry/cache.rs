@@ -73,6 +73,7 @@ pub struct RegistryCache {
     /// Whether any account has had a quota or a rate limit since this node started.
     has_account_limits: AtomicBool,
     secrets: SecretBox,
+    pub(super) secret_on_disks: parking_lot::Mutex<super::settings::SecretOnDisks>,
     identities: IdentityIndex,
     sites: SiteIndex,
     documents: DocumentIndex,
@@ -105,6 +106,7 @@ impl RegistryCache {
             identities,
             documents,
             sites,
+            secret_on_disks: <_>::default(),
         })
     }
 

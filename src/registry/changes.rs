@@ -102,6 +102,8 @@ pub(super) enum RegistryRequest {
     },
     /// Reports the fingerprints of the node's cluster secrets, and the rows that depend on them.
     SecretState,
+    /// Erases the earlier versions of credentials and keys from the node's files.
+    EraseOldSecrets,
     Digest {
         table: TableId,
     },
@@ -138,11 +140,12 @@ impl RegistryRequest {
         }
     }
 
-    /// Returns whether the request only reads the receiver's state.
+    /// Returns whether the request concerns only the receiver's own state.
     const fn is_query(&self) -> bool {
         matches!(
             self,
             Self::SecretState
+                | Self::EraseOldSecrets
                 | Self::Digest { .. }
                 | Self::Rows { .. }
                 | Self::Row { .. }
@@ -472,6 +475,7 @@ impl Registry {
             RegistryRequest::KeepRoot { access_key_id, secret } => {
                 self.apply_root_credential(access_key_id, secret).await?;
             }
+            RegistryRequest::EraseOldSecrets => self.erase_old_secrets().await?,
             RegistryRequest::SecretState => {
                 return Ok(RegistryReply::SecretState { state: self.secret_state() });
             }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::cipher::WrappingKey;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{NodeId, SortSmall};
+use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
 use super::changes::RegistryRequest;
@@ -32,6 +33,12 @@ const KEY_ID_PREFIX: &str = "key:";
 /// ID of the marker row that turns on encryption for all new data. It is stored with the keys,
 /// under a name that no key can have.
 pub(super) const ENCRYPT_ALL_MARKER: &str = "key:*";
+
+/// Name of the document that has the effect of [`ENCRYPT_ALL_MARKER`] at all sites. The marker itself
+/// applies only to its own cluster.
+const ENCRYPT_ALL_DOCUMENT: &str = "encrypt-all";
+/// ID of the row of [`ENCRYPT_ALL_DOCUMENT`].
+const ENCRYPT_ALL_DOCUMENT_ID: &str = "key:#document:encrypt-all";
 
 /// Maximum length of a key name, in bytes.
 const MAX_NAME_LEN: usize = 128;
@@ -154,17 +161,50 @@ impl Registry {
     /// settings.
     #[must_use]
     pub fn encrypts_all(&self) -> bool {
-        // The row counts even if it cannot be decrypted, because a missing secret must not turn
-        // encryption off.
-        self.cache.credential_row(ENCRYPT_ALL_MARKER).is_some_and(|row| !row.deleted)
+        self.has_row(ENCRYPT_ALL_MARKER) || self.has_row(ENCRYPT_ALL_DOCUMENT_ID)
     }
 
-    /// Turns on encryption for all new data.
+    /// Returns whether a row exists. It counts even if it cannot be decrypted, because a missing
+    /// secret must not turn encryption off.
+    fn has_row(&self, id: &str) -> bool {
+        self.cache.credential_row(id).is_some_and(|row| !row.deleted)
+    }
+
+    /// Extends the encryption of all new data to the other sites, if it is on only at this site.
     ///
     /// # Errors
-    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    /// Returns [`RegistryError::Unavailable`] during an upgrade, or if the principal is unreachable.
+    #[boxed]
+    pub async fn share_encrypt_all(&self) -> Result<(), RegistryError> {
+        if !self.has_sites() || !self.has_row(ENCRYPT_ALL_MARKER) {
+            return Ok(());
+        }
+        self.require(Feature::SafeDefaults, "encryption of all new data at other sites")?;
+        let store = |document: &mut Option<bool>| {
+            *document = Some(true);
+            Ok::<(), RegistryError>(())
+        };
+        self.change_document(ENCRYPT_ALL_DOCUMENT, store).await?;
+        self.remove_encrypt_all_marker().await
+    }
+
+    async fn remove_encrypt_all_marker(&self) -> Result<(), RegistryError> {
+        match self.delete_credential_row(ENCRYPT_ALL_MARKER).await {
+            Err(RegistryError::NoSuchCredential) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Turns on encryption for all new data of this cluster.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Refused`] if the data disks store the cluster secret, and
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn encrypt_all(&self) -> Result<(), RegistryError> {
+        if !self.encrypts_all() {
+            self.secret_on_disks().forbid("turn on encryption")?;
+        }
         let supplied = Some((ENCRYPT_ALL_MARKER.to_owned(), self.generate_secret()));
         let name = "everything is encrypted".to_owned();
         match self.change(RegistryRequest::CreateCredential { name, given: supplied }).await {
@@ -180,10 +220,8 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn encrypt_as_asked(&self) -> Result<(), RegistryError> {
-        match self.delete_credential_row(ENCRYPT_ALL_MARKER).await {
-            Err(RegistryError::NoSuchCredential) => Ok(()),
-            result => result,
-        }
+        self.remove_encrypt_all_marker().await?;
+        self.remove_document(ENCRYPT_ALL_DOCUMENT).await.map(drop)
     }
 
     /// Generates a random secret. The secret is never revealed, so it cannot be used to sign
@@ -267,6 +305,7 @@ impl Registry {
     }
 
     async fn create_generation(&self, name: &KeyName) -> Result<NamedKey, RegistryError> {
+        self.check_new_key()?;
         // Generation numbers are never reused. Otherwise, data that was wrapped with a retired
         // generation would be mistaken for corrupt data.
         let ids = self.cache.ids_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));

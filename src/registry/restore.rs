@@ -287,6 +287,9 @@ impl Registry {
             let reason = format!("{entry} differs from the export");
             return Err(RegistryError::Refused { reason });
         }
+        if plan.writes.iter().any(|(_, entry)| entry.key().is_encryption_key()) {
+            self.secret_on_disks().forbid("import encryption keys")?;
+        }
         let has_root_keys = |(_, entry): &(RowVersion, Entry)| {
             let is_of_root = |id: &str| account_of_row(id) == Some(Self::root_account());
             entry.is_root_credential()

@@ -11,12 +11,16 @@
 //!    rotation at any stage.
 //! 3. A rewrap replaces each row by compare-and-swap, so it never undoes a concurrent change or
 //!    deletion.
+//! 4. While the data disks store the secret, a cluster starts no encryption: it creates no first key,
+//!    and accepts no new rule that needs one. Encryption that is in use continues.
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::env::log;
 use quorate_base::types::NodeId;
-use quorate_cluster::tables::TableId;
+use quorate_cluster::tables::{ReplicationError, TableId};
 use quorate_macros::boxed;
+use quorate_store::{Batch, Durability, Family};
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
@@ -24,10 +28,13 @@ use super::replicated_tables::Propagation;
 use super::rows::CredentialRow;
 use super::secret_box::{SecretDecryptionError, SecretRole};
 use super::service::Registry;
+use super::settings::{DefaultEncryption, DefaultKey, SecretOnDisks};
 
 /// ID of the rotation marker row. The ID starts with the prefix of named keys, so no release
 /// accepts it as an access key ID.
 pub(super) const ROTATION_MARKER_ID: &str = "key:#secret";
+/// Key of the local row with the Unix second of the last erasure after a rewrap.
+const REWRAPPED_KEY: &[u8] = b"rewrapped";
 /// Maximum number of rows that one call rewraps. The limit keeps admin requests short.
 const REWRAP_BATCH: usize = 100;
 /// Maximum number of IDs in each list of a [`SecretState`].
@@ -189,5 +196,141 @@ impl Registry {
         };
         let sealed_secret = secrets.seal(id, &plaintext, entropy).map_err(internal)?;
         Ok(Some(CredentialRow { sealed_secret, ..row }))
+    }
+}
+
+impl SecretOnDisks {
+    /// Returns the steps that take the secret off the disks.
+    #[must_use]
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Neither | Self::Previous => "run 'quorate secret rewrap'",
+            Self::Current => {
+                "save the output of 'openssl rand -hex 32' in a file outside the data disks, restart \
+                 with QUORATE_CLUSTER__SECRET_FILE set to its path, and run 'quorate secret rewrap' \
+                 with the same variable"
+            }
+        }
+    }
+
+    /// Rejects `action` unless the disks store neither secret.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Refused`] with the remedy.
+    pub fn forbid(self, action: &str) -> Result<(), RegistryError> {
+        if self == Self::Neither {
+            return Ok(());
+        }
+        let reason = format!(
+            "cannot {action}: the cluster secret is stored on the data disks, so one disk would \
+             reveal the encryption keys; {}",
+            self.remedy()
+        );
+        Err(RegistryError::Refused { reason })
+    }
+}
+
+impl Registry {
+    /// Returns the secret that the data disks store.
+    #[must_use]
+    pub fn secret_on_disks(&self) -> SecretOnDisks {
+        *self.cache.secret_on_disks.lock()
+    }
+
+    /// Sets the secret that the data disks store. Call this before the node serves requests.
+    pub fn set_secret_on_disks(&self, secret: SecretOnDisks) {
+        *self.cache.secret_on_disks.lock() = secret;
+    }
+
+    /// Returns whether a rule names a key of this cluster, as opposed to one in Vault.
+    fn needs_cluster_key(&self, rule: &DefaultEncryption) -> bool {
+        let DefaultKey::Named(Some(id)) = &rule.under else { return true };
+        let name = id.rsplit([':', '/']).next().unwrap_or_default();
+        name == "default"
+            || id.ends_with("alias/aws/s3")
+            || self.named_keys().iter().any(|key| id.replace('/', ".").ends_with(key.name.as_str()))
+    }
+
+    /// Returns whether the cluster has an encryption key, or a setting that needs one.
+    #[must_use]
+    pub fn uses_cluster_keys(&self) -> bool {
+        self.encrypts_all()
+            || !self.named_keys().is_empty()
+            || self.buckets().iter().any(|bucket| {
+                bucket.settings.encryption.as_ref().is_some_and(|it| self.needs_cluster_key(it))
+            })
+    }
+
+    /// Checks that the cluster may create an encryption key.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Refused`] if the disks would reveal the cluster's first key.
+    pub fn check_new_key(&self) -> Result<(), RegistryError> {
+        let check = self.secret_on_disks().forbid("encrypt data");
+        check.or_else(|error| if self.uses_cluster_keys() { Ok(()) } else { Err(error) })
+    }
+
+    /// Checks that a bucket's encryption rule may change from `old` to `new`.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Refused`] if the bucket would start to use a key that the disks reveal.
+    pub fn check_encryption_rule(
+        &self,
+        old: Option<&DefaultEncryption>,
+        new: Option<&DefaultEncryption>,
+    ) -> Result<(), RegistryError> {
+        let [had_key, needs_key] =
+            [old, new].map(|it| it.is_some_and(|it| self.needs_cluster_key(it)));
+        match needs_key && !had_key && !self.encrypts_all() {
+            true => self.secret_on_disks().forbid("encrypt the bucket"),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes `node` erase the earlier versions of all credentials and keys from its files. Call this
+    /// once no row depends on the previous secret.
+    ///
+    /// # Errors
+    /// Returns an error if the node is unreachable, or cannot rewrite its files.
+    #[boxed]
+    pub async fn erase_old_secrets_of(&self, node: NodeId) -> Result<(), RegistryError> {
+        if node == self.coordinator.context().node {
+            return self.erase_old_secrets().await;
+        }
+        match call_peer(&self.coordinator, node, &RegistryRequest::EraseOldSecrets).await? {
+            RegistryReply::Failed { error } => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    #[boxed]
+    pub(super) async fn erase_old_secrets(&self) -> Result<(), RegistryError> {
+        let (rows, clock) =
+            (self.coordinator.replica().rows(), self.coordinator.context().clock.clone());
+        let erased = rows.scan_with(move |meta| {
+            meta.erase_family(Family::Credentials)?;
+            let mut batch = Batch::new();
+            batch.put(
+                Family::Local,
+                REWRAPPED_KEY,
+                (clock.wall().0 / 1_000).to_be_bytes().to_vec(),
+            );
+            meta.write(&[batch], Durability::Synced)
+        });
+        erased.await.map_err(ReplicationError::from)?;
+        log::info!("erased the credentials and keys that a previous cluster secret encrypted");
+        let mut secret = self.cache.secret_on_disks.lock();
+        if *secret == SecretOnDisks::Previous {
+            *secret = SecretOnDisks::Neither;
+        }
+        Ok(())
+    }
+
+    /// Returns the Unix second up to which a copy of this node's files may hold rows that a previous
+    /// cluster secret encrypted, if the secret was ever rotated.
+    #[must_use]
+    pub fn old_secrets_erased_at(&self) -> Option<u64> {
+        let row = self.coordinator.replica().rows().meta().get(Family::Local, REWRAPPED_KEY);
+        row.ok()??.first_chunk().copied().map(u64::from_be_bytes)
     }
 }

@@ -235,6 +235,9 @@ impl ConfigSource {
             None => Config::load(self.config.as_deref(), variables)?,
             Some(fileless) => Config::without_file(fileless, user, variables)?,
         };
+        if config.cluster.secret.is_none() {
+            config.cluster.secret = minio.cluster_secret()?;
+        }
         config.node.volumes = self.volumes(minio.volumes(), &config.node.volumes)?;
         let data_dir = self.data.as_ref().or(self.positional.first());
         let data_dir = data_dir.unwrap_or(&config.node.data_dir);

@@ -171,6 +171,7 @@ impl Directory {
             parse_label(file).ok().flatten().is_some_and(|it| is_known(&it.label.server.settings))
         };
         let text = label_text(&server.label(stored.label.disk))?;
+        settings.erase_stale_copies(&old.settings, &self.path)?;
         self.store(LABEL_COPY_FILE, &text, &is_known_label)?;
         self.store(LABEL_FILE, &text, &is_known_label)
     }

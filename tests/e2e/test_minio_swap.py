@@ -123,7 +123,7 @@ def test_a_storage_variable_that_cannot_be_followed_is_rejected(service, name, v
 
 def test_the_default_files_of_the_image_count_if_they_exist(service, tmp_path):
     (tmp_path / "kms_master_key").write_text("name:c2VjcmV0")
-    assert "MINIO_KMS_SECRET_KEY_FILE" in service.rejection("server", service.folder)
+    assert "cannot apply MINIO_KMS_SECRET_KEY" in service.rejection("server", service.folder)
 
     (tmp_path / "kms_master_key").unlink()
     (tmp_path / "config.env").write_text("export MINIO_STORAGE_CLASS_STANDARD='EC:4'\n")
@@ -133,6 +133,7 @@ def test_the_default_files_of_the_image_count_if_they_exist(service, tmp_path):
 def test_minio_volumes_and_auto_encryption_are_followed(service, tmp_path):
     volume, marker = tmp_path / "volume", b"a text that must not be on the disk"
     variables = {**ROOT, "MINIO_VOLUMES": volume, "MINIO_KMS_AUTO_ENCRYPTION": "on", "MINIO_COMPRESSION_ENABLE": "off"}
+    variables["MINIO_KMS_SECRET_KEY"] = "main:" + "A" * 43 + "="
     lines = "".join(f'{name}="{value}"\r\n' for name, value in variables.items())
     (tmp_path / "minio.env").write_text("\ufeff# Saved on Windows\r\n" + lines)
     service.said["MINIO_CONFIG_ENV_FILE"] = str(tmp_path / "minio.env")

@@ -207,14 +207,14 @@ def test_a_wrong_previous_secret_is_never_reported_as_safe_to_drop(new_cluster):
 
 @pytest.fixture
 def single(tmp_path):
-    """A node without a configuration file that has generated its own secret and stores an encrypted object."""
+    """A node without a configuration file that has generated its own secret and stores an object."""
     node = Bare(tmp_path / "data")
     node.start()
     try:
         node.ready()
         s3 = root_client(node, environment(node))
         s3.create_bucket(Bucket="kept")
-        s3.put_object(Bucket="kept", Key="k", Body=data("k", 40 * KIB), ServerSideEncryption="AES256")
+        s3.put_object(Bucket="kept", Key="k", Body=data("k", 40 * KIB))
         yield node
     finally:
         node.stop()
@@ -271,8 +271,10 @@ def test_a_node_that_generated_its_secret_rotates_it_with_everything_derived_fro
     assert f"quorate key delete {before['AWS_ACCESS_KEY_ID']}" in single.run("secret", "rewrap").stdout
     assert single.run("secret", "status").returncode == 3
     assert single.run("key", "delete", before["AWS_ACCESS_KEY_ID"]).returncode == 0
-    assert "quorate secret drop" in single.run("secret", "status").stdout
-    assert single.run("secret", "drop").returncode == 0
+    assert (old in stored.read_text()) == (source == "generated")
+    if source == "generated":
+        assert "quorate secret drop" in single.run("secret", "status").stdout
+        assert single.run("secret", "drop").returncode == 0
     single.said.pop(PREVIOUS, None)
     restart_single(single)
 

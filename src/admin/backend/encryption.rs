@@ -110,6 +110,27 @@ impl AdminBackend {
         })
     }
 
+    /// Turns on the encryption of all new data, and fails unless that applies at every site.
+    async fn encrypt_all(&self) -> Result<EncryptionReport, AdminError> {
+        let (registry, failed) = (&self.node.registry, |error| self.registry_error(error));
+        if !registry.encrypts_all() {
+            self.node.secret_on_disks().forbid("turn on encryption").map_err(failed)?;
+        }
+        registry.encrypt_all().await.map_err(failed)?;
+        self.sites.poll().await;
+        let shared = registry.share_encrypt_all().await;
+        let list = self.sites.list();
+        let mut sites = list.iter().flat_map(|list| &list.sites);
+        let cause = match (shared, sites.find(|site| !self.sites.is_reachable(&site.name))) {
+            (Err(error), _) => error.to_string(),
+            (Ok(()), Some(site)) => format!("site {} is unreachable", site.name),
+            (Ok(()), None) => return Ok(report(registry)),
+        };
+        let message = format!("encryption is on at this site, but not yet at all sites: {cause}");
+        let next = "the other sites follow when they can; repeat the command to confirm that";
+        Err(AdminError::new(ErrorKind::Unavailable, message).next(next))
+    }
+
     pub(super) async fn change_encryption(
         &self,
         change: Option<EncryptionChange>,
@@ -125,7 +146,7 @@ impl AdminBackend {
         };
         let changed = match change {
             None => Ok(()),
-            Some(EncryptionChange::EncryptAll(true)) => registry.encrypt_all().await,
+            Some(EncryptionChange::EncryptAll(true)) => return self.encrypt_all().await,
             Some(EncryptionChange::EncryptAll(false)) => registry.encrypt_as_asked().await,
             Some(EncryptionChange::Create { name }) => registry.create_key(&name).await.map(drop),
             Some(EncryptionChange::Rotate { name }) => registry.rotate_key(&name).await.map(drop),

@@ -53,6 +53,9 @@ pub const STOPPING: &str = "stopping";
 /// The gossip key for the reason why the last backup failed. The value is empty after a success.
 pub const BACKUP_FAULT: &str = "backup_fault";
 
+/// The gossip key that a node publishes if its data disks store the current cluster secret.
+pub const SECRET_ON_DISKS: &str = "secret_on_disks";
+
 /// The gossip key for the node's worst Vault fault. The value is `LEVEL KIND MESSAGE`, or empty if there
 /// is no fault.
 pub const VAULT_FAULT: &str = "vault";

@@ -8,7 +8,9 @@ use crate::admin_api::{
 };
 use quorate_base::env::log;
 use quorate_base::types::{SortSmall, SortedSet, name_of};
+use quorate_cluster::membership::Feature;
 use quorate_registry::SecretState;
+use quorate_registry::settings::SecretOnDisks;
 
 use super::control::AdminBackend;
 
@@ -145,8 +147,9 @@ impl AdminBackend {
             RotationStage::Unknown | RotationStage::Restarting | RotationStage::Unreadable => {
                 return Err(wrong_stage_error("rewrap", &report));
             }
-            RotationStage::Idle | RotationStage::PreviousRootExists | RotationStage::SafeToDrop => {
-                return Ok(report);
+            RotationStage::Idle => return Ok(report),
+            RotationStage::PreviousRootExists | RotationStage::SafeToDrop => {
+                return self.finish_rewrap(report).await;
             }
         }
         let rewrapped = self
@@ -156,7 +159,46 @@ impl AdminBackend {
             .await
             .map_err(|error| self.registry_error(error))?;
         log::info!(rewrapped, "rewrapped credentials and keys under the current cluster secret");
-        Ok(SecretReport { rewrapped, ..self.secret_report().await? })
+        let report = SecretReport { rewrapped, ..self.secret_report().await? };
+        match report.stage {
+            RotationStage::PreviousRootExists | RotationStage::SafeToDrop => {
+                self.finish_rewrap(report).await
+            }
+            _ => Ok(report),
+        }
+    }
+
+    /// Erases what the previous secret encrypted from the files of all members. If a configured secret
+    /// has replaced one in the data directory, that secret is removed too.
+    async fn finish_rewrap(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
+        let (registry, failed) = (&self.node.registry, |error| self.registry_error(error));
+        let moves = registry.secret_on_disks() != SecretOnDisks::Current
+            && self.process.stores_previous_secret().await?;
+        if moves {
+            // A disk that was replaced earlier still reveals the existing generations.
+            let names: SortedSet<_> = registry.named_keys().into_iter().map(|it| it.name).collect();
+            for name in names {
+                registry.rotate_key(&name).await.map_err(failed)?;
+            }
+            self.process.remove_previous_secret().await?;
+            self.process.share_generated_settings().await?;
+        }
+        let layout = self.node.current_layout()?;
+        let members = layout.members().iter().map(|member| member.node);
+        let members = members.filter(|node| !layout.rebalance().lost.contains(node));
+        let erasures: Vec<_> = members.map(|node| registry.erase_old_secrets_of(node)).collect();
+        let erased: Result<(), _> = join_all(erasures).await.into_iter().collect();
+        // The previous release does not know the request. Its upgrade erases the rows by the deadline.
+        if self.node.coordinator.supports(Feature::SafeDefaults) {
+            erased.map_err(|error| failed(error).next("quorate secret rewrap"))?;
+        }
+        if !moves {
+            return Ok(report);
+        }
+        let summary = "The old secret has left the data disks. Keep a copy of the new one elsewhere, \
+                       because the data cannot be opened without it.";
+        let next = if report.previous_root.is_some() { report.next.clone() } else { String::new() };
+        Ok(SecretReport { summary: summary.to_owned(), next, ..report })
     }
 
     async fn generate_secret(&self, report: SecretReport) -> Result<SecretReport, AdminError> {

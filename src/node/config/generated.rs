@@ -2,9 +2,9 @@
 //! value at its first start and saves it in `node.toml` in the data directory.
 //!
 //! # Failure handling
-//! - *A data directory is opened with a different secret.* The stored credentials would be
-//!   unreadable. A node with a generated secret therefore rejects any other secret. For the same
-//!   reason, no secret is generated for a directory that already belongs to a node.
+//! - *A data directory is opened with a different secret.* The generated secret serves as the previous
+//!   secret, and stays in use until `quorate secret rewrap`. No secret is generated for a directory
+//!   that already belongs to a node, because its stored credentials would be unreadable.
 //! - *The host name changes*, as it does whenever a container is recreated. The node keeps its
 //!   first name.
 //! - *A disk is not mounted.* Completing a configuration writes nothing. The caller invokes
@@ -22,6 +22,7 @@ use quorate_base::codec::TextSyntax;
 use quorate_base::env::{Entropy, leave_runtime};
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_network::net::ClusterSecret;
+use quorate_registry::settings::SecretOnDisks;
 
 use super::root::RootCredential;
 use super::sections::Config;
@@ -32,6 +33,9 @@ const TEMPORARY_FILE: &str = "node.toml.new";
 /// The file that earlier releases wrote for `quorate server --dev`.
 const LEGACY_FILE: &str = "dev.toml";
 const NAME_MAX: usize = 64;
+/// The start of every generated secret. A node that is configured with a copy of such a secret thereby
+/// knows that the data disks of another node store it.
+const GENERATED_PREFIX: &str = "da7ad15c";
 
 /// An error in reading, writing or applying the generated settings.
 #[derive(Debug, thiserror::Error)]
@@ -62,11 +66,11 @@ pub enum GeneratedSettingsError {
         .0.display()
     )]
     Foreign(PathBuf),
-    /// The configured secret differs from the generated secret in the data directory.
+    /// Neither configured secret is the generated secret in the data directory.
     #[error(
-        "the data directory '{}' has a generated secret that encrypts its credentials: do not \
-         set cluster.secret (QUORATE_CLUSTER__SECRET); to replace the generated secret, also set \
-         cluster.previous_secret to the cluster_secret in the directory's node.toml",
+        "the data directory '{}' has a generated secret that encrypts its credentials, so it must \
+         be the previous secret: remove cluster.previous_secret, or finish the running rotation \
+         before you set cluster.secret",
         .0.display()
     )]
     OtherSecret(PathBuf),
@@ -143,6 +147,11 @@ impl Config {
         }
         let stored_previous = settings.previous_cluster_secret.clone().map(Secret::new);
         self.cluster.previous_secret = self.cluster.previous_secret.take().or(stored_previous);
+        if let (Some(configured), Some(stored)) = (&self.cluster.secret, &settings.cluster_secret)
+            && configured.reveal().trim() != stored
+        {
+            self.cluster.previous_secret.get_or_insert_with(|| Secret::new(stored.clone()));
+        }
         let is_previous = |stored_secret: &str| {
             self.cluster
                 .previous_secret
@@ -299,7 +308,34 @@ impl GeneratedSettings {
         if settings == before {
             return Ok(false);
         }
-        settings.keep(directory).map(|()| true)
+        settings.keep(directory)?;
+        settings.erase_stale_copies(&before, directory).map(|()| true).map_err(|source| {
+            GeneratedSettingsError::File { action: "write", path: directory.to_owned(), source }
+        })
+    }
+
+    /// Deletes the leftover and set-aside files in `directory` that hold a secret which only `earlier`
+    /// has. Half of a secret counts, because such a file may be corrupt.
+    pub fn erase_stale_copies(&self, earlier: &Self, directory: &Path) -> io::Result<()> {
+        let kept = [&self.cluster_secret, &self.previous_cluster_secret];
+        let dropped = [&earlier.cluster_secret, &earlier.previous_cluster_secret];
+        let dropped = dropped.into_iter().filter(|it| !kept.contains(it)).flatten();
+        let halves: Vec<&[u8]> =
+            dropped.flat_map(|it| it.as_bytes().chunks(it.len().div_ceil(2).max(1))).collect();
+        if halves.is_empty() {
+            return Ok(());
+        }
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name == LEGACY_FILE || name.contains(".differing-") {
+                let file = fs::read(entry.path())?;
+                if halves.iter().any(|half| file.windows(half.len()).any(|it| it == *half)) {
+                    fs::remove_file(entry.path())?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Saves the settings atomically in `directory`. The caller must hold the lock on that
@@ -327,7 +363,34 @@ impl GeneratedSettings {
 }
 
 fn generate_secret(entropy: &dyn Entropy) -> String {
-    hex::encode(entropy.next_id()) + &hex::encode(entropy.next_id())
+    let random = hex::encode([entropy.next_id(), entropy.next_id()].concat());
+    format!("{GENERATED_PREFIX}{}", &random[GENERATED_PREFIX.len()..])
+}
+
+impl Config {
+    /// Returns which secret of a complete configuration is stored on data disks. It blocks.
+    pub(crate) fn secret_on_disks(&self) -> SecretOnDisks {
+        let Self { node, cluster, .. } = self;
+        let stored = GeneratedSettings::stored_secrets(&node.data_dir).unwrap_or_default();
+        let is_stored = |secret: Option<&Secret>| {
+            let text = secret.map(|it| it.reveal().trim());
+            text.is_some_and(|it| {
+                it.starts_with(GENERATED_PREFIX) || stored.iter().any(|own| own == it)
+            })
+        };
+        let disks = node.disks.iter().chain(&node.fast_disks).chain([&node.data_dir]);
+        let mut disks = disks.filter_map(|it| fs::canonicalize(it).ok());
+        let file = cluster.secret_file.as_ref().and_then(|it| fs::canonicalize(it).ok());
+        if is_stored(cluster.secret.as_ref())
+            || file.is_some_and(|file| disks.any(|it| file.starts_with(it)))
+        {
+            SecretOnDisks::Current
+        } else if is_stored(cluster.previous_secret.as_ref()) {
+            SecretOnDisks::Previous
+        } else {
+            SecretOnDisks::Neither
+        }
+    }
 }
 
 /// Derives the admin token for a node that has no `admin.token`.
@@ -416,15 +479,21 @@ mod tests {
     }
 
     #[test]
-    fn directory_is_not_opened_with_a_different_secret() {
+    fn directory_is_opened_only_with_its_generated_secret() {
         let directory = tempfile::tempdir().unwrap();
         let first = complete(directory.path(), |_| {}).unwrap();
         let configured = |config: &mut Config| {
             config.cluster.secret = Some(Secret::new("0123456789abcdef"));
         };
+        let unrelated = |config: &mut Config| {
+            config.cluster.secret = Some(Secret::new("0123456789abcdef"));
+            config.cluster.previous_secret = Some(Secret::new("fedcba9876543210"));
+        };
         first.generated.unwrap().keep(directory.path()).unwrap();
 
-        let other = complete(directory.path(), configured).err().unwrap();
+        let moving = complete(directory.path(), configured).unwrap();
+        assert!(moving.config.cluster.previous_secret == first.config.cluster.secret);
+        let other = complete(directory.path(), unrelated).err().unwrap();
         std::fs::remove_file(directory.path().join(FILE)).unwrap();
         std::fs::write(directory.path().join("identity.json"), "{}").unwrap();
         let unknown = complete(directory.path(), |_| {}).err().unwrap();

@@ -21,6 +21,7 @@ use super::minio_audit;
 use super::minio_notify;
 use super::minio_settings;
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
+use super::values::Secret;
 
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
 const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";
@@ -30,9 +31,11 @@ const DOMAIN: &str = "MINIO_DOMAIN";
 /// The variables that name the drives, in order of precedence.
 const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
 /// Variables that Quorate applies, in addition to [`VOLUMES`] and the credential variables.
-const SUPPORTED: [&str; 4] = [ENV_FILE, AUTO_ENCRYPTION, KEY_FILE, DOMAIN];
+const SUPPORTED: [&str; 5] = [ENV_FILE, AUTO_ENCRYPTION, KEY, KEY_FILE, DOMAIN];
 
 const KEY: &str = "MINIO_KMS_SECRET_KEY";
+/// The length of 32 bytes in Base64.
+const KEY_CHARACTERS: usize = 44;
 const COMPRESSION: [&str; 3] =
     ["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"];
 
@@ -122,10 +125,8 @@ impl MinioVariables {
     /// Removes the variables that describe MinIO's drives, which a takeover reads.
     #[must_use]
     pub fn after_take_over(mut self) -> Self {
-        let describes_drives = |name: &str| {
-            [KEY, KEY_FILE, "MINIO_ERASURE_SET_DRIVE_COUNT"].contains(&name)
-                || COMPRESSION.contains(&name)
-        };
+        let describes_drives =
+            |name: &str| name == "MINIO_ERASURE_SET_DRIVE_COUNT" || COMPRESSION.contains(&name);
         self.0.retain(|name, _| !describes_drives(name));
         self
     }
@@ -142,6 +143,7 @@ impl MinioVariables {
     /// # Errors
     /// Returns a [`MinioError`] if the file exists but cannot be read.
     pub fn kms_key(&self) -> Result<Option<String>, MinioError> {
+        // MinIO's image always names the file, and MinIO ignores it unless it exists.
         let Some(path) = self.0.get(KEY_FILE).map(|it| secret_path(it)).filter(|it| it.exists())
         else {
             return Ok(self.0.get(KEY).map(|it| trim_value(it).to_owned()));
@@ -152,6 +154,18 @@ impl MinioVariables {
             rejected(KEY_FILE, format!("cannot read '{}': {error}", path.display()))
         })?;
         Ok(Some(text.trim().to_owned()))
+    }
+
+    /// Returns the static key of MinIO's KMS as the cluster secret of a node that has no other.
+    ///
+    /// # Errors
+    /// Returns a [`MinioError`] if the key is unreadable or malformed.
+    pub fn cluster_secret(&self) -> Result<Option<Secret>, MinioError> {
+        let Some(key) = self.kms_key()? else { return Ok(None) };
+        match key.split_once(':').is_some_and(|(_, base64)| base64.len() == KEY_CHARACTERS) {
+            true => Ok(Some(Secret::new(key))),
+            false => Err(rejected(KEY, "expected a name, a colon and 32 bytes in Base64")),
+        }
     }
 
     /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.
@@ -244,10 +258,8 @@ fn is_match(pattern: &str, name: &str) -> bool {
 /// disabled, because it requests no redundancy.
 fn enables_feature(name: &str, value: &str) -> bool {
     match name {
-        AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,
+        AUTO_ENCRYPTION | KEY | KEY_FILE | "MINIO_STORAGE_CLASS_COMMENT" => false,
         ROOT_ACCESS => parse_switch(value) == Some(false),
-        // MinIO's image always sets this variable, and MinIO ignores it unless the file exists.
-        KEY_FILE => secret_path(value).exists(),
         _ => parse_switch(value) != Some(false) && trim_value(value) != "EC:0",
     }
 }

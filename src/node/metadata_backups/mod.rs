@@ -8,6 +8,7 @@
 //! - *No backup succeeds for a long time.* Backups expire because they retain deleted inline bodies
 //!   and retired keys. The last one stays while the node needs it, and health reports that.
 //! - *The metadata store is stopped or corrupt.* No backup is replaced or expires.
+//! - *The cluster secret is rotated.* A new backup replaces those that the old secret opens.
 //! - *A data disk is stolen.* The cluster secret is copied only into a directory that the operator
 //!   chose, because it would decrypt the objects beside it.
 
@@ -39,6 +40,8 @@ use directory::{BackupDirectory, BackupError, STORE_ID_FILE, remove_if_present};
 const FAULT_CHARACTERS_MAX: usize = 400;
 /// The longest pause between two checks, which is also the delay before a retry.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// The pause between two checks while the cluster secret is being rotated.
+const ROTATION_INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const AGE_MAX: Duration = Duration::from_secs(15 * 24 * 3_600);
 /// The time after which one file operation is reported as hung.
@@ -65,6 +68,7 @@ struct Settings {
     /// The time between backups, or `None` if they are off.
     interval: Option<Duration>,
     age_max: Duration,
+    is_rotating: bool,
 }
 
 /// What the earlier checks found, so that an idle node need not look at its disks again.
@@ -74,6 +78,10 @@ struct Progress {
     saved: Option<CommitId>,
     /// The time of the newest backup in Unix seconds, or `None` if this node makes no backups.
     newest: Option<u64>,
+    /// The value of `Round::valid_from` at the last check.
+    valid_from: u64,
+    /// The time of the last check in Unix seconds.
+    checked: u64,
     /// Whether the last check succeeded.
     has_succeeded: bool,
 }
@@ -126,6 +134,7 @@ pub(super) fn worker(node: &Arc<Node>, config: &Config) -> Worker {
         directory: config.node.metadata_backup_dir.clone(),
         interval: interval.map(|it| it.clamp(INTERVAL_MIN, age_max / 2)),
         age_max,
+        is_rotating: config.cluster.previous_secret.is_some(),
     };
     let step: Step<(Weak<Node>, Settings, Progress)> = |(node, settings, progress)| {
         async move {
@@ -151,7 +160,8 @@ pub(super) fn worker(node: &Arc<Node>, config: &Config) -> Worker {
 
 impl Settings {
     fn next_check(&self) -> NextStep {
-        NextStep::after(self.interval.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL))
+        let longest = if self.is_rotating { ROTATION_INTERVAL } else { CHECK_INTERVAL };
+        NextStep::after(self.interval.unwrap_or(longest).min(longest))
     }
 }
 
@@ -181,9 +191,21 @@ impl Round {
             .map(|it| if is_saved { self.settings.age_max / 2 } else { it }.as_secs())
     }
 
-    /// Returns whether the disks rest, and the check can wait for the maintenance window.
+    /// Returns the earliest time of a backup that has nothing under a previous cluster secret.
+    fn valid_from(&self, now: u64) -> u64 {
+        self.node.registry().old_secrets_erased_at().filter(|it| *it < now).map_or(0, |it| it + 1)
+    }
+
+    /// Returns whether the check is not due, or the disks rest and it can wait for the maintenance window.
     fn may_skip(&self, progress: Progress) -> bool {
         let now = self.node.environment().clock.wall().0 / 1_000;
+        if self.valid_from(now) != progress.valid_from {
+            return false;
+        }
+        let pause = self.settings.interval.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL);
+        if self.settings.is_rotating && now.abs_diff(progress.checked) < pause.as_secs() {
+            return true;
+        }
         let ages = progress.newest.map(|time| time.abs_diff(now)).zip(self.age_limit(progress));
         self.node.idleness().do_disks_rest()
             && !Idleness::postponement_max(self.settings.age_max).is_zero()
@@ -198,10 +220,12 @@ impl Round {
         let mut destinations = self.destinations().await?;
         destinations.retain(|it| it.accepts_backups);
         let now = self.node.environment().clock.wall().0 / 1_000;
+        let valid_from = self.valid_from(now);
+        (progress.valid_from, progress.checked) = (valid_from, now);
         let is_due = !destinations.is_empty()
             && interval.is_some_and(|interval| {
                 let mut times = destinations.iter().flat_map(Destination::times);
-                times.all(|time| time.abs_diff(now) >= interval)
+                times.all(|time| *time < valid_from || time.abs_diff(now) >= interval)
             });
         if replica.rows().stopped().is_some() || !replica.corrupt_reads().is_empty() {
             anyhow::ensure!(!is_due, "the metadata store is damaged, so its backups are preserved");
@@ -213,7 +237,7 @@ impl Round {
             progress.saved = commit;
         }
         let confirmed = context.confirmed_time().get().0 / 1_000;
-        let cutoff = confirmed.saturating_sub(self.settings.age_max.as_secs());
+        let cutoff = confirmed.saturating_sub(self.settings.age_max.as_secs()).max(valid_from);
         let retention = Retention { now, cutoff, count_min: interval.is_some().into() };
         let newest = self.expire(retention).await;
         progress.newest =

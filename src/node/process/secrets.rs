@@ -7,11 +7,15 @@ use anyhow::Context;
 use prometheus::IntGauge;
 
 use quorate_admin::backend::AdminToken;
-use quorate_base::env::{PerNode, metrics};
+use quorate_admin::backend::published::SECRET_ON_DISKS;
+use quorate_base::env::{PerNode, blocking, metrics};
 use quorate_base::types::NodeId;
 use quorate_network::net::{ClusterSecret, NetError, PeerIdentity};
 
-use crate::config::{Config, RootCredential, Secret, derived_admin_token};
+use quorate_registry::settings::SecretOnDisks;
+
+use crate::config::{Config, InitialResources, RootCredential, Secret, derived_admin_token};
+use crate::start::Node;
 
 static HAS_PREVIOUS: PerNode<IntGauge> = PerNode::new(|| {
     metrics::gauge(
@@ -64,5 +68,31 @@ impl Secrets {
             Some(previous) => AdminToken::new(token).or(&derived_admin_token(previous)),
             None => AdminToken::new(token),
         }
+    }
+}
+
+impl Node {
+    /// Tells the registry and the peers whether the data disks store the cluster secret. Fails if
+    /// MinIO's variable then asks a store without encryption to start it.
+    pub(crate) async fn note_secret_on_disks(
+        &self,
+        config: &Config,
+        resources: &InitialResources,
+    ) -> anyhow::Result<()> {
+        let (config, registry) = (config.clone(), self.registry());
+        let secret = blocking(&self.environment().tasks, move || config.secret_on_disks()).await;
+        let secret = secret.context("the node is stopping")?;
+        registry.set_secret_on_disks(secret);
+        if secret == SecretOnDisks::Current {
+            self.membership.gossip().publish(SECRET_ON_DISKS, "yes".to_owned());
+            // A new disk has no rows yet, so it cannot know the setting.
+            if resources.encrypts_all
+                && !registry.encrypts_all()
+                && !registry.credentials().is_empty()
+            {
+                secret.forbid("apply MINIO_KMS_AUTO_ENCRYPTION")?;
+            }
+        }
+        Ok(())
     }
 }

@@ -43,3 +43,15 @@ pub enum DefaultKey {
     /// key.
     Named(Option<String>),
 }
+
+/// The cluster secret that is stored on data disks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SecretOnDisks {
+    /// Neither secret is.
+    #[default]
+    Neither,
+    /// Only the previous secret is, and rows may still depend on it.
+    Previous,
+    /// The current secret is.
+    Current,
+}

@@ -42,7 +42,7 @@ use super::records::OwnerId;
 pub use acl::{Acl, CannedAcl, Grant, Grantee, GroupGrants, Permission};
 pub use class::{InvalidStorageClass, StorageClass};
 pub use cors::{CorsRequest, CorsRule};
-pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
+pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey, SecretOnDisks};
 pub use event_kind::EventKind;
 pub use filter_spelling::{EncodingStyle, FilterEncoding, FilterSpelling};
 pub use grants::{Right, Rights};

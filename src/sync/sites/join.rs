@@ -112,6 +112,7 @@ impl Sites {
     #[boxed]
     pub async fn invite(&self) -> Result<(String, UnixMillis), SiteError> {
         self.require_separate()?;
+        self.require_outside_secret()?;
         let key = SiteKey::generate(self.entropy());
         let expires = UnixMillis(self.clock().wall().0.saturating_add(INVITATION_MS));
         let store = |stored: &mut Option<Invitation>| {
@@ -161,6 +162,7 @@ impl Sites {
             self.poll().await;
             return Ok(());
         }
+        self.require_outside_secret()?;
         let missing = "this cluster has no site name yet; specify its name and endpoints";
         let local = request.local.take().ok_or_else(|| SiteError::Invalid(missing.to_owned()))?;
         let local = Site::new(self.validate(local)?, self.cluster_id()?);
@@ -172,6 +174,12 @@ impl Sites {
             Box::pin(self.leave()).await?;
         }
         result
+    }
+
+    /// Fails if the data disks store the cluster secret, because a site receives the keys of all sites.
+    fn require_outside_secret(&self) -> Result<(), SiteError> {
+        let check = self.registry().secret_on_disks().forbid("become a site");
+        check.map_err(|error| SiteError::Refused(error.to_string()))
     }
 
     /// Checks that this cluster can join and can reach the principal, and returns its entries.

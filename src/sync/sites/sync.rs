@@ -209,6 +209,8 @@ impl Sites {
         if registry.is_change_coordinator() && registry.site_hold().is_none() {
             self.advance_mark().await?;
             Box::pin(self.refill_copies()).await?;
+            // The next round repeats an attempt that an upgrade or an outage prevents.
+            drop(registry.share_encrypt_all().await);
         }
         result
     }

@@ -392,6 +392,10 @@ health_codes! {
             differs. The finding is critical on the node whose secret is wrong.",
         action: "Restart the misconfigured nodes with the secret of the other members. During a \
             rotation, also set the old secret as `cluster.previous_secret`.";
+    SecretOnDisks = "SECRET_ON_DISKS", Warning,
+        meaning: "Data is encrypted, but the data disks store the cluster secret that protects its \
+            keys. Or a new secret is configured, and the old one has not left the disks.",
+        action: "Restart with a new secret from outside the disks, and run `quorate secret rewrap`.";
     ServerDown = "SERVER_DOWN", Warning,
         meaning: "No disk of a server is reachable.",
         action: "Start the server and check its log. If its disks are lost, run \

@@ -1,4 +1,4 @@
-//! Health findings and admin errors for a wrong `cluster.secret`.
+//! Health findings and admin errors for a wrong `cluster.secret`, or one that the data disks store.
 //!
 //! A wrong secret shows in two ways. Either this node cannot decrypt stored credentials, or the TLS
 //! handshake with a peer fails because the two nodes share no secret.
@@ -7,9 +7,11 @@ use std::net::SocketAddr;
 
 use crate::admin_api::{AdminError, ErrorKind, Finding, HealthLevel};
 use crate::backend::LocalNode;
+use crate::backend::published::SECRET_ON_DISKS;
 use quorate_base::types::counted;
 use quorate_cluster::membership::Liveness;
 use quorate_registry::is_named_key;
+use quorate_registry::settings::SecretOnDisks;
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;
@@ -17,7 +19,34 @@ use super::node_checks::abbreviated_list;
 impl dyn LocalNode {
     /// Returns the findings about this node's secret and the secrets of its peers.
     pub(super) fn secret_findings(&self) -> Vec<Finding> {
-        self.undecryptable_finding().into_iter().chain(self.mismatch_finding()).collect()
+        let findings =
+            [self.undecryptable_finding(), self.mismatch_finding(), self.exposure_finding()];
+        findings.into_iter().flatten().collect()
+    }
+
+    /// Returns the secret that the data disks of this node or of a running peer store.
+    pub(crate) fn secret_on_disks(&self) -> SecretOnDisks {
+        let peers = self.peers();
+        match peers
+            .iter()
+            .any(|it| it.liveness == Liveness::Up && it.facts.contains_key(SECRET_ON_DISKS))
+        {
+            true => SecretOnDisks::Current,
+            false => self.registry.secret_on_disks(),
+        }
+    }
+
+    fn exposure_finding(&self) -> Option<Finding> {
+        let (secret, code) = (self.secret_on_disks(), HealthCode::SecretOnDisks);
+        let summary = match secret {
+            SecretOnDisks::Previous => "the data disks still store the previous cluster secret",
+            SecretOnDisks::Current if self.registry.uses_cluster_keys() => {
+                "the data disks store the cluster secret, so anyone who has one of them can decrypt \
+                 its encrypted data"
+            }
+            SecretOnDisks::Current | SecretOnDisks::Neither => return None,
+        };
+        Some(code.finding(summary, secret.remedy()))
     }
 
     /// Returns an error if this node has the wrong secret, because its lists of credentials and
