@@ -41,9 +41,9 @@ impl DatabaseOpener<'_> {
         // The WAL also lacks the marker of the last write once its rows are in table files.
         if let Some(SyncRecord { markers, write, .. }) = record
             && synced_through(self.path, markers)? < write.marker
-            && !self.has_all_synced(DBRecoveryMode::PointInTime, through)?
+            && self.complete_mode(through)?.is_none()
         {
-            let cause = "the write-ahead log (*.log) is missing or truncated";
+            let cause = "the write-ahead log (*.log) or another file is missing or truncated";
             return Err(corruption_error(self.path, cause));
         }
         let database = self.recover_synced(through)?;
@@ -60,24 +60,30 @@ impl DatabaseOpener<'_> {
             Err(error) if error.kind() == ErrorKind::Corruption => error,
             other => return other.map_err(|error| open_error(self.path, &error)),
         };
-        for mode in [DBRecoveryMode::PointInTime, DBRecoveryMode::TolerateCorruptedTailRecords] {
-            match self.has_all_synced(mode, through) {
-                Ok(true) => {
-                    let path = self.path.display();
-                    log::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
-                    return self.recover(mode).map_err(|error| open_error(self.path, &error));
-                }
-                // The first mode rejects a torn WAL if some column families have newer rows than
-                // the WAL, which happens after the disk was full.
-                Ok(false) | Err(StoreError::Damaged { .. }) => {}
-                Err(error) => return Err(error),
-            }
+        if let Some(mode) = self.complete_mode(through)? {
+            let path = self.path.display();
+            log::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
+            return self.recover(mode).map_err(|error| open_error(self.path, &error));
         }
         let cause = format!(
             "cannot read acknowledged writes from the metadata store's write-ahead log or its other \
              files ({open_failure})"
         );
         Err(corruption_error(self.path, &cause))
+    }
+
+    /// Returns a mode that accepts a torn WAL and retains all synced rows, if there is one.
+    fn complete_mode(&self, through: u64) -> Result<Option<DBRecoveryMode>, StoreError> {
+        for mode in [DBRecoveryMode::PointInTime, DBRecoveryMode::TolerateCorruptedTailRecords] {
+            match self.has_all_synced(mode, through) {
+                Ok(true) => return Ok(Some(mode)),
+                // The first mode rejects a torn WAL if some column families have newer rows than
+                // the WAL, which happens after the disk was full.
+                Ok(false) | Err(StoreError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
     }
 
     fn recover(&self, mode: DBRecoveryMode) -> Result<DB, rocksdb::Error> {

@@ -85,7 +85,7 @@ impl Deployment {
         match &self {
             Self::Node(resolved) => {
                 reject_server_disk(&resolved.config.node.data_dir)?;
-                check_node_location(&resolved.config.node.data_dir)?;
+                check_node_location(&resolved.config.node)?;
             }
             Self::Server(plan) => plan.check(existing)?,
         }

@@ -16,7 +16,7 @@ use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_migration::OWN_DIRECTORY;
-use quorate_node::config::GeneratedSettings;
+use quorate_node::config::{GeneratedSettings, Node};
 use quorate_node::{drive_of, minio_drive_fault};
 
 use super::label::{Label, ServerRecord, Stage};
@@ -166,13 +166,16 @@ fn reject_bare_mount_point(path: &Path, disks: &[PathBuf]) -> anyhow::Result<()>
     reject_unmounted(path, disks)
 }
 
-/// Fails if a separate node would create its store in `path` although its disk is not mounted.
-pub(super) fn check_node_location(path: &Path) -> anyhow::Result<()> {
-    if [IDENTITY_FILE, "meta"].iter().any(|name| path.join(name).exists()) {
+/// Fails if a separate node would create its store although one of its disks is not mounted.
+pub(super) fn check_node_location(node: &Node) -> anyhow::Result<()> {
+    if [IDENTITY_FILE, "meta"].iter().any(|name| node.data_dir.join(name).exists()) {
         return Ok(());
     }
-    reject_bare_mount_point(&std::path::absolute(drive_of(path))?, &[])
-        .with_context(|| format!("cannot start a new node on '{}'", path.display()))
+    for path in [&node.data_dir].into_iter().chain(&node.disks).chain(&node.fast_disks) {
+        reject_bare_mount_point(&std::path::absolute(drive_of(path))?, &[])
+            .with_context(|| format!("cannot start a new node on '{}'", path.display()))?;
+    }
+    Ok(())
 }
 
 /// Labels a disk at the first start of its server.

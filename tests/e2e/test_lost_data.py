@@ -29,6 +29,7 @@ def lose_segments(node: Node) -> None:
     node.stop()
     for path in node.data_dir.rglob("*.seg"):
         path.unlink()
+    node.variables["QUORATE_ACCEPT_LOSS"] = "true"
     node.start("ready")
 
 

@@ -34,7 +34,7 @@ impl AdminPort {
         let (handler, receiver) = watch::channel(None);
         let api = Api::new(move |request| respond(request, receiver.clone(), Arc::clone(&clock)));
         let certificate =
-            config.admin.tls_listen.map(|_| certificates::read(config)).transpose()?;
+            config.admin.tls_listen.map(|_| certificates::open(config)).transpose()?.flatten();
         for port in HttpPort::all(config).into_iter().filter(|it| it.service == Service::Admin) {
             listeners.bind(port, certificate.as_ref(), api.clone()).await?;
         }

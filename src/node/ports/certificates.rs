@@ -21,7 +21,19 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(3_600);
 /// # Errors
 /// Returns an error if the certificate cannot be read or generated.
 pub(crate) fn open(config: &Config) -> anyhow::Result<Option<Tls>> {
-    config.serves_https().then(|| read(config)).transpose()
+    if !config.serves_https() {
+        return Ok(None);
+    }
+    let directory = config.node.data_dir.join("tls");
+    let [certificate, key] = ["cert.pem", "key.pem"].map(|name| directory.join(name));
+    if config.s3.tls_cert.is_some() || !(certificate.exists() || key.exists()) {
+        return read(config).map(Some);
+    }
+    // A new pair would overwrite a file whose partner is only missing.
+    Tls::from_files(&certificate, &key).map(Some).with_context(|| {
+        let directory = directory.display();
+        format!("restore the certificate in '{directory}', or delete that directory to renew it")
+    })
 }
 
 /// Loads the configured certificate, or else loads or generates a self-signed one.
@@ -30,19 +42,7 @@ pub(crate) fn read(config: &Config) -> anyhow::Result<Tls> {
         (Some(certificate), Some(key)) => Ok(Tls::from_files(certificate, key)?),
         _ => {
             let domains = [&config.s3.root_domains[..], &config.website.root_domains[..]].concat();
-            let directory = config.node.data_dir.join("tls");
-            let [certificate, key] = ["cert.pem", "key.pem"].map(|name| directory.join(name));
-            // A new pair would overwrite the file that is left.
-            let loaded = match certificate.exists() || key.exists() {
-                true => Tls::from_files(&certificate, &key),
-                false => return Ok(Tls::self_signed(&directory, &domains)?),
-            };
-            loaded.with_context(|| {
-                let directory = directory.display();
-                format!(
-                    "restore the certificate in '{directory}', or delete that directory to renew it"
-                )
-            })
+            Ok(Tls::self_signed(&config.node.data_dir.join("tls"), &domains)?)
         }
     }
 }
