@@ -274,21 +274,22 @@ impl Registry {
     /// Starts a turn of the exchange. Returns the number of voters that it must include, so that
     /// requests never wait for a renewal.
     pub(super) fn voters_for_lease(&self, layout: &Layout) -> usize {
-        self.note_absent_members(layout);
+        self.note_absent_members(layout, &[]);
         let is_used = std::mem::take(&mut self.observe_time().0.is_used);
         if is_used { self.lease_quorum(layout).1.div_ceil(2) } else { 0 }
     }
 
-    /// Records which members can renew no lease, because they are down or cannot store changes.
-    fn note_absent_members(&self, layout: &Layout) {
+    /// Records which members can renew no lease. They are down, or have `missed` a change that they
+    /// cannot store.
+    fn note_absent_members(&self, layout: &Layout, missed: &[NodeId]) {
         let (context, peers) = (self.coordinator.context(), self.coordinator.peers());
+        let (now, before) = (context.clock.monotonic(), self.lease.state.lock().absent.clone());
+        let is_behind = |node: &NodeId| missed.contains(node) || before.contains_key(node);
         let members = layout.members().iter().map(|it| it.node).filter(|it| *it != context.node);
-        let absent: Vec<NodeId> =
-            members.filter(|it| !self.is_up(*it) || !peers.takes_writes(*it)).collect();
-        let (now, mut state) = (context.clock.monotonic(), self.lease.state.lock());
-        let since = |node: NodeId| (node, state.absent.get(&node).copied().unwrap_or(now));
-        let absent = absent.into_iter().map(since).collect();
-        state.absent = absent;
+        let absent =
+            members.filter(|it| !self.is_up(*it) || (is_behind(it) && !peers.takes_writes(*it)));
+        let absent = absent.map(|node| (node, before.get(&node).copied().unwrap_or(now))).collect();
+        self.lease.state.lock().absent = absent;
     }
 
     /// Waits until none of `missed` can act on the predecessor of the committed `record`.
@@ -304,7 +305,7 @@ impl Registry {
         }
         let clock = &*self.coordinator.context().clock;
         let (committed, offer_end) = (clock.monotonic(), deadline_in(clock, OFFER_TIMEOUT));
-        self.note_absent_members(layout);
+        self.note_absent_members(layout, &missed);
         let outlast = |node: NodeId| async move {
             let absent = self.lease.state.lock().absent.get(&node).copied();
             let lease_end = absent.map_or(committed, |it| it.min(committed)) + LEASE_END;

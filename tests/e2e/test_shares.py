@@ -25,7 +25,7 @@ def stall(open_sockets: contextlib.ExitStack, method: str, address: str, source:
     peer.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     peer.bind((source, 0))
     peer.connect((url.hostname, url.port))
-    body = "Content-Length: 1000\r\nExpect: 100-continue\r\n" if method == "PUT" else ""
+    body = "Content-Type: application/json\r\nContent-Length: 1000\r\nExpect: 100-continue\r\n" if method != "GET" else ""
     peer.sendall(f"{method} {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\n{body}\r\n".encode())
     return int(peer.recv(12, socket.MSG_WAITALL)[-3:])
 
@@ -50,6 +50,15 @@ def test_slow_downloads_leave_slots_to_other_clients(new_cluster: Callable[..., 
             assert stall(sockets, "GET", second, "127.0.0.2") == 200
             node.s3().list_buckets()
         until(lambda: node.metric("quorate_http_connections") <= 8, 30, lambda: "the downloads have ended")
+
+
+def test_unfinished_sign_ins_leave_slots_to_other_clients(new_cluster: Callable[..., Cluster]) -> None:
+    (node,) = new_cluster(1, more_config=f"[limits]\nrequests = {SLOTS}\n").nodes
+
+    with contextlib.ExitStack() as sockets:
+        statuses = [stall(sockets, "POST", f"{node.admin_url}/console/api/session") for _ in range(SLOTS)]
+        assert statuses == [100] * 12 + [503] * 4
+        node.cli("bucket", "list")
 
 
 def test_a_server_has_one_share_and_one_rate_limit(tmp_path: pathlib.Path) -> None:

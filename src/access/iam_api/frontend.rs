@@ -200,7 +200,7 @@ impl IamFrontend {
             QueryError::new(Code::Throttling, message)
         };
         let buffer = self.shared.buffers.0.try_acquire(address, length).map_err(|_| busy())?;
-        let slot = self.shared.config.limiter.request_slot(Sender::new(None, peer));
+        let slot = self.shared.config.limiter.request_slot(Sender::unverified(peer));
         let _slot = slot.receiving(&body).map_err(|_| busy())?;
         let clock = &*self.shared.config.clock;
         let read = Limited::new(body, length).collect();

@@ -43,6 +43,12 @@ impl Sender {
         }
     }
 
+    /// Identifies a client that authenticates itself in the body of its request.
+    #[must_use]
+    pub fn unverified(peer: Option<Caller>) -> Self {
+        Self { account: 2, ..Self::new(None, peer) }
+    }
+
     /// Identifies a client that only another site authenticates.
     #[must_use]
     pub fn forwarded(peer: Option<Caller>) -> Self {

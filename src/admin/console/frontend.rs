@@ -14,7 +14,7 @@ use tower::ServiceExt as _;
 
 use quorate_access::audit::{self, Api as AuditedApi, Recorder};
 use quorate_access::identity_providers::Federation;
-use quorate_access::rate_limit::{Attempt, SignInThrottle};
+use quorate_access::rate_limit::{Attempt, RateLimiter, Sender, SignInThrottle};
 use quorate_base::env::{Clock, Entropy};
 use quorate_catalog::Catalog;
 use quorate_network::http::Caller;
@@ -70,6 +70,8 @@ pub struct ConsoleConfig {
     pub recorder: Recorder,
     /// The identity providers, which may include a client for single sign-on.
     pub federation: Arc<Federation>,
+    /// The limiter that divides the request slots among their senders.
+    pub limiter: RateLimiter,
     /// The throttle on wrong passwords and tokens.
     pub sign_ins: Arc<SignInThrottle>,
 }
@@ -83,7 +85,10 @@ pub(super) struct ConsoleState {
 
 /// HTTP service of the console. It is cheap to clone.
 #[derive(Clone)]
-pub struct Console(Router);
+pub struct Console {
+    routes: Router,
+    limiter: RateLimiter,
+}
 
 impl Console {
     /// Creates a console with no sessions.
@@ -113,7 +118,9 @@ impl Console {
             .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
             .layer(map_response(add_security_headers));
         let (sessions, archives) = (Sessions::default(), Archives::default());
-        Self(routes.with_state(Arc::new(ConsoleState { config, sessions, archives })))
+        let limiter = config.limiter.clone();
+        let state = Arc::new(ConsoleState { config, sessions, archives });
+        Self { routes: routes.with_state(state), limiter }
     }
 
     /// Returns whether a request on the admin port belongs to the console: it has a console path,
@@ -131,7 +138,15 @@ impl Console {
     /// Handles one request. Errors are returned as HTTP responses.
     pub async fn handle(self, request: Request) -> Response {
         audit::via_console();
-        self.0.oneshot(request).await.unwrap_or_else(|never| match never {})
+        let slot =
+            self.limiter.request_slot(Sender::unverified(request.extensions().get().copied()));
+        // The other APIs count the requests that the console passes to them.
+        let is_own = request.uri().path().starts_with("/console/api/");
+        let _slot = match is_own.then(|| slot.receiving(request.body())).transpose() {
+            Ok(slot) => slot,
+            Err(error) => return ConsoleError::Unavailable(error.to_string()).into_response(),
+        };
+        self.routes.oneshot(request).await.unwrap_or_else(|never| match never {})
     }
 }
 

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 
 use quorate_access::audit::Recorder;
 use quorate_access::identity_providers::Federation;
-use quorate_access::rate_limit::SignInThrottle;
+use quorate_access::rate_limit::{RateLimiter, SignInThrottle};
 use quorate_admin::console::{Api, Console, ConsoleConfig, S3Ports};
 
 use crate::config::Config;
@@ -24,6 +24,7 @@ pub(crate) struct ConsoleBackends<'a> {
     pub(crate) kv: Api,
     pub(crate) recorder: Recorder,
     pub(crate) federation: Arc<Federation>,
+    pub(crate) limiter: RateLimiter,
     pub(crate) sign_ins: Arc<SignInThrottle>,
 }
 
@@ -42,7 +43,8 @@ pub(crate) fn handlers(
     node: &Node,
     backends: ConsoleBackends<'_>,
 ) -> ConsoleHandlers {
-    let ConsoleBackends { admin, admin_token, s3, kv, recorder, federation, sign_ins } = backends;
+    let ConsoleBackends { admin, admin_token, s3, kv, recorder, federation, limiter, sign_ins } =
+        backends;
     let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),
@@ -59,6 +61,7 @@ pub(crate) fn handlers(
         kv,
         recorder,
         federation,
+        limiter,
         sign_ins,
     });
     let shared = console.clone();

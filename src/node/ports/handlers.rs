@@ -75,6 +75,7 @@ impl Handlers {
             kv: Api::new(kv.clone()),
             recorder: recorder.clone(),
             federation,
+            limiter: frontends.s3.rate_limiter(),
             sign_ins,
         };
         let console = console::handlers(config, node, backends);
