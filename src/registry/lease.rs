@@ -279,6 +279,13 @@ impl Registry {
         if is_used { self.lease_quorum(layout).1.div_ceil(2) } else { 0 }
     }
 
+    /// Records that `peer` is running, so that it may have renewed its lease.
+    pub fn note_contact(&self, peer: NodeId) {
+        if !self.is_up(peer) || self.coordinator.peers().takes_writes(peer) {
+            self.lease.state.lock().absent.remove(&peer);
+        }
+    }
+
     /// Records which members can renew no lease. They are down, or have `missed` a change that they
     /// cannot store.
     fn note_absent_members(&self, layout: &Layout, missed: &[NodeId]) {
@@ -311,8 +318,9 @@ impl Registry {
             let lease_end = absent.map_or(committed, |it| it.min(committed)) + LEASE_END;
             let offer = self.coordinator.replicate(node, row, ALL_MEMBERS, record.clone());
             if !matches!(timeout_at(clock, lease_end.max(offer_end), offer).await, Some(Ok(_))) {
-                clock.sleep_until(lease_end).await;
+                return clock.sleep_until(lease_end).await;
             }
+            self.note_contact(node);
         };
         join_all(missed.into_iter().map(outlast)).await;
     }

@@ -229,8 +229,7 @@ impl Registry {
                     // The node that committed the current row may have failed before it propagated the
                     // row.
                     if let Some(record) = current.record {
-                        self.propagate(&row, record, (Propagation::Quorum, AccessChange::Harmless))
-                            .await?;
+                        self.propagate(&row, record, (Propagation::Quorum, access)).await?;
                     }
                     Err(RegistryError::Superseded)
                 }

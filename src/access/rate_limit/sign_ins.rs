@@ -59,7 +59,7 @@ impl Attempt<'_> {
         let (own, common) = match self {
             Self::AdminToken(_) => (Subject::AdminToken, None),
             Self::Password(name) | Self::Ldap(name) => (
-                Subject::Name(self.method(), murmur128(name.as_bytes())),
+                Subject::Name(self.method(), murmur128(name.trim().to_lowercase().as_bytes())),
                 Some((Subject::AllNames, FOR_ALL_NAMES)),
             ),
         };

@@ -1,5 +1,7 @@
 //! The check that this node's buckets and credentials are current enough to authorize a request.
 
+use http::Method;
+
 use quorate_catalog::CatalogError;
 use quorate_cluster::tables::Outcome;
 
@@ -25,7 +27,13 @@ impl S3Frontend {
             let source = percent::decode(source).unwrap_or_default();
             source.split('/').find(|it| !it.is_empty()).is_some_and(|it| registry.is_sloppy(it))
         };
+        // A change of the bucket's settings could make revoked access permanent.
+        let is_setting =
+            request.key.is_none() && matches!(request.method, Method::PUT | Method::DELETE);
         let is_sloppy = || {
+            if is_setting {
+                return false;
+            }
             // A presigned URL carries headers in its query.
             let in_query =
                 request.query.pairs.iter().filter(|it| it.0.eq_ignore_ascii_case(COPY_SOURCE));

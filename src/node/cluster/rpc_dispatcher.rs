@@ -79,7 +79,10 @@ impl RpcDispatcher {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
             TURN_SERVICE => self.coordinator.serve_turn(request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
-            REGISTRY_SERVICE => self.serve_catalog(request).await.map(inline_response),
+            REGISTRY_SERVICE => {
+                self.catalog.registry().note_contact(context.peer);
+                self.serve_catalog(request).await.map(inline_response)
+            }
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),

@@ -310,7 +310,8 @@ health_codes! {
         action: "Run `quorate cluster init --expect N`, where N is the number of initial nodes.";
     NoMetadataQuorum = "NO_METADATA_QUORUM", Warning,
         meaning: "No majority of the metadata voters is available, so members, buckets and \
-            credentials cannot be changed.",
+            credentials cannot be changed. Without half of the voters, only sloppy buckets are \
+            served.",
         action: "Start the nodes that the finding names. Rebuild any node whose data is lost with \
             `quorate node rebuild NAME`, which needs no quorum.";
     NoRedundancy = "NO_REDUNDANCY", Notice,
@@ -474,6 +475,10 @@ health_codes! {
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",
         action: "Start the nodes that are down.";
+    UnlistedProxy = "UNLISTED_PROXY", Warning,
+        meaning: "In the last 10 minutes, a proxy on an internal network forwarded a request whose \
+            client is unknown. Policies that depend on the address or transport deny such requests.",
+        action: "Add the proxy to `s3.trusted_proxies`, and make it set `X-Forwarded-For`.";
     UpgradeHeld = "UPGRADE_HELD", Warning,
         meaning: "All members run a new release, but a hold keeps the formats of the previous one. \
             The nodes can be rolled back, and the features that need new formats are off.",

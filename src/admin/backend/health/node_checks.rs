@@ -60,6 +60,7 @@ impl dyn LocalNode {
         findings.extend(general(vault::findings(peers)));
         findings.extend(audit_findings(peers));
         findings.extend(general(providers::findings(peers)));
+        findings.extend(general(super::proxies::finding(peers, self.clock.wall())));
         findings.extend(peers.iter().filter_map(super::damage::finding));
         findings.extend(peers.iter().filter_map(backup_finding));
         findings.extend(general(self.target_findings()));

@@ -79,7 +79,8 @@ const LISTING_PARAMETERS: [&str; 7] =
 /// `request` starts.
 ///
 /// Any account can create a bucket that is named like the endpoint. To keep it from blocking the
-/// path-style requests of others, a stranger's bucket counts only for buckets that came after it.
+/// path-style requests of others, a stranger's bucket counts only for buckets that came after it, and
+/// never for the clients that have a grant on those.
 pub(crate) fn may_mean(
     registry: &Registry,
     (request, account): (&Request, Option<&OwnerId>),
@@ -92,7 +93,10 @@ pub(crate) fn may_mean(
     has_right(Right::Read)
         || has_right(Right::Write)
         || in_path.is_some_and(|it| {
-            it.owner == in_host.owner || (admits_others && in_host.created <= it.created)
+            let is_own = account.is_some_and(|account| {
+                it.allows(account, Right::Read) || it.allows(account, Right::Write)
+            });
+            it.owner == in_host.owner || (admits_others && !is_own && in_host.created <= it.created)
         })
 }
 
