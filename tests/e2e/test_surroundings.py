@@ -1,4 +1,4 @@
-"""What a start concludes from its machine: the mounts, the addresses and the memory. Each test has its own namespaces."""
+"""What a start concludes from the mounts, addresses and memory of its machine, in namespaces of the test."""
 
 import concurrent.futures
 import ctypes
