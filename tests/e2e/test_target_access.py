@@ -62,6 +62,8 @@ def test_a_name_admits_no_other_account_and_a_new_owner_needs_consent(new_cluste
         for bucket in ("logs-tenant", "later"):
             tenant.create_bucket(Bucket=bucket)
             assert not may_notify(tenant, logs, bucket) and not may_notify(tenant, default, bucket)
+        target(node, "set", "logs", "--allow", "logs-*,later,another")
+        assert not may_notify(tenant, logs, "logs-tenant")
         assert may_notify(own, default) and may_notify(own, logs, "logs-own")
 
         node.cli("bucket", "set-owner", "logs-own", key[0])

@@ -119,6 +119,29 @@ impl Registry {
         }
     }
 
+    /// Unbinds the accounts that match only entries of the earlier list `allow`, and that were not among
+    /// its `owners`. An edit of other entries must not admit them, whereas a repeated list does.
+    pub(super) fn drop_unchosen_owners(
+        &self,
+        target: &mut Target,
+        allow: &[String],
+        owners: &[String],
+    ) {
+        if owners.is_empty() || target.owners.is_empty() || target.allow == allow {
+            return;
+        }
+        let added: Vec<&String> = target.allow.iter().filter(|it| !allow.contains(it)).collect();
+        let mut named = self.buckets();
+        named.retain(|bucket| added.iter().any(|it| matches_pattern(it, bucket.name.as_str())));
+        let mut chosen: Vec<String> = named.iter().map(|it| number_of(&it.owner)).collect();
+        chosen.extend(owners.iter().cloned());
+        target.owners.retain(|number| chosen.contains(number));
+        // Without an owner, the names would apply to every account.
+        if target.owners.is_empty() {
+            target.owners.push(number_of(&self.operator_account()));
+        }
+    }
+
     /// Returns the root account, or else the only account of a cluster that has no root credential.
     fn operator_account(&self) -> OwnerId {
         let credentials = self.credentials();

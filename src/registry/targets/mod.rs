@@ -405,6 +405,7 @@ impl Registry {
             self.check_disabling(target)?;
             if target.allow != allow || target.owners != owners {
                 self.resolve_for_operator(target);
+                self.drop_unchosen_owners(target, &allow, &owners);
             }
             if target.name != name || target.s3.is_some() != was_s3 {
                 let reason = "an S3 target and an event target cannot replace each other; add a \
