@@ -53,6 +53,8 @@ pub(super) struct Skip {
 pub(super) struct Start {
     pub(super) file: FileId,
     pub(super) content: Digest,
+    /// The digests of the names and of the values of the variables that the file refers to.
+    variables: [Digest; 2],
     /// The file's modification time in Unix milliseconds, or 0 if that is meaningless.
     pub(super) mtime: u64,
     /// The time at which the file got this content, in Unix milliseconds.
@@ -146,11 +148,14 @@ impl Edition<'_> {
 /// Returns the time at which a node's file got its content. `next` has the new content and `mtime`.
 fn time_of_change(next: &Start, previous: Option<&Start>, newest: Option<&Start>, now: u64) -> u64 {
     let now = now.max(newest.map_or(0, |it| it.time() + 1));
+    let has_new_values =
+        |it: &Start| it.variables[0] == next.variables[0] && it.variables[1] != next.variables[1];
     match (previous, newest) {
         (Some(it), _) if it.content == next.content => it.changed,
         (_, Some(it)) if it.content == next.content => it.changed,
-        // The content came from a variable, or the file has no date.
-        _ if next.mtime == 0 || previous.is_some_and(|it| it.mtime == next.mtime) => now,
+        // Neither a variable nor a file of a build system has a date.
+        _ if next.mtime == 0 || previous.is_some_and(has_new_values) => now,
+        (Some(it), _) if it.mtime == next.mtime => now,
         // A rollback replaces the newest version with a file that has kept its old date.
         (Some(it), Some(newest)) if it.content == newest.content && next.mtime <= newest.time() => {
             now
@@ -184,6 +189,7 @@ impl Author {
         // A time in the future would make all later files look older.
         let mtime = Some(edition.mtime).filter(|it| (DATED_FROM_UNIX_MS..=now).contains(it));
         let mut start = Start { file, content, mtime: mtime.unwrap_or(0), ..Start::default() };
+        start.variables = edition.file.variables;
         let newest =
             history.starts.values().filter(|it| it.file == file).max_by_key(|it| it.time());
         start.changed = time_of_change(&start, previous, newest, now);

@@ -42,6 +42,8 @@ pub(super) struct Declaration {
     pub(super) digest: Digest,
     /// The digest of all declared values, including those from variables and other files.
     pub(super) content: Digest,
+    /// The digests of the names and of the values of the variables that the file refers to.
+    pub(super) variables: [Digest; 2],
 }
 
 impl Lines {
@@ -152,7 +154,15 @@ impl Declaration {
     /// Returns a declaration that has no text.
     pub(super) fn of_state(state: State) -> Self {
         let (lines, content) = (Lines::default(), content_of(&state));
-        Self { account: None, name: None, state, lines, digest: content, content }
+        Self {
+            account: None,
+            name: None,
+            state,
+            lines,
+            digest: content,
+            content,
+            variables: <_>::default(),
+        }
     }
 
     /// Parses a file. `resolve` supplies the variables and files that it refers to.

@@ -52,7 +52,10 @@ use quorate_macros::boxed;
 use quorate_sync::sites::Placements;
 
 use apply::Run;
+use file::Declaration;
+use history::History;
 use plan::Mode;
+use schema::State;
 use scope::Scope;
 
 pub use error::SetupError;
@@ -114,11 +117,7 @@ impl Setup<'_> {
         Scope::new(*self, account, Level::Strong)?.export(account)
     }
 
-    fn scope_of(
-        &self,
-        file: &file::Declaration,
-        default_level: Level,
-    ) -> Result<Scope<'_>, SetupError> {
+    fn scope_of(&self, file: &Declaration, default_level: Level) -> Result<Scope<'_>, SetupError> {
         Scope::new(*self, file.account.as_deref(), default_level).map_err(|error| match error {
             SetupError::Invalid { message, .. } => {
                 SetupError::Invalid { line: file.lines.of("account"), message }
@@ -166,8 +165,27 @@ impl Setup<'_> {
             mtime: file.modified,
             confirmed: None,
         };
-        self.forget_skipped(Some(&run.scope.document_name()?)).await?;
-        run.apply().await.map(|report| log_changes(&report, "setup file"))
+        log_changes(&run.apply().await?, "setup file");
+        self.leave_other_accounts(&run).await?;
+        self.forget_skipped(Some(&run.scope.document_name()?)).await
+    }
+
+    /// Withdraws what this node's earlier files declared for other accounts than that of `run`.
+    #[boxed]
+    async fn leave_other_accounts(&self, run: &Run<'_>) -> Result<(), SetupError> {
+        let (registry, empty) = (self.catalog.registry(), Declaration::of_state(State::new()));
+        let node = self.catalog.coordinator().context().node.to_string();
+        for name in self.file_documents() {
+            let Ok(Some(history)) = registry.document::<History>(&name) else { continue };
+            if let Some(owner) = history.owner.as_ref().filter(|it| **it != run.scope.owner)
+                && history.starts.get(&node).is_some_and(|it| it.content != empty.content)
+                && registry.account(owner).is_ok()
+            {
+                let scope = Scope::of_owner(*self, owner.clone(), Level::Strong);
+                log_changes(&Run { scope, file: &empty, ..*run }.apply().await?, "setup file");
+            }
+        }
+        Ok(())
     }
 
     /// Applies the file of a starting node, and retries until that succeeds.

@@ -16,7 +16,7 @@ use super::scope::{Scope, VARIABLES_DOCUMENT};
 
 impl Setup<'_> {
     /// Returns the names of the histories that this cluster keeps of setup files.
-    fn file_documents(&self) -> Vec<String> {
+    pub(super) fn file_documents(&self) -> Vec<String> {
         let Ok(layout) = self.catalog.coordinator().layout() else { return Vec::new() };
         let mut names = self.catalog.registry().document_names(Registry::SETUP_DOCUMENT_PREFIX);
         names.retain(|name| name.ends_with(&format!("/{}", layout.cluster())));

@@ -13,6 +13,7 @@ use quorate_base::types::decode_text;
 
 use super::error::SetupError;
 use super::file::{BYTES_MAX, Declaration};
+use super::history::Digest;
 
 /// A valid setup file.
 pub struct SetupFile {
@@ -79,7 +80,10 @@ impl SetupFile {
             inputs.insert(reference.to_owned(), value.clone());
             within_limit(bytes).map(|()| value)
         };
-        let declaration = Declaration::parse(&text, &mut resolve)?;
+        let mut declaration = Declaration::parse(&text, &mut resolve)?;
+        let (names, values): (Vec<&String>, Vec<&String>) =
+            inputs.iter().filter(|it| it.0.starts_with("env:")).unzip();
+        declaration.variables = [names, values].map(|it| Digest::of("", &serde_json::json!(it)));
         // Links stay unresolved, because their destination often changes with each version.
         let path = std::path::absolute(path).ok().filter(|it| !it.starts_with("/dev"));
         let path = path.map(|it| it.to_string_lossy().into_owned());

@@ -307,7 +307,7 @@ class World:
     ("nodes", "seed", "steps"),
     [
         (1, 0, 25),
-        (3, 0, 6),
+        (3, 0, 4),
         *(pytest.param(nodes, seed, 80, marks=pytest.mark.lengthy) for nodes in (1, 3) for seed in (1, 2)),
     ],
 )

@@ -149,6 +149,13 @@ def test_a_file_that_has_moved_reports_the_access_of_its_old_path(node: NewNode,
     assert not can_list(it, APP_KEY)
 
 
+def test_a_file_that_turns_to_another_account_withdraws_its_access_in_the_first(node: NewNode) -> None:
+    it = started(node(PRIVATE))
+    assert it.run("key", "create", "tenant").returncode == 0 and can_list(it, APP_KEY)
+    write(it.said["QUORATE_SETUP"], "account = 'tenant'\n[buckets.other]")
+    assert not can_list(started(it), APP_KEY)
+
+
 def test_a_failed_command_lists_what_it_has_stored(node: NewNode, tmp_path: pathlib.Path) -> None:
     it = started(node("[buckets.site]\nversioning = true"))
     # The registry rejects this level only when it is stored.
