@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use serde_json::json;
 
 use quorate_admin::admin_api::{SetupAction, SetupReport};
 use quorate_catalog::ListUploads;
@@ -64,7 +65,15 @@ impl Run<'_> {
     }
 
     fn state(&self, history: &History) -> Result<State, SetupError> {
-        self.scope.state(self.file.state.keys().cloned().chain(history.entities()).collect())
+        let entities = self.file.state.keys().cloned().chain(history.entities());
+        let mut state = self.scope.state(entities.collect())?;
+        // A file may spell out the allow list that a target has by default.
+        for (entity, fields) in state.iter_mut().filter(|it| it.0.kind == Kind::Target) {
+            let declared = self.file.state.get(entity).and_then(|it| it.get("allow"));
+            let stored = self.scope.registry().target(&entity.name).map(|it| json!(it.allow));
+            fields.extend(stored.filter(|it| Some(it) == declared).map(|it| ("allow", it)));
+        }
+        Ok(state)
     }
 
     fn plan(&self, history: &History) -> Result<Vec<EntityPlan>, SetupError> {
@@ -303,7 +312,7 @@ impl Run<'_> {
         let (scope, registry) = (&self.scope, self.scope.registry());
         let mut planned: BTreeMap<Entity, Option<Target>> = BTreeMap::new();
         for plan in changing(plans, Kind::Target) {
-            let target = (!is_deleted(plan)).then(|| targets::projected(registry, plan));
+            let target = (!is_deleted(plan)).then(|| targets::projected(scope, plan));
             planned.insert(plan.entity.clone(), target.transpose()?);
         }
         let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -371,10 +380,12 @@ impl Run<'_> {
         let (registry, entity) = (self.scope.registry(), &plan.entity);
         let stored = if plan.creates() {
             let target =
-                targets::projected(registry, plan).map_err(|it| self.file.lines.error(it))?;
+                targets::projected(&self.scope, plan).map_err(|it| self.file.lines.error(it))?;
             registry.add_target(target).await
         } else {
-            registry.update_target(&entity.name, |target| targets::edit(plan, target)).await
+            registry
+                .update_target(&entity.name, |target| targets::edit(&self.scope, plan, target))
+                .await
         };
         stored.map(drop).map_err(|error| self.target_failure(entity, error))
     }

@@ -20,7 +20,6 @@ use super::plan::EntityPlan;
 use super::rules::{by_target, target_of};
 use super::schema::{Entity, Kind};
 use super::scope::Scope;
-use super::targets::is_internal;
 
 /// Returns the declarable settings of a stored bucket.
 pub(super) fn state_of(registry: &Registry, bucket: &BucketRecord) -> BucketState {
@@ -32,7 +31,7 @@ pub(super) fn state_of(registry: &Registry, bucket: &BucketRecord) -> BucketStat
         }
     }
     for subscription in settings.subscriptions.of(Purpose::Replication) {
-        if !is_internal(registry, &subscription.target) {
+        if !registry.is_internal_target(&subscription.target) {
             replication.extend(subscription.replication_rules().iter().cloned());
         }
     }
@@ -98,6 +97,11 @@ impl Scope<'_> {
                 return Err(entity.problem(field, reason));
             }
         }
+        if plan.writes().any(|it| it.0 == "encryption") {
+            let before = old.as_ref().and_then(|it| it.settings.encryption.as_ref());
+            let allowed = registry.check_encryption_rule(before, new.settings.encryption.as_ref());
+            allowed.map_err(|error| entity.problem("encryption", error))?;
+        }
         if old.is_none() && !plan.writes().any(|it| it.0 == "kv") {
             new.settings.kv = KvMode::for_level(new.level);
         }
@@ -161,7 +165,7 @@ impl Scope<'_> {
                     .unwrap_or_else(stored)
                 {
                     None => "does not exist; declare it under [targets]",
-                    Some(_) if is_internal(self.registry(), name) => "belongs to a backup",
+                    Some(_) if self.registry().is_internal_target(name) => "belongs to a backup",
                     Some(it) if (it.kind() == TargetKind::S3) != (field == "replication") => {
                         "has the wrong kind; replication needs an S3 target, and events any other"
                     }
@@ -231,7 +235,7 @@ impl Scope<'_> {
             }
             "replication" => {
                 let replace = |stored: &mut BTreeMap<String, Vec<ReplicationRule>>| {
-                    stored.retain(|target, _| is_internal(registry, target));
+                    stored.retain(|target, _| registry.is_internal_target(target));
                     stored.extend(by_target(&new.replication, |it| &it.arn));
                 };
                 registry.edit_replication(&bucket, &replace).await

@@ -201,8 +201,10 @@ impl<'a> Scope<'a> {
     fn fields_of(&self, account: Option<&Account>, entity: &Entity) -> Option<Fields> {
         let (registry, name) = (self.registry(), entity.name.as_str());
         match entity.kind {
-            Kind::Target if targets::is_internal(registry, name) => None,
-            Kind::Target => registry.target(name).map(|target| targets::fields_of(&target)),
+            Kind::Target if registry.is_internal_target(name) => None,
+            Kind::Target => {
+                registry.target(name).map(|target| targets::fields_of(&target, &self.owner))
+            }
             Kind::Bucket => {
                 let bucket = registry.bucket(name).filter(|it| it.owner == self.owner)?;
                 let state = buckets::state_of(registry, &bucket);

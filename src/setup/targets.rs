@@ -5,14 +5,14 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use quorate_admin::admin_api::TargetRequest;
-use quorate_registry::backup::backup_label;
 use quorate_registry::{
-    DEFAULT_BACKLOG_LIMIT, OverflowPolicy, PayloadFormat, Registry, Target, TargetError, TargetUrl,
+    DEFAULT_BACKLOG_LIMIT, OverflowPolicy, OwnerId, PayloadFormat, Target, TargetError, TargetUrl,
 };
 
 use super::input::{Input, Parsed};
 use super::plan::EntityPlan;
 use super::schema::Fields;
+use super::scope::Scope;
 
 /// Returns the value that restores the default of a field in a request.
 fn default_of(field: &str) -> Value {
@@ -31,15 +31,6 @@ fn without_default(field: &str, value: Value) -> Value {
     if value == default_of(field) { Value::Null } else { value }
 }
 
-/// Returns whether a backup or a restore manages the target, so that no setup file may.
-pub(super) fn is_internal(registry: &Registry, name: &str) -> bool {
-    let is_of_backup = name.starts_with("backup-")
-        && registry
-            .backup_plan()
-            .is_some_and(|it| it.copies.keys().any(|it| backup_label(it) == name));
-    is_of_backup || registry.target(name).is_some_and(|it| it.connection.role.is_some())
-}
-
 pub(super) fn canonical(field: &str, input: &Input<'_>) -> Parsed<Value> {
     let value = match field {
         "proxy" | "sts_url" if input.value == "" => Value::Null,
@@ -54,7 +45,8 @@ pub(super) fn canonical(field: &str, input: &Input<'_>) -> Parsed<Value> {
     Ok(without_default(field, value))
 }
 
-pub(super) fn fields_of(target: &Target) -> Fields {
+/// Returns the fields of a target. By default, it allows the account of the file, which is `owner`.
+pub(super) fn fields_of(target: &Target, owner: &OwnerId) -> Fields {
     let (remote, connection) = (target.s3.as_ref(), &target.connection);
     let url = |url: Option<&TargetUrl>| Value::from(url.map(TargetUrl::expose));
     let fields = [
@@ -67,7 +59,7 @@ pub(super) fn fields_of(target: &Target) -> Fields {
         ("auth_token", json!(target.auth_token)),
         ("proxy", url(connection.proxy.as_ref())),
         ("ca_pem", target.ca_pem.as_deref().map(str::trim).into()),
-        ("allow", json!(target.allow)),
+        ("allow", json!((!target.allows_only(owner)).then_some(&target.allow))),
         ("format", json!(target.format)),
         ("backlog_limit", target.backlog_limit.into()),
         ("overflow", json!(target.overflow)),
@@ -83,7 +75,11 @@ pub(super) fn fields_of(target: &Target) -> Fields {
 }
 
 /// Applies the writes of `plan` to a target.
-pub(super) fn edit(plan: &EntityPlan, target: &mut Target) -> Result<(), TargetError> {
+pub(super) fn edit(
+    scope: &Scope<'_>,
+    plan: &EntityPlan,
+    target: &mut Target,
+) -> Result<(), TargetError> {
     let mut request = Map::new();
     // A new secret key removes the session token, unless the request repeats that token.
     let token = plan.unwritten.get("session_token").map(|value| ("session_token", value));
@@ -94,13 +90,17 @@ pub(super) fn edit(plan: &EntityPlan, target: &mut Target) -> Result<(), TargetE
         }
     }
     let change = serde_json::from_value::<TargetRequest>(request.into());
-    change.map_err(|error| TargetError::Invalid(error.to_string()))?.apply(target)
+    change.map_err(|error| TargetError::Invalid(error.to_string()))?.apply(target)?;
+    if plan.creates() || plan.writes().any(|it| it.0 == "allow") {
+        scope.registry().resolve_allow(target, &scope.owner);
+    }
+    Ok(())
 }
 
 /// Returns the target as it is after `plan`, or the reason why the registry would reject it.
-pub(super) fn projected(registry: &Registry, plan: &EntityPlan) -> Parsed<Target> {
-    let entity = &plan.entity;
-    if is_internal(registry, &entity.name) {
+pub(super) fn projected(scope: &Scope<'_>, plan: &EntityPlan) -> Parsed<Target> {
+    let (registry, entity) = (scope.registry(), &plan.entity);
+    if registry.is_internal_target(&entity.name) {
         return Err(entity.problem("", "this target belongs to a backup; choose another name"));
     }
     let url = plan.writes().find(|(field, _)| *field == "url");
@@ -109,6 +109,6 @@ pub(super) fn projected(registry: &Registry, plan: &EntityPlan) -> Parsed<Target
         (None, Some((field, url))) => Target::new(&entity.name, entity.input(field, url).parse()?),
         (None, None) => return Err(entity.problem("", "a new target needs a 'url'")),
     };
-    let checked = edit(plan, &mut target).and_then(|()| target.validate());
+    let checked = edit(scope, plan, &mut target).and_then(|()| target.validate());
     checked.map(|()| target).map_err(|error| entity.problem("", error))
 }
