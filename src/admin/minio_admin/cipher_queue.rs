@@ -129,22 +129,25 @@ mod tests {
 
     #[test]
     fn the_queue_and_each_share_are_bounded() {
-        let queue = CipherQueue::new(Arc::new(PausedTasks::default()), Arc::new(OsEntropy::new()));
-        let mut tickets: Vec<_> = (0..100).filter_map(|_| queue.join(&account(0)).ok()).collect();
+        let tasks: Arc<dyn Tasks> = Arc::new(PausedTasks::default());
+        let queue = CipherQueue::new(Arc::new(OsEntropy::new()));
+        let mut tickets: Vec<_> =
+            (0..100).filter_map(|_| queue.join(&account(0), &tasks).ok()).collect();
         assert_eq!(tickets.len(), ACCOUNT_REQUESTS_MAX);
 
-        tickets.extend((1..100).filter_map(|number| queue.join(&account(number)).ok()));
+        tickets.extend((1..100).filter_map(|number| queue.join(&account(number), &tasks).ok()));
         assert_eq!(tickets.len(), REQUESTS_MAX);
 
         drop(tickets);
-        assert!(queue.join(&account(0)).is_ok());
+        assert!(queue.join(&account(0), &tasks).is_ok());
     }
 
     #[test]
     fn a_cancelled_request_blocks_the_next_derivation_until_its_own_has_ended() {
         let tasks = Arc::new(PausedTasks::default());
-        let queue = CipherQueue::new(tasks.clone(), Arc::new(OsEntropy::new()));
-        let ticket = queue.join(&account(0)).unwrap();
+        let queue = CipherQueue::new(Arc::new(OsEntropy::new()));
+        let shared: Arc<dyn Tasks> = tasks.clone();
+        let ticket = queue.join(&account(0), &shared).unwrap();
         let start_and_cancel = || assert!(ticket.encrypt("secret", b"").now_or_never().is_none());
 
         start_and_cancel();
