@@ -67,7 +67,7 @@ pub(super) enum BucketCommand {
         #[arg(long, group = "changes", value_enum, value_name = "MODE")]
         compression: Option<CompressionArg>,
         /// Whether the ACLs of objects take effect, and can make them public. While they are off,
-        /// uploads succeed but their ACLs are discarded
+        /// uploads succeed but their ACLs are discarded; earlier ACLs apply again once they are on
         #[arg(long, group = "changes", value_enum, value_name = "STATE")]
         acls: Option<AclsArg>,
         #[command(flatten)]
