@@ -67,7 +67,7 @@ async fn open_storage(
     let ProcessEnvironment { clock, entropy, tasks } = environment;
     let (config, generated) = (&options.config, options.generated.clone());
     let (directory, supervision) = (config.node.data_dir.clone(), options.supervision.clone());
-    let (disks, loss) = (config.node.disks.clone(), options.loss);
+    let (node, loss) = (config.node.clone(), options.loss);
     let (defaults, buffers_max) = (MetaOptions::default(), config.store.write_buffers);
     let options = MetaOptions {
         block_cache: config.store.block_cache.unwrap_or(defaults.block_cache),
@@ -81,7 +81,7 @@ async fn open_storage(
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
         let unusable = || format!("cannot use the data directory '{}'", directory.display());
         let disk: Arc<dyn Disk> = supervision.hold(OsDisk::open(&directory)?);
-        check_files(&directory, &disks)?;
+        check_files(&node)?;
         let identity = Identity::peek(&disk).context("cannot start the node")?;
         super::storage::reserve::adjust(&directory).with_context(unusable)?;
         create_private_directory(&directory.join("meta")).with_context(unusable)?;
@@ -95,7 +95,7 @@ async fn open_storage(
         };
         let meta: Arc<dyn MetaStore> = supervision.hold(meta.growing_to(buffers_max));
         if let Some(identity) = &identity {
-            check_segments(&directory, identity, &meta, supervision.shared(), loss)?;
+            check_segments(&node, identity, &meta, supervision.shared(), loss)?;
         }
         create_private_directory(&directory.join("segments")).with_context(unusable)?;
         let segments = supervision.hold(OsDisk::open(&directory.join("segments"))?);

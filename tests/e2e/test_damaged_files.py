@@ -231,7 +231,7 @@ def test_an_operator_can_accept_the_loss_of_a_segment(node: Store) -> None:
         node.assert_serves_everything()
 
 
-def test_a_sole_node_does_not_start_anew_beside_its_data_disks(tmp_path: pathlib.Path) -> None:
+def test_a_sole_node_needs_its_data_directory_and_the_segments_of_its_further_disks(tmp_path: pathlib.Path) -> None:
     (tmp_path / "disk").mkdir()
     store = Store(tmp_path, 1, QUORATE_NODE__DISKS=str(tmp_path / "disk"))
 
@@ -240,8 +240,21 @@ def test_a_sole_node_does_not_start_anew_beside_its_data_disks(tmp_path: pathlib
     with store.started() as is_ready:
         assert not is_ready and "mount the data directory" in store.server.log()
     store.reset()
+    segment = min((tmp_path / "disk").glob("*.seg"))
+    moved = segment.rename(tmp_path / "moved")
+    with store.started() as is_ready:
+        assert not is_ready and segment.name in store.server.log()
+    moved.rename(segment)
     with store.started():
         store.assert_serves_everything()
+
+
+def test_a_sole_node_does_not_start_anew_beside_its_backups(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "metadata-backups/1700000000").mkdir(parents=True)
+    env = {"QUORATE_NODE__METADATA_BACKUP_DIR": str(tmp_path), "QUORATE_NODE__SERVER": ""}
+    server = Server(tmp_path, disks=1, env=env)
+
+    assert "mount the data directory" in server.local_cli("server", str(server.disks[0])).stderr
 
 
 @pytest.mark.lengthy

@@ -9,15 +9,18 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
+use serde::Deserialize;
 
 use quorate_base::ring::Layout;
+use quorate_base::types::DiskId;
 use quorate_cluster::membership::{IDENTITY_FILE, Identity, LAYOUT_KEY, LayoutHolder};
 use quorate_store::{Family, LostSegments, MetaStore, OfflineMeta, REBUILD_ADVICE, StoreError};
 
+use crate::config::Node;
 use crate::server::SharedResources;
 
 /// The treatment of lost segment files that no other disk can restore.
@@ -41,9 +44,10 @@ fn has_file(directory: &Path, extension: &str) -> Result<bool, StoreError> {
     }
 }
 
-/// Fails if `directory` has lost its identity or its metadata store, which a start would replace with
-/// new ones. `disks` are the node's further disks. Blocks the calling thread.
-pub(crate) fn check_files(directory: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
+/// Fails if the data directory has lost its identity or its metadata store, which a start would replace
+/// with new ones. Blocks the calling thread.
+pub(crate) fn check_files(node: &Node) -> anyhow::Result<()> {
+    let directory = &node.data_dir;
     let exists = |name: &str| {
         let path = directory.join(name);
         path.try_exists().map_err(|error| StoreError::io("read", path, &error))
@@ -60,7 +64,7 @@ pub(crate) fn check_files(directory: &Path, disks: &[PathBuf]) -> anyhow::Result
         true => return Ok(()),
         false if has_file(&directory.join("segments"), "seg")? => IDENTITY_FILE,
         false if has_store && has_layout()? => IDENTITY_FILE,
-        false => return check_new(directory, disks),
+        false => return check_new(node),
     };
     bail!(
         "the data directory '{}' has lost {lost}, and nothing was changed. {REBUILD_ADVICE}",
@@ -68,23 +72,40 @@ pub(crate) fn check_files(directory: &Path, disks: &[PathBuf]) -> anyhow::Result
     )
 }
 
-/// Fails if one of `disks` shows that the empty `directory` has had a store.
-fn check_new(directory: &Path, disks: &[PathBuf]) -> anyhow::Result<()> {
-    match disks.iter().find(|disk| has_file(disk, "seg").unwrap_or_default()) {
-        Some(disk) => bail!(
-            "the data directory '{}' is empty, but the disk '{}' holds objects; mount the data \
-             directory. If it is lost, run 'quorate salvage' on a sole node, and then empty the disks",
-            directory.display(),
-            disk.display()
+/// Fails if the further disks or the backups of a node show that its empty data directory had a store.
+fn check_new(node: &Node) -> anyhow::Result<()> {
+    let disk = node.disks.iter().find(|disk| has_file(disk, "seg").unwrap_or_default()).cloned();
+    // The new disks of a server share this setting with the node that it has adopted.
+    let backups = node.metadata_backup_dir.as_ref().filter(|_| node.server.is_none());
+    let backups = backups.map(|it| it.join("metadata-backups"));
+    let has_entry = |path: &Path| fs::read_dir(path).is_ok_and(|mut it| it.next().is_some());
+    match disk.or_else(|| backups.filter(|it| has_entry(it))) {
+        Some(used) => bail!(
+            "the data directory '{}' is empty, but '{}' holds data of a node; mount the data \
+             directory. If it is lost, run 'quorate salvage' on a sole node, and then move that data \
+             away",
+            node.data_dir.display(),
+            used.display()
         ),
         None => Ok(()),
     }
 }
 
-/// Fails if the only node or server of a cluster has lost segments in `directory` that it cannot
-/// restore. `server` is the node's server. Blocks the calling thread.
+/// Returns the lost segments of a directory in `node.disks`. The node reports an absent or failing
+/// disk itself, and runs without it.
+fn lost_on_further_disk(meta: &dyn MetaStore, directory: &Path) -> Option<LostSegments> {
+    #[derive(Deserialize)]
+    struct Label {
+        disk: DiskId,
+    }
+    let label: Label = serde_json::from_slice(&fs::read(directory.join("disk.json")).ok()?).ok()?;
+    LostSegments::find(meta, label.disk, directory).ok()?
+}
+
+/// Fails if the only node or server of a cluster has lost segments that it cannot restore.
+/// `server` is the node's server. Blocks the calling thread.
 pub(crate) fn check_segments(
-    directory: &Path,
+    node: &Node,
     identity: &Identity,
     meta: &Arc<dyn MetaStore>,
     server: Option<&SharedResources>,
@@ -94,24 +115,28 @@ pub(crate) fn check_segments(
     let Some(layout) = layout.filter(|it| it.storage_nodes() == 1 || it.is_sole_server()) else {
         return Ok(());
     };
-    let found = LostSegments::find(&**meta, identity.disk, &directory.join("segments"))?;
+    let home = LostSegments::find(&**meta, identity.disk, &node.data_dir.join("segments"))?;
+    let further = node.disks.iter().filter_map(|disk| lost_on_further_disk(&**meta, disk));
+    let found: Vec<LostSegments> = home.into_iter().chain(further).collect();
     let stores_data = layout.member(identity.node).is_some_and(|it| it.capacity.owns());
     let complete = server.map_or(0, |server| {
         let mut complete = server.complete_disks.lock();
-        match found.is_none() && stores_data && !identity.rebuilding {
+        match found.is_empty() && stores_data && !identity.rebuilding {
             true => complete.insert(identity.node),
             false => complete.remove(&identity.node),
         };
         complete.len()
     });
-    let Some(lost) = found.filter(|_| !can_restore(&layout, complete)) else { return Ok(()) };
+    let Some(lost) = found.first().filter(|_| !can_restore(&layout, complete)) else {
+        return Ok(());
+    };
     ensure!(
         loss == SegmentLoss::Accept,
         "found missing or truncated files with stored objects, and too few intact disks to restore \
          them: {lost}. No data was discarded. Put the files back, or start once with --accept-loss \
          (or QUORATE_ACCEPT_LOSS=1) to serve the other objects, and run 'quorate object list --lost'"
     );
-    Ok(lost.accept(&**meta)?)
+    Ok(found.iter().try_for_each(|lost| lost.accept(&**meta))?)
 }
 
 /// Returns whether `complete` disks of a sole server hold all its data. The server starts a rejected
