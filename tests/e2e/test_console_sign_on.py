@@ -36,7 +36,9 @@ operator_values = ["storage-admin"]
     )
     with sync_playwright() as playwright:
         browser = launch(playwright)
-        yield types.SimpleNamespace(node=cluster.nodes[0], issuer=issuer, bucket=bucket, browser=browser)
+        yield types.SimpleNamespace(
+            node=cluster.nodes[0], issuer=issuer, account=account.number, bucket=bucket, browser=browser
+        )
         browser.close()
     issuer.close()
 
@@ -92,9 +94,9 @@ def test_revoking_a_person_ends_the_session_of_an_operator(world, tab):
     expect(tab.page.locator("header a.health")).to_be_visible()
     tab.page.goto(f"{tab.url}/health/live")
 
-    world.node.cli("session", "revoke", "--person", "bob@example.org")
+    world.node.cli("session", "revoke", "--person", "bob@example.org", "--account", world.account)
     assert status() == 200
-    world.node.cli("session", "revoke", "--person", "ada@example.org")
+    world.node.cli("session", "revoke", "--person", "ada@example.org", "--account", world.account)
     assert status() == 401
 
 

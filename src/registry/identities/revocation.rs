@@ -36,11 +36,12 @@ pub(super) struct RevokedPeople {
     people: BTreeMap<String, (u64, UnixMillis)>,
 }
 
-/// The sign-in of an operator through an identity provider. It has no token, and the revocations of the
-/// root account end it.
+/// The sign-in of an operator through an identity provider. It belongs to no account, so a
+/// revocation that covers the person in any account ends it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct OperatorSignIn {
-    revision: u64,
+    /// The value of [`Registry::revocations_of`] at the sign-in.
+    revocations: u64,
     names: Vec<String>,
 }
 
@@ -118,17 +119,22 @@ impl Registry {
     /// Records the sign-in of an operator. `claim` returns the values of one of the token's claims.
     pub fn operator_sign_in(&self, claim: &dyn Fn(&str) -> Vec<String>) -> OperatorSignIn {
         let claims = PERSON_KEYS.iter().filter_map(|key| key.strip_prefix("jwt:"));
-        let revision = self.account(&Self::root_account()).map_or(0, |it| it.revision);
-        OperatorSignIn { revision, names: claims.flat_map(claim).collect() }
+        let names: Vec<String> = claims.flat_map(claim).collect();
+        OperatorSignIn { revocations: self.revocations_of(&names), names }
     }
 
     /// Returns whether the sessions of that operator have been revoked since the sign-in.
     #[must_use]
     pub fn is_revoked(&self, sign_in: &OperatorSignIn) -> bool {
-        self.account(&Self::root_account()).is_ok_and(|account| {
-            let of_person = account.sessions_from_of(sign_in.names.iter());
-            sign_in.revision < account.all_sessions_from().max(of_person)
-        })
+        self.revocations_of(&sign_in.names) != sign_in.revocations
+    }
+
+    /// Returns a number that changes with each revocation that covers the person with these names.
+    fn revocations_of(&self, names: &[String]) -> u64 {
+        let accounts = self.credentials().into_iter().filter_map(|it| self.account(&it.owner).ok());
+        let floors =
+            accounts.map(|it| it.all_sessions_from().max(it.sessions_from_of(names.iter())));
+        floors.fold(0, u64::wrapping_add)
     }
 
     /// Revokes the sessions that a person has obtained in an account through an identity provider,
