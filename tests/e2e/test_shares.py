@@ -38,7 +38,7 @@ def test_slow_downloads_leave_slots_to_other_clients(new_cluster: Callable[..., 
     (node,) = new_cluster(1, more_config=f"[limits]\nrequests = {SLOTS}\n").nodes
     account = Account(node)
     bucket = account.bucket()
-    account.s3.put_object(Bucket=bucket, Key="large", Body=data(24 * MIB, 1))
+    account.s3.put_object(Bucket=bucket, Key="large", Body=data("large", 24 * MIB))
     public = {**allow("s3:GetObject", f"arn:aws:s3:::{bucket}/*"), "Principal": "*"}
     account.s3.put_bucket_policy(Bucket=bucket, Policy=policy(public))
     slow, other = (link(node.s3(account.user(it, allow("*"))), "get_object", bucket, "large") for it in ("a", "b"))

@@ -29,6 +29,8 @@ use super::{assets, buckets, links, outage, proxy, sign_on};
 
 /// Base path of the application.
 const BASE_PATH: &str = "/console/";
+/// Path at which a session is created, described and ended.
+const SESSION_PATH: &str = "/console/api/session";
 /// Maximum size of a request body that the console parses itself, in bytes.
 const BODY_BYTES_MAX: usize = 16 << 10;
 /// Default Content Security Policy. It prevents a browser from running anything in a response that
@@ -100,7 +102,7 @@ impl Console {
             .route("/console", get(|| async { Redirect::temporary(BASE_PATH) }))
             .route(BASE_PATH, get(assets::serve))
             .route("/console/{file}", get(assets::serve))
-            .route("/console/api/session", post(sign_in).get(describe).delete(sign_out))
+            .route(SESSION_PATH, post(sign_in).get(describe).delete(sign_out))
             .route("/console/api/buckets", get(buckets::list_buckets))
             .route("/console/api/buckets/{name}", get(buckets::get_bucket))
             .route("/console/api/links", post(links::create_link))
@@ -184,6 +186,8 @@ impl FromRequestParts<Arc<ConsoleState>> for Principal {
             Self::Administrator(_) => {
                 state.confirm_current().await.map_err(|_| ConsoleError::KeysUnverifiable)?;
             }
+            // The description of a session grants nothing, and lets its pages explain an outage.
+            Self::Key(_) if parts.uri.path() == SESSION_PATH => drop(state.confirm_current().await),
             Self::Key(_) => state.confirm_current().await?,
         }
         // The session may have been revoked by a change that has only just arrived.
