@@ -83,10 +83,12 @@ def test_an_existing_target_keeps_only_its_users_on_both_releases(new_cluster: C
     new, old, _ = cluster.nodes
     arn, stranger = add(old, "hook", NOWHERE), cluster.create_key("stranger")
     assert may_notify(old.s3(), arn)
+    pattern = add(old, "pattern", NOWHERE, "--allow", "t-*")
 
     new.switch_to(BINARY)
 
-    until(lambda: target(old, "info", "hook")["allow"], 30, new.tail)
+    until(lambda: target(old, "info", "hook")["allow"] and target(new, "info", "pattern")["owners"], 30, new.tail)
     for node in (new, old):
         assert may_notify(node.s3(), arn) and not may_notify(node.s3(stranger), arn)
+    assert may_notify(new.s3(), pattern) and not may_notify(new.s3(stranger), pattern)
     assert not may_notify(old.s3(stranger), add(new, "added", NOWHERE))

@@ -9,6 +9,7 @@
 //! # Failure handling
 //! - *The previous release stored an empty list.* It admits only the root account and the buckets
 //!   that already use the target, until [`Registry::pin_target_users`] stores their accounts.
+//! - *The previous release stored names without accounts.* That function binds them too.
 
 use quorate_base::types::SortedSet;
 use quorate_macros::boxed;
@@ -29,6 +30,11 @@ fn number_of(owner: &OwnerId) -> String {
 
 fn entry_of(owner: &OwnerId) -> String {
     format!("{ALLOW_ACCOUNT_PREFIX}{}", number_of(owner))
+}
+
+/// Returns whether an entry is a bucket name or a pattern.
+fn is_name(entry: &str) -> bool {
+    entry != EVERYONE && !entry.starts_with(ALLOW_ACCOUNT_PREFIX)
 }
 
 pub(super) fn is_allow_entry(entry: &str) -> bool {
@@ -73,6 +79,12 @@ impl Target {
             || (self.allow.is_empty() && *owner == Registry::root_account())
     }
 
+    /// Returns whether the list is empty, or has names without accounts. A backup binds its own targets.
+    fn is_unbound(&self) -> bool {
+        let has_names = self.connection.role.is_none() && self.allow.iter().any(|it| is_name(it));
+        self.allow.is_empty() || (has_names && self.owners.is_empty())
+    }
+
     /// Returns whether the allow list names the account `owner` and nothing else.
     #[must_use]
     pub fn allows_only(&self, owner: &OwnerId) -> bool {
@@ -103,8 +115,7 @@ impl Registry {
         if target.allow.is_empty() {
             target.allow.push(entry_of(operator));
         }
-        let is_pattern = |it: &&String| *it != EVERYONE && !it.starts_with(ALLOW_ACCOUNT_PREFIX);
-        let patterns: Vec<&String> = target.allow.iter().filter(is_pattern).collect();
+        let patterns: Vec<&String> = target.allow.iter().filter(|it| is_name(it)).collect();
         let mut buckets = if patterns.is_empty() { Vec::new() } else { self.buckets() };
         buckets
             .retain(|bucket| patterns.iter().any(|it| matches_pattern(it, bucket.name.as_str())));
@@ -151,23 +162,26 @@ impl Registry {
     }
 
     /// Replaces an empty stored list by the operator's account and the accounts that use the target.
+    /// Binds names that have no accounts.
     pub(super) fn pin_users(&self, target: &mut Target) {
         if target.allow.is_empty() {
             let (users, operator) =
                 (self.buckets_using_target(&target.name), self.operator_account());
             let owners = users.iter().map(|it| &it.owner).chain([&operator]);
             target.allow = owners.map(entry_of).collect::<SortedSet<_>>().into_iter().collect();
+        } else if target.is_unbound() {
+            self.resolve_for_operator(target);
         }
     }
 
-    /// Stores the accounts of every target that has no allow list.
+    /// Stores the accounts of every target that has none.
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn pin_target_users(&self) -> Result<(), RegistryError> {
         for target in self.targets() {
-            if target.allow.is_empty()
+            if target.is_unbound()
                 && let Err(TargetError::Registry(error)) =
                     self.update_target(&target.name, |_| Ok(())).await
             {

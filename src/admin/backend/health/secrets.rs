@@ -24,13 +24,11 @@ impl dyn LocalNode {
         findings.into_iter().flatten().collect()
     }
 
-    /// Returns the secret that the data disks of this node or of a running peer store.
+    /// Returns the secret that the data disks of this node or of another member store.
     pub(crate) fn secret_on_disks(&self) -> SecretOnDisks {
-        let peers = self.peers();
-        match peers
-            .iter()
-            .any(|it| it.liveness == Liveness::Up && it.facts.contains_key(SECRET_ON_DISKS))
-        {
+        let (peers, layout) = (self.peers(), self.coordinator.layout().ok());
+        let mut storing = peers.iter().filter(|it| it.facts.contains_key(SECRET_ON_DISKS));
+        match storing.any(|peer| layout.as_ref().is_some_and(|it| it.member(peer.node).is_some())) {
             true => SecretOnDisks::Current,
             false => self.registry.secret_on_disks(),
         }
