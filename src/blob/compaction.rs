@@ -105,6 +105,8 @@ struct DiskCompactor {
     trends: Mutex<SortedMap<DiskId, DiskTrend>>,
     /// The last estimate of the bytes that deleted rows still occupy.
     dead_row_bytes: AtomicU64,
+    /// The time at which an erasure of deleted rows last failed.
+    erasure_failed: Mutex<Option<Monotonic>>,
 }
 
 impl Compactor {
@@ -116,6 +118,7 @@ impl Compactor {
             is_quiet: AtomicBool::new(false),
             trends: Mutex::default(),
             dead_row_bytes: AtomicU64::new(0),
+            erasure_failed: Mutex::default(),
         };
         let (shared, runs) = (Arc::new(shared), SortedMap::new());
         Self { shared, live: None, runs, busy_rows: None, row_attempts: None }
@@ -243,7 +246,11 @@ impl DiskCompactor {
         let replica = self.context.coordinator.replica();
         // A compaction that reaches a corrupt block stops the store.
         let after = self.erase_after().filter(|_| replica.corrupt_reads().is_empty())?;
-        replica.rows().meta().time_until_erasure(self.context.clock().wall(), after)
+        let wait = replica.rows().meta().time_until_erasure(self.context.clock().wall(), after)?;
+        // After a failure, the compaction of rows gets a turn, and may free the space that was lacking.
+        let elapsed =
+            self.erasure_failed.lock().map(|it| self.context.clock().monotonic().since(it));
+        Some(wait.max(elapsed.map_or(Duration::ZERO, |it| after.min(REST_MAX).saturating_sub(it))))
     }
 
     async fn erase_rows(&self) -> Result<(), StoreError> {
@@ -252,7 +259,11 @@ impl DiskCompactor {
         while let Some((Duration::ZERO, after)) = self.time_until_erasure().zip(self.erase_after())
         {
             let (boot, now) = (node.boot, self.context.clock().wall());
-            replica.rows().scan_with(move |meta| meta.erase_step(boot, now, after)).await?;
+            let step =
+                replica.rows().scan_with(move |meta| meta.erase_step(boot, now, after)).await;
+            step.inspect_err(|_| {
+                *self.erasure_failed.lock() = Some(self.context.clock().monotonic())
+            })?;
             let pause = replica.pacer().pause_for(Backlog::Compaction);
             self.context.clock().sleep(pause.max(PAUSE_MIN)).await;
         }

@@ -26,6 +26,7 @@ use super::records::Credential;
 use super::rows::CredentialRow;
 use super::secret_box::SecretBox;
 use super::service::Registry;
+use super::settings::SecretOnDisks;
 
 /// Prefix of the row IDs of named keys.
 const KEY_ID_PREFIX: &str = "key:";
@@ -202,8 +203,9 @@ impl Registry {
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn encrypt_all(&self) -> Result<(), RegistryError> {
-        if !self.encrypts_all() {
-            self.secret_on_disks().forbid("turn on encryption")?;
+        // A starting node must not store plaintext while it waits for the rewrap, which rotates the key.
+        if !self.encrypts_all() && self.secret_on_disks() == SecretOnDisks::Current {
+            SecretOnDisks::Current.forbid("turn on encryption")?;
         }
         let supplied = Some((ENCRYPT_ALL_MARKER.to_owned(), self.generate_secret()));
         let name = "everything is encrypted".to_owned();

@@ -86,6 +86,18 @@ def test_minios_key_is_the_outside_secret(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.lengthy
+def test_minios_variables_encrypt_an_existing_store_from_its_restart_on(tmp_path: pathlib.Path) -> None:
+    with Server(tmp_path, disks=2) as server:
+        server.s3().create_bucket(Bucket="first")
+        server.env["MINIO_KMS_AUTO_ENCRYPTION"] = "on"
+
+        restart_with_outside_secret(server, tmp_path)
+
+        assert server.s3().put_object(Bucket="first", Key="k", Body=b"k")["ServerSideEncryption"] == "AES256"
+        assert "SECRET_ON_DISKS" in findings(server)
+
+
+@pytest.mark.lengthy
 def test_a_copy_of_a_generated_secret_is_no_outside_secret(tmp_path: pathlib.Path) -> None:
     with Server(tmp_path, disks=2) as first:
         copy = {"QUORATE_CLUSTER__SECRET": first.secret}
