@@ -67,12 +67,15 @@ def test_a_name_admits_no_other_account_and_a_new_owner_needs_consent(new_cluste
         assert may_notify(own, default) and may_notify(own, logs, "logs-own")
 
         node.cli("bucket", "set-owner", "logs-own", key[0])
+        assert not may_notify(tenant, logs, "logs-own")
+        target(node, "set", "logs", "--allow", "logs-own")
+        assert may_notify(tenant, logs, "logs-own")
+
+        target(node, "set", "logs", "--allow", f"account:{cluster.key[0]}")
         tenant.put_object(Bucket="logs-own", Key="k", Body=b"")
 
         assert "allow list" in wait_for_target(node, "logs", lambda it: it["last_error"])["last_error"]
         assert not hook.objects()
-        target(node, "set", "logs", "--allow", "logs-own")
-        hook.wait_for(1)
     finally:
         hook.stop()
 
