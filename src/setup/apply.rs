@@ -77,8 +77,12 @@ impl Run<'_> {
     }
 
     fn plan(&self, history: &History) -> Result<Vec<EntityPlan>, SetupError> {
-        let planner =
-            Planner { history, mode: self.mode, bucket_defaults: self.scope.bucket_defaults() };
+        let planner = Planner {
+            history,
+            mode: self.mode,
+            bucket_defaults: self.scope.bucket_defaults(),
+            restrictions: self.scope.restrictions()?,
+        };
         let mut plans = planner.plan(&self.file.state, &self.state(history)?);
         let can_disable = self.scope.registry().require(Feature::SafeDefaults, "").is_ok();
         for plan in plans.iter_mut().filter(|it| !it.creates()) {
@@ -298,7 +302,9 @@ impl Run<'_> {
         let open = open.map_err(|error| {
             SetupError::Unavailable(format!("cannot list the uploads of {}: {error}", bucket.name))
         })?;
-        let message = if !Box::pin(self.scope.registry().is_bucket_empty(&bucket)).await? {
+        let message = if !bucket.settings.is_home() {
+            "cannot check a bucket whose home is another site for uploads; delete it there"
+        } else if !Box::pin(self.scope.registry().is_bucket_empty(&bucket)).await? {
             "cannot prune a bucket that is not empty; empty it, or declare it again"
         } else if !open.uploads.is_empty() {
             "cannot prune a bucket that has an open multipart upload; abort that, or declare it again"

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use quorate_registry::settings::Ownership;
 
 use super::history::Digest;
-use super::schema::Kind;
+use super::schema::{Kind, State};
 
 /// A function that returns whether a grant stays.
 type Filter<'a> = dyn FnMut(Digest) -> bool + 'a;
@@ -27,6 +27,23 @@ pub(super) fn of(kind: Kind, field: &str, value: &Value) -> Vec<Digest> {
         true
     });
     grants
+}
+
+/// Returns the attachments and memberships that only restrict. `state` has all policies and groups.
+pub(super) fn restrictions(state: &State) -> Vec<Digest> {
+    let mut found = Vec::new();
+    // Policies come before the groups that refer to them.
+    for (entity, fields) in state {
+        let allows = |(field, value): (&&str, &Value)| match *field {
+            "document" => statements(value, &mut |_| false) != *value,
+            _ => of(entity.kind, field, value).iter().any(|it| !found.contains(it)),
+        };
+        if !fields.iter().any(allows) {
+            let list = if entity.kind == Kind::Policy { "policies" } else { "groups" };
+            found.push(Digest::of(list, &entity.name.as_str().into()));
+        }
+    }
+    found
 }
 
 /// Returns a value without the grants that `keeps` rejects.

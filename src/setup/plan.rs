@@ -159,6 +159,8 @@ pub(super) struct Planner<'a> {
     pub(super) mode: Mode,
     /// The values with which the cluster creates a bucket. They are not an operator's change.
     pub(super) bucket_defaults: Fields,
+    /// The attachments and memberships that allow nothing, which an omission leaves in place.
+    pub(super) restrictions: Vec<Digest>,
 }
 
 fn value_of<'a>(fields: &'a Fields, field: &str) -> &'a Value {
@@ -340,7 +342,9 @@ impl Planner<'_> {
                 false => plan.push(field, Action::Delete, before, default),
             };
         } else if is_own {
-            let mut keeps = |it: Digest| !is_untouched && !record.grants.contains(&it);
+            let mut keeps = |it: Digest| {
+                self.restrictions.contains(&it) || !(is_untouched || record.grants.contains(&it))
+            };
             rest = grants::retain(entity.kind, field, before, &mut keeps);
             if rest != *before {
                 let after = if rest.is_null() { default } else { &rest };

@@ -17,7 +17,7 @@ use super::error::SetupError;
 use super::history::{Digest, History};
 use super::input::or_null;
 use super::schema::{Entity, Fields, Kind, State};
-use super::{Setup, buckets, identities, targets};
+use super::{Setup, buckets, grants, identities, targets};
 
 /// The document with the history of the nodes' variables, which other sites do not share.
 pub(super) const VARIABLES_DOCUMENT: &str = "local/setup-variables";
@@ -151,6 +151,16 @@ impl<'a> Scope<'a> {
             .into_iter()
             .map(|it| (it, or_null(new.get(it))))
             .collect()
+    }
+
+    /// Returns the attachments and memberships in the account that only restrict.
+    pub(super) fn restrictions(&self) -> Result<Vec<Digest>, SetupError> {
+        if self.is_of_variables {
+            return Ok(Vec::new());
+        }
+        let mut entities = identities::entities_of(&*self.account()?);
+        entities.retain(|it| matches!(it.kind, Kind::Policy | Kind::Group));
+        Ok(grants::restrictions(&self.state(entities)?))
     }
 
     /// Returns every entity that a file can declare.

@@ -91,7 +91,8 @@ pub(super) fn edit(
     }
     let change = serde_json::from_value::<TargetRequest>(request.into());
     change.map_err(|error| TargetError::Invalid(error.to_string()))?.apply(target)?;
-    if plan.creates() || plan.writes().any(|it| it.0 == "allow") {
+    // The registry gives the webhook of a variable to the operator's account.
+    if !scope.is_of_variables && (plan.creates() || plan.writes().any(|it| it.0 == "allow")) {
         scope.registry().resolve_allow(target, &scope.owner);
     }
     Ok(())

@@ -60,7 +60,12 @@ impl Cluster {
             Mode::Command { .. } => Author::of_command(edition, &self.history, now),
             _ => Author::of_start(edition, &self.history, "node".to_owned(), now),
         };
-        let planner = Planner { history: &self.history, mode, bucket_defaults: <_>::default() };
+        let planner = Planner {
+            history: &self.history,
+            mode,
+            bucket_defaults: <_>::default(),
+            restrictions: Vec::new(),
+        };
         let plans = planner.plan(&file.state, &self.state);
         for plan in plans.iter().filter(|it| it.changes_registry()) {
             let fields = self.state.entry(plan.entity.clone()).or_default();

@@ -30,6 +30,8 @@ EVERYTHING = ROOT / "tests/fixtures/setup.toml"
 ROOT_KEY = ("admin", "the root secret")
 APP_KEY = ("app", "the first secret")
 SECRETS = {name: f"value-of-{name}" for name in ("HOOK_TOKEN", "MIRROR_SECRET", "APP_SECRET", "READER_SECRET")}
+# Encryption needs a cluster secret from outside the data directory.
+OWN_SECRET = {"QUORATE_CLUSTER__SECRET": "a secret that no data disk stores"}
 MATCHES = "The cluster matches the file.\n"
 NewNode = Callable[..., Bare]
 
@@ -250,7 +252,7 @@ def test_a_node_without_a_quorum_does_not_confirm_a_file(
 def test_every_setting_takes_effect_and_an_export_recreates_it(node: NewNode, tmp_path: pathlib.Path) -> None:
     hook = Webhook().start()
     try:
-        it = started(node(**SECRETS, HOOK_URL=hook.url))
+        it = started(node(**SECRETS, **OWN_SECRET, HOOK_URL=hook.url))
         root, app = it.client(*ROOT_KEY), it.client("app", SECRETS["APP_SECRET"])
         preview = apply(it, "--dry-run", EVERYTHING)
         assert buckets(root) == [] and "+ keys.app.secret = (hidden)" in preview
@@ -280,7 +282,7 @@ def test_every_setting_takes_effect_and_an_export_recreates_it(node: NewNode, tm
     assert apply(it, "--prune", write(tmp_path / "export.toml", exported)) == MATCHES
     completed = re.sub(r"(?m)^# (\w+ = )", r"\1", exported)
     variables = dict.fromkeys(re.findall(r'env = "(\w+)" }\n', exported), "another secret")
-    other = node(completed, **{**variables, "HOOK_URL": hook.url})
+    other = node(completed, **{**variables, **OWN_SECRET, "HOOK_URL": hook.url})
     assert apply(started(other), "--export") == exported
 
 

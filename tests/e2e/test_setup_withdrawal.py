@@ -67,6 +67,18 @@ def test_an_operators_addition_does_not_preserve_what_the_file_took_back(node: N
     assert skipped(it) == ""
 
 
+def test_an_omission_leaves_the_policies_and_groups_that_only_deny(node: NewNode) -> None:
+    denial = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "s3:*", "Resource": "*"}]}
+    guard = "groups = 'guarded'\n[groups.guarded]\npolicies = 'nothing'\n"
+    guard += f"[policies.nothing]\ndocument = '{json.dumps(denial)}'"
+    it = started(node(PRIVATE + guard))
+
+    apply(it, write(it.said["QUORATE_SETUP"], PRIVATE), code=3)
+    assert not can_list(it, APP_KEY)
+    apply(it, "--prune", "--yes", it.said["QUORATE_SETUP"])
+    assert can_list(it, APP_KEY)
+
+
 def test_a_webhook_that_is_switched_off_gets_no_events_and_its_path_is_never_shown(node: NewNode) -> None:
     hook, switch = Webhook().start(), "MINIO_NOTIFY_WEBHOOK_ENABLE_PRIMARY"
     url, arn = f"{hook.url}/hunter2", "arn:minio:sqs::PRIMARY:webhook"
