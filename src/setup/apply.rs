@@ -89,6 +89,9 @@ impl Run<'_> {
             if plan.entity.kind == Kind::Target && !can_disable {
                 plan.skip(Reason::Upgrading, |it| it.field == DISABLED && it.after == true);
             }
+            if self.mode == Mode::Startup && self.file.is_blank {
+                plan.skip(Reason::Blank, |_| true);
+            }
             // A variable must not keep its node from serving.
             if self.mode == Mode::Variables
                 && self.check_locally(std::slice::from_ref(plan)).is_err()

@@ -38,6 +38,8 @@ pub(super) struct Declaration {
     pub(super) name: Option<String>,
     pub(super) state: State,
     pub(super) lines: Lines,
+    /// Whether the text has not even a comment, as after a failed attempt to write it.
+    pub(super) is_blank: bool,
     /// The digest of the text.
     pub(super) digest: Digest,
     /// The digest of all declared values, including those from variables and other files.
@@ -159,6 +161,7 @@ impl Declaration {
             name: None,
             state,
             lines,
+            is_blank: false,
             digest: content,
             content,
             variables: <_>::default(),
@@ -178,6 +181,7 @@ impl Declaration {
         let root = conversion.table(document.get_ref(), "");
         let mut file = Self {
             lines: conversion.lines,
+            is_blank: text.trim().is_empty(),
             digest: Digest::of("", &text.into()),
             ..Self::of_state(State::new())
         };

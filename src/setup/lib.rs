@@ -89,8 +89,7 @@ impl Setup<'_> {
     ) -> Result<SetupReport, SetupError> {
         let file = source::parse_request(&request)?;
         // A failed command that should have written the file must not remove every user.
-        let is_blank = request.text.trim().is_empty();
-        if (is_blank || file.state.is_empty() && request.prune)
+        if (file.is_blank || file.state.is_empty() && request.prune)
             && !request.force
             && !request.dry_run
         {
@@ -143,7 +142,14 @@ impl Setup<'_> {
             mtime: 0,
             confirmed: None,
         };
-        run.apply().await.map(|report| log_changes(&report, "variables"))
+        match run.apply().await {
+            Ok(report) => log_changes(&report, "variables"),
+            Err(error @ SetupError::Invalid { .. }) => {
+                log::error!(%error, "failed to apply the variables for buckets and webhooks");
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Ends the findings about the file that this node had before it started without one.

@@ -43,6 +43,7 @@ pub(super) enum Reason {
     Unattributed,
     DeclaredByFile,
     Upgrading,
+    Blank,
     #[serde(other)]
     Rejected,
 }
@@ -61,6 +62,7 @@ impl Reason {
             }
             Self::DeclaredByFile => "a setup file declares another value than the variables",
             Self::Upgrading => "disabling a target needs a finished upgrade; then repeat this step",
+            Self::Blank => "the file is blank; to withdraw everything, leave a comment in it",
             Self::Rejected => "the value conflicts with another setting",
         }
     }

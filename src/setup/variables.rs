@@ -7,6 +7,7 @@ use quorate_base::env::log;
 use quorate_registry::settings::Ownership;
 use quorate_registry::{BucketName, OwnerId, Target, TargetKind};
 
+use super::buckets::state_of;
 use super::error::SetupError;
 use super::file::Declaration;
 use super::history::History;
@@ -89,6 +90,9 @@ pub(super) fn adopt_policies(
     for (entity, fields) in scope.state(unknown.cloned().collect())? {
         if let Some(policy) = fields.get("policy")
             && public_access(&entity, "policy", policy).is_some()
+            && let Some(bucket) = scope.registry().bucket(&entity.name)
+            // The console writes the same statements with their keys in another order.
+            && state_of(scope.registry(), &bucket).policy.as_deref() == policy.as_str()
             && !history.is_declared_by_peer(&entity, "policy")
         {
             history.record(&entity, "policy", policy);

@@ -79,6 +79,25 @@ def test_an_omission_leaves_the_policies_and_groups_that_only_deny(node: NewNode
     assert can_list(it, APP_KEY)
 
 
+def test_a_blank_file_withdraws_nothing_and_is_reported(node: NewNode) -> None:
+    it = started(node(PRIVATE))
+    assert "declares nothing" in apply(it, write(it.said["QUORATE_SETUP"], ""), code=1)
+    assert can_list(started(it), APP_KEY) and "the file is blank" in skipped(it)
+    write(it.said["QUORATE_SETUP"], "# Nothing is declared.")
+    assert not can_list(started(it), APP_KEY) and skipped(it) == ""
+
+
+def test_a_bucket_that_an_operator_published_stays_public_when_a_variable_lists_it(node: NewNode) -> None:
+    it = started(node())
+    root = it.client(*ROOT_KEY)
+    root.create_bucket(Bucket="site")
+    root.put_object(Bucket="site", Key="k", Body=b"k")
+    statement = {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::site/*"]}
+    root.put_bucket_policy(Bucket="site", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    it.said["MINIO_DEFAULT_BUCKETS"] = "site"
+    assert anonymous(f"http://{started(it).s3}/site/k") == 200
+
+
 def test_a_webhook_that_is_switched_off_gets_no_events_and_its_path_is_never_shown(node: NewNode) -> None:
     hook, switch = Webhook().start(), "MINIO_NOTIFY_WEBHOOK_ENABLE_PRIMARY"
     url, arn = f"{hook.url}/hunter2", "arn:minio:sqs::PRIMARY:webhook"
