@@ -190,22 +190,29 @@ impl KvStore<'_> {
         let removes =
             matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
         let mut read = self.read_siblings(name, write.level).await;
-        // Without a read quorum, a single replica may still have a row that needs the time.
+        let context = self.coordinator.context();
+        // An update without a read would vanish with a value that has in fact expired.
         if matches!(read, Err(CatalogError::Unavailable { .. }))
             && !removes
-            && write.level != Level::Eventual
-            && self.coordinator.context().agreed_time().is_err()
+            && (context.agreed_time().is_err() || context.may_have_been_suspended())
         {
-            read = Box::pin(self.read_siblings(name, Level::Eventual)).await;
+            let mut found = Box::pin(self.read_sibling_row(name, write.level)).await;
+            if found.is_err() && write.level != Level::Eventual {
+                found = Box::pin(self.read_sibling_row(name, Level::Eventual)).await;
+            }
+            if let Ok((row, served)) = found {
+                let expiry = || row.as_ref()?.live(UnixMillis(0)).filter_map(|it| it.expires).min();
+                let now = context.time_for_read(expiry).map_err(CatalogError::from)?;
+                read = Ok((row, served, now.get()));
+            }
         }
         let (row, now) = match read {
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica. They have no row
             // in which anything could have expired, so the write does not need the time.
-            Err(CatalogError::Unavailable { .. }) if !removes => (
-                None,
-                self.coordinator.context().agreed_time().unwrap_or(ConfirmedTime::EPOCH.get()),
-            ),
+            Err(CatalogError::Unavailable { .. }) if !removes => {
+                (None, context.agreed_time().unwrap_or(ConfirmedTime::EPOCH.get()))
+            }
             Err(CatalogError::Unavailable { reason, .. }) => {
                 let outcome = Outcome::None;
                 return Err(CatalogError::Unavailable { outcome, reason }.into());

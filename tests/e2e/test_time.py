@@ -128,6 +128,7 @@ def test_sole_node_serves_nothing_expired_after_days_of_downtime(new_cluster, tm
         for bucket in buckets:
             assert lease_statuses(api, bucket) == {503}, clock
             assert {api.scan(bucket, **it).status for it in ({}, {"values": "true"}, {"wait": 0})} == {503}
+            assert update(api, bucket, "counter", increment=1).status == 503
             assert api.get(bucket, "kept").status == 200
         assert api.put(buckets[1], "lease", b"y", headers={"if-match": "*"}).status == 503
 
