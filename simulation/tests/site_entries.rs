@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use serde_json::Value;
 
 use quorate_base::types::{Key, NodeId};
-use quorate_cluster::tables::RepairSettings;
+use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_network::client::s3::S3Request;
 use quorate_node::config::Config;
 use quorate_registry::identities::Secret;
@@ -16,6 +16,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
 use quorate_simulation::world::{WorldOptions, simulate};
 use quorate_sync::sites::SetPlacementRequest;
+use quorate_values::{KvChange, KvWrite, Values};
 
 const BUCKET: &str = "data";
 const ENTRY: &str = "data/k";
@@ -133,8 +134,14 @@ impl Pair {
             network.cut(*from, *to);
         }
         self.sleep(15).await;
-        let index = members.iter().position(|it| *it == node).unwrap();
-        add(&self.east, index as u64, &[EVENTUAL, ("x-quorate-ttl", "3600")], "tea").await;
+        // The frontend of an isolated node would reject the request once its lease has ended.
+        let gateway = self.east.cluster.node(node).unwrap();
+        let (bucket, key) = (gateway.registry().bucket(BUCKET).unwrap(), "k".to_owned());
+        let change = KvChange::Members { add: ["tea".to_owned()].into(), remove: [].into() };
+        let mut write = KvWrite::new(change, Level::Eventual);
+        write.ttl = Some(Duration::from_secs(3_600));
+        gateway.catalog.kv().write(&bucket, &Key::new(key).unwrap(), write).await.unwrap();
+        drop(gateway);
         self.east.cluster.crash(node);
         for (from, to) in links {
             network.heal(from, to);
