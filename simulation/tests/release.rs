@@ -192,7 +192,8 @@ fn upload_succeeds_if_a_hung_disk_cannot_record_its_erasure_code() {
         let request = S3Request::new(Method::PUT, "first").bytes(body.clone());
         site.client(0).s3_ok(BUCKET, request).await.unwrap();
 
-        assert!(get(&site.client(0), "first").await == body);
+        // The first node has missed a change of the registry, so it authorizes no further request.
+        assert!(get(&site.client(1), "first").await == body);
         assert_eq!(deployment.shut_down(), [""; 0]);
     }))
     .unwrap();
