@@ -249,10 +249,11 @@ def a_former_owner_retains_nothing(check):
     check.step("set_owner", bucket, other)
 
 
-def a_resumed_node_accepts_no_deleted_key(check):
+def a_resumed_node_knows_every_withdrawal(check):
     bucket, _, other = cast(check)
-    check.step("grant", bucket, other, "write")
+    check.step("add_statement", m.Statement("Allow", (m.GET,), "shop", "", m.EVERYONE))
     with check.pause():
+        check.change("delete_policy", bucket)
         check.change("recreate_account", other)
 
 
@@ -262,7 +263,7 @@ SCENARIOS = [
     a_network_rule_is_public_but_not_behind_a_proxy,
     a_successor_inherits_nothing,
     a_former_owner_retains_nothing,
-    a_resumed_node_accepts_no_deleted_key,
+    a_resumed_node_knows_every_withdrawal,
 ]
 
 
@@ -270,7 +271,8 @@ def test_a_cluster_follows_the_model(nodes):
     check = Check(nodes, seed=1)
     for scenario in SCENARIOS:
         scenario(check)
-    check.run(rounds=1)
+    for _ in range(15):
+        check.random_step()
 
     assert check.results == {(channel, result) for channel, _ in check.results for result in (True, False)}
 
