@@ -24,7 +24,7 @@ def check_fixture(data: ModuleType, tmp_path: pathlib.Path) -> None:
 
         data.check(first, facts)
         assert (earlier.ranges(first), earlier.pack_offsets(first)) == (facts["ranges"], facts["pack_offsets"])
-        assert held(east, "fast") >= 3 * len(stored.FAST_BODY)
+        eventually(lambda: held(east, "fast") >= 3 * len(stored.FAST_BODY), "the segments are recounted")
         eventually(lambda: "in 96 objects" in first.cli("bucket", "info", "split").stdout, "the usage is counted")
         earlier.check_copies(first, remote, "pending", facts["pending_versions"])
         earlier.check_copies(first, remote, "new", earlier.write_at_homes(first, remote, "new"))
