@@ -142,6 +142,7 @@ fn identity_and_trust_policies() {
             requester: Requester::Role {
                 root: CallerIdentity { owner: "a1", name: "ann", access_key_id: "QKA" },
                 name: "r",
+                unique_id: "AROA1",
                 session: "s",
             },
             action: "s3:GetObject",
