@@ -24,6 +24,8 @@ REGION = "us-east-1"
 PATIENCE_SECONDS = 30
 # A ring size for tests that repair often. Verifying the default ring every five seconds takes half a core.
 FEW_PARTITIONS = 32
+# The format of a data directory that only this release can open, which is its feature revision.
+DIRECTORY_FORMAT = 16
 # Only recent ports are remembered, because a long run needs more ports than its range has.
 GIVEN_PORTS = collections.deque(maxlen=2000)
 # Each process of a run that is spread over several draws its ports from a range of its own.
@@ -183,7 +185,7 @@ token = "{self.cluster.token}"
 
     def await_new_formats(self) -> None:
         identity = self.data_dir / "identity.json"
-        until(lambda: json.loads(identity.read_text())["format"] > 1, 10, identity.read_text)
+        until(lambda: json.loads(identity.read_text())["format"] == DIRECTORY_FORMAT, 10, identity.read_text)
 
     def alive(self):
         return self.process is not None and self.process.poll() is None
