@@ -57,7 +57,7 @@ fn recorder(destinations: Vec<Arc<Destination>>) -> Recorder {
     Recorder::new(RecorderConfig {
         node: "n1".into(),
         clock: Arc::new(OsClock::new()),
-        proxies: Proxies::default(),
+        proxies: Proxies::new(&[]),
         destinations,
         observer: Arc::new(Uninterested),
     })
