@@ -206,7 +206,7 @@ def test_risky_settings_are_saved_only_after_a_confirmation(operator, cluster, s
 def test_object_acls_are_turned_on_and_off(owner, cluster, s3, bucket):
     owner.go(at("settings", bucket=bucket)).press("Turn ACLs on")
     owner.confirm("Turn on")
-    owner.sees("individual objects may be public")
+    owner.sees("objects may be public")
     s3.put_object(Bucket=bucket, Key="k", ACL="public-read")
     assert web.request("GET", f"{cluster.nodes[0].endpoint}/{bucket}/k").status == 200
 

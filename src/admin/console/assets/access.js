@@ -11,7 +11,7 @@ import { toast } from './widgets.js';
 /** @typedef {{ preset: string, prefix: string, confirmed?: boolean }} Choice */
 
 /** @type {Record<string, string>} */
-export const ACCESS = { private: 'private', per_object: 'individual objects may be public through their ACLs', public: 'public' };
+export const ACCESS = { private: 'private', per_object: 'objects may be public through their ACLs', public: 'public' };
 
 const PRESETS = [
   { value: 'private', label: 'Private' },
@@ -81,16 +81,13 @@ export async function askForAccess({ name: bucket }) {
   });
 }
 
-/**
- * Opens the dialog that turns the object ACLs of a bucket on or off.
- * @param {{ name: string, object_acls: boolean }} bucket
- */
+/** @param {{ name: string, object_acls: boolean }} bucket */
 export function askForObjectAcls({ name: bucket, object_acls: areOn }) {
   const [at, content] = [{ bucket, query: { ownershipControls: '' } }, { Rules: [{ ObjectOwnership: 'BucketOwnerPreferred' }] }];
   return ask({
-    title: `Turn the object ACLs of ${bucket} ${areOn ? 'off' : 'on'}`, action: areOn ? 'Turn off' : 'Turn on', isDangerous: true,
-    text: areOn ? 'Objects that only their ACL shares become private. Uploads with an ACL still succeed.'
-      : 'An ACL can then make an object public. ACLs that were sent while they were off stay without effect, but earlier ones apply again.',
+    title: `Object ACLs of ${bucket}`, action: areOn ? 'Turn off' : 'Turn on', isDangerous: true,
+    text: areOn ? 'Objects that only their ACL shares become private.'
+      : 'An ACL can then make an object public. ACLs from before they were turned off apply again.',
     line: () => (areOn ? sh`aws s3api delete-bucket-ownership-controls --bucket ${bucket}`
       : sh`aws s3api put-bucket-ownership-controls --bucket ${bucket} --ownership-controls ${JSON.stringify(content)}`),
     run: () => (areOn ? request('DELETE', at) : call('PUT', { ...at, root: 'OwnershipControls', content })),

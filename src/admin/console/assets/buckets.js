@@ -19,8 +19,8 @@ const NAME = { label: 'Name', name: 'name', required: true, minlength: 3, maxlen
 const OPTIONS = [
   { label: 'Enable versioning', name: 'versioning', type: 'checkbox' },
   { label: 'Enable Object Lock, which includes versioning and cannot be disabled', name: 'lock', type: 'checkbox' }];
-const KV_MODE = { label: 'Key-value mode', name: 'kv', help: 'By default, only the levels quorum and eventual keep siblings. You cannot change this later.',
-  options: [{ value: '', label: 'default: follows the consistency level' },
+const KV_MODE = { label: 'Key-value mode', name: 'kv', help: 'You cannot change this later.',
+  options: [{ value: '', label: 'default: siblings at quorum or eventual' },
     { value: 'siblings', label: 'siblings: always writable, keeps concurrent values' }, { value: 'strong', label: 'strong: one value per key, with compare-and-swap' }] };
 const NO_OWNER = '(none)';
 const PRIVATE = 'A new bucket is private.';

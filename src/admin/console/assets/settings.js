@@ -37,7 +37,7 @@ async function changeOwner({ name }, keys, owner) {
   const options = keys.filter((key) => key.owner_id !== owner).map((key) => ({ value: key.access_key_id, label: `${key.name} (${key.access_key_id})` }));
   const done = await ask({
     title: `Change the owner of ${name}`, action: 'Change owner', isDangerous: true,
-    text: 'The new owner gets full control of the bucket, and the bucket counts toward its quota. The current owner and its users lose their access, and the notification and replication rules are deleted.',
+    text: 'The bucket then counts toward the new owner\'s quota. The current owner and its users lose their access, and the notification and replication rules are deleted.',
     fields: [{ label: 'New owner', name: 'key', prompt: 'Choose an access key', options }],
     line: ({ key }) => sh`quorate bucket set-owner ${name} ${key || 'KEYID'}`,
     run: ({ key }) => admin('POST', `buckets/${name}/owner`, { access_key_id: key }),

@@ -55,7 +55,7 @@ const flags = (values, now) => changes(values, now).flatMap(flag);
 /** @type {(values: Values, now?: Target) => object} */
 function requestOf({ allow, backlog_limit: limit, ...texts }, now) {
   const entries = allow.split(',').map((it) => it.trim()).filter(Boolean);
-  // Sending an unchanged list would bind its names to the accounts that have created such buckets since.
+  // Sending the list again would admit new owners of its names.
   const changed = entries.join() === now?.allow.join() ? undefined : entries;
   return { ...Object.fromEntries(changes(texts, now)), allow: changed, backlog_limit: limit ? Number(limit) : undefined };
 }
