@@ -247,8 +247,9 @@ fn corrupt_blob_is_an_error_until_the_row_is_rewritten() {
         let path = files(directory.path(), ".blob").pop().unwrap();
         let mut bytes = std::fs::read(&path).unwrap();
         corrupt(&mut bytes);
-        std::fs::write(&path, bytes).unwrap();
+        // A store does not open with a truncated file, and opens an intact one for the first read.
         let meta = open(directory.path(), InlineStorage::BlobFiles);
+        std::fs::write(&path, bytes).unwrap();
 
         let read = meta.get(Family::Inline, &key(0)).map(drop);
         let scan = meta.scan(Family::Inline, &KeyRange::prefix([]), &mut |_, _| Visit::Next);
