@@ -108,6 +108,7 @@ const IO_APIS: &[&str] = &[
 /// simulation does not run.
 const IO_MODULES: &[&str] = &[
     "base/env/bulk_runtime.rs",
+    "base/env/syscall_filter.rs",
     "store/direct_io.rs",
     "store/file_system.rs",
     "store/offline_meta.rs",
@@ -686,8 +687,15 @@ const DELETING_MODULES: &[&str] = &[
 /// The calls that return a time that may not be confirmed.
 const UNCONFIRMED_TIMES: &[&str] = &[".wall()", ".time_of_day()", "self.now()", ".kv().now()"];
 /// The modules that may name the system clock, because they store no date from it.
-const SYSTEM_CLOCK_MODULES: &[&str] =
-    &["base/env/", "cli/", "node/serve.rs", "salvage/", "store/page_cache.rs", "supervisor/"];
+const SYSTEM_CLOCK_MODULES: &[&str] = &[
+    "base/env/",
+    "cli/",
+    "node/serve.rs",
+    "salvage/",
+    "store/page_cache.rs",
+    "store/sync_record.rs",
+    "supervisor/",
+];
 
 /// Requires cluster time inside a node, and confirmed time for deletions.
 fn time_sources(source: &Source) -> Vec<String> {
