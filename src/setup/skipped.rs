@@ -58,15 +58,15 @@ impl Setup<'_> {
     pub(super) async fn forget_skipped(&self, current: Option<&str>) -> Result<(), SetupError> {
         let registry = self.catalog.registry();
         let node = self.catalog.coordinator().context().node.to_string();
+        let forget = |stored: &mut Option<History>| {
+            if let Some(start) = stored.as_mut().and_then(|it| it.starts.get_mut(&node)) {
+                start.skipped.clear();
+            }
+            Ok::<(), RegistryError>(())
+        };
         for name in self.file_documents().iter().filter(|it| Some(it.as_str()) != current) {
             let Ok(Some(history)) = registry.document::<History>(name) else { continue };
             if history.starts.get(&node).is_some_and(|it| !it.skipped.is_empty()) {
-                let forget = |stored: &mut Option<History>| {
-                    if let Some(start) = stored.as_mut().and_then(|it| it.starts.get_mut(&node)) {
-                        start.skipped.clear();
-                    }
-                    Ok::<(), RegistryError>(())
-                };
                 registry.change_document(name, forget).await?;
             }
         }
