@@ -25,7 +25,8 @@ def stall(open_sockets: contextlib.ExitStack, method: str, address: str, source:
     peer.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     peer.bind((source, 0))
     peer.connect((url.hostname, url.port))
-    body = "Content-Type: application/json\r\nContent-Length: 1000\r\nExpect: 100-continue\r\n" if method != "GET" else ""
+    upload = "Content-Type: application/json\r\nContent-Length: 1000\r\nExpect: 100-continue\r\n"
+    body = "" if method == "GET" else upload
     peer.sendall(f"{method} {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\n{body}\r\n".encode())
     return int(peer.recv(12, socket.MSG_WAITALL)[-3:])
 
