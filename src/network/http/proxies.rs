@@ -73,14 +73,19 @@ impl Proxies {
                     request.extensions_mut().insert(client);
                     adopt_tls_version(&mut request, client);
                 }
-                if let Some(proxy) = client.address.filter(|_| client.is_relayed) {
-                    RELAYED_REQUESTS.inc();
-                    if is_internal(proxy.ip()) {
-                        (proxies.report)(proxy.ip().to_canonical());
-                    }
-                }
+                proxies.note_relay(client);
             }
             service(request)
+        }
+    }
+
+    /// Counts a request that came through an unlisted proxy, and reports an internal proxy.
+    fn note_relay(&self, client: Caller) {
+        if let Some(proxy) = client.address.filter(|_| client.is_relayed) {
+            RELAYED_REQUESTS.inc();
+            if is_internal(proxy.ip()) {
+                (self.report)(proxy.ip().to_canonical());
+            }
         }
     }
 
