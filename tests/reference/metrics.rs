@@ -28,7 +28,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Listeners and waiting reads", &["watch_"]),
     ("Imports", &["import_"]),
     ("Setup files", &["setup_"]),
-    ("Rate limits", &["rate_limit_", "failed_sign_ins_"]),
+    ("Rate limits", &["rate_limit_", "failed_sign_ins_", "share_"]),
     ("Audit log and access logs", &["audit_", "access_log_"]),
     ("Outbox", &["outbox_"]),
     ("Event notifications", &["notification_"]),
