@@ -5,7 +5,7 @@
 //! # Invariants
 //! 1. A starting node writes a value only if the field still has the value that a file last gave it,
 //!    and if no newer file has declared that field. It reports every other difference as skipped.
-//! 2. A file withdraws the [grants](super::grants) that its earlier versions declared and it omits, and
+//! 2. A file withdraws the [grants] that its earlier versions declared and it omits, and
 //!    disables the keys and event targets that it omits. It leaves those of operators and other files.
 //! 3. Only [`Mode::Command`] with `force` gives a key a secret that the key has had and lost.
 //! 4. Only [`Mode::Command`] with `prune` deletes, and only what an earlier file declared.
