@@ -255,3 +255,18 @@ def test_members_of_both_releases_are_added_rebuilt_and_removed(new_cluster: New
     assert members(fifth) == ["n2", "n3", "n4", "n5"]
     for node in (second, third, fifth):
         former.must_be_whole(node, names)
+
+
+def test_stored_policies_keep_every_spelling_of_a_date(new_cluster: NewCluster) -> None:
+    (node,) = new_cluster(1, binary=OLD_BINARY).nodes
+    dates = {"decimals": "2040-01-01T00:00:00.0000000000Z", "separator": "2040-01-01_00:00:00Z"}
+    for bucket, date in dates.items():
+        node.s3().create_bucket(Bucket=bucket)
+        node.s3().put_object(Bucket=bucket, Key="k", Body=b"text")
+        more = {"Principal": "*", "Condition": {"DateLessThan": {"aws:CurrentTime": date}}}
+        statement = allow("s3:GetObject", f"arn:aws:s3:::{bucket}/*") | more
+        node.s3().put_bucket_policy(Bucket=bucket, Policy=policy(statement))
+
+    node.switch_to(BINARY)
+
+    assert [read(node.s3(), bucket, "k") for bucket in dates] == [b"text"] * 2
