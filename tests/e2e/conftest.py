@@ -3,7 +3,9 @@
 import os
 import pathlib
 import secrets
+import shutil
 import socket
+import tempfile
 import time
 
 import pytest
@@ -16,6 +18,13 @@ pytest_plugins = ["prerequisites", "suites"]
 
 LOGS = pathlib.Path(os.environ.get("E2E_LOGS", "/tmp/quorate-e2e-logs"))
 _open = []
+
+
+def pytest_sessionstart():
+    # Nodes on such a disk report DISK_NEARFULL, and pause the background work that many tests await.
+    space = shutil.disk_usage(tempfile.gettempdir())
+    if space.free * 10 < space.used + space.free:
+        pytest.exit(f"less than 10% of {tempfile.gettempdir()} is free; free space, or set TMPDIR", 1)
 
 
 def pytest_collection_modifyitems(items):
