@@ -127,6 +127,10 @@ pub(super) enum RegistryRequest {
         id: BucketId,
         epoch: u64,
     },
+    /// Returns the time since the last request of each of these members.
+    Silence {
+        members: Vec<NodeId>,
+    },
 }
 
 impl RegistryRequest {
@@ -151,6 +155,7 @@ impl RegistryRequest {
                 | Self::Row { .. }
                 | Self::LayoutVersion
                 | Self::StoredValues { .. }
+                | Self::Silence { .. }
         )
     }
 
@@ -213,6 +218,9 @@ pub(super) enum RegistryReply {
     },
     StoredValues {
         values: Option<StoredValues>,
+    },
+    Silence {
+        times: Vec<Duration>,
     },
     Failed {
         error: RegistryError,
@@ -482,6 +490,9 @@ impl Registry {
             RegistryRequest::StoredValues { id, epoch } => {
                 let values = self.local_values(id, epoch).await;
                 return Ok(RegistryReply::StoredValues { values });
+            }
+            RegistryRequest::Silence { members } => {
+                return Ok(RegistryReply::Silence { times: self.silence_of(&members) });
             }
             RegistryRequest::LayoutVersion => {
                 let version = self.coordinator.layout()?.version();

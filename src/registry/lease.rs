@@ -13,24 +13,25 @@
 //! # Failure handling
 //! - *The monotonic clock stood still during a pause.* The lease also ends by cluster time, and as
 //!   soon as the system clock or a peer's timestamp shows the gap.
-//! - *A member has been down for long.* It has no lease, so changes do not wait for it. They are
-//!   still offered to it, because it may have returned before gossip shows that.
+//! - *A member has been down for long.* A majority of the voters reports its silence, so changes do not
+//!   wait for it. One node's view would not do, because the member may renew through another voter.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, select};
+use futures_util::future::{join_all, ready, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 
-use quorate_base::consensus::tolerated_failures;
+use quorate_base::consensus::{majority, tolerated_failures};
 use quorate_base::env::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 use quorate_base::ring::Layout;
 use quorate_base::types::{NodeId, SortSmall, SortedMap};
-use quorate_cluster::membership::Liveness;
+use quorate_cluster::membership::{Feature, Liveness};
 use quorate_cluster::tables::{Outcome, RowKey};
 use quorate_macros::boxed;
 
+use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
 use super::exchange::established_voters;
 use super::replicated_tables::ALL_MEMBERS;
@@ -90,8 +91,12 @@ struct State {
     has_failed: bool,
     /// Whether a request has relied on the lease since the last exchange.
     is_used: bool,
-    /// The time since which each member has been unable to renew its lease.
-    absent: SortedMap<NodeId, Monotonic>,
+    /// The first moment at which this node was seen to run.
+    first_seen: Option<Monotonic>,
+    /// The time of each member's last request, with which it may have renewed its lease.
+    contacts: SortedMap<NodeId, Monotonic>,
+    /// The members that renew no lease, because they cannot store the change that they missed at this time.
+    behind: SortedMap<NodeId, Monotonic>,
 }
 
 impl State {
@@ -174,6 +179,7 @@ impl Registry {
             (state.resumed, state.has_failed) = (Some(now.0), false);
         }
         (state.has_clock_gap, state.last_seen) = (has_clock_gap, Some(now));
+        state.first_seen.get_or_insert(now.0);
         (state, now)
     }
 
@@ -274,29 +280,62 @@ impl Registry {
     /// Starts a turn of the exchange. Returns the number of voters that it must include, so that
     /// requests never wait for a renewal.
     pub(super) fn voters_for_lease(&self, layout: &Layout) -> usize {
-        self.note_absent_members(layout, &[]);
+        self.note_members_behind(&[]);
         let is_used = std::mem::take(&mut self.observe_time().0.is_used);
         if is_used { self.lease_quorum(layout).1.div_ceil(2) } else { 0 }
     }
 
-    /// Records that `peer` is running, so that it may have renewed its lease.
+    /// Records that `peer` has sent a request, so that it may have renewed its lease.
     pub fn note_contact(&self, peer: NodeId) {
-        if !self.is_up(peer) || self.coordinator.peers().takes_writes(peer) {
-            self.lease.state.lock().absent.remove(&peer);
-        }
+        let now = self.coordinator.context().clock.monotonic();
+        self.lease.state.lock().contacts.insert(peer, now);
     }
 
-    /// Records which members can renew no lease. They are down, or have `missed` a change that they
-    /// cannot store.
-    fn note_absent_members(&self, layout: &Layout, missed: &[NodeId]) {
-        let (context, peers) = (self.coordinator.context(), self.coordinator.peers());
-        let (now, before) = (context.clock.monotonic(), self.lease.state.lock().absent.clone());
-        let is_behind = |node: &NodeId| missed.contains(node) || before.contains_key(node);
-        let members = layout.members().iter().map(|it| it.node).filter(|it| *it != context.node);
-        let absent =
-            members.filter(|it| !self.is_up(*it) || (is_behind(it) && !peers.takes_writes(*it)));
-        let absent = absent.map(|node| (node, before.get(&node).copied().unwrap_or(now))).collect();
-        self.lease.state.lock().absent = absent;
+    /// Returns the time for which each of `members` has certainly sent this node no request.
+    pub(super) fn silence_of(&self, members: &[NodeId]) -> Vec<Duration> {
+        let (state, Moment(now, _)) = self.observe_time();
+        let last = |node| state.contacts.get(node).copied().or(state.first_seen).unwrap_or(now);
+        members.iter().map(|node| now.since(last(node))).collect()
+    }
+
+    /// Records which members run, and have `missed` a change that they cannot store.
+    fn note_members_behind(&self, missed: &[NodeId]) {
+        let now = self.coordinator.context().clock.monotonic();
+        let before = self.lease.state.lock().behind.clone();
+        let members = before.keys().chain(missed).copied();
+        let behind = members
+            .filter(|it| self.is_up(*it) && !self.coordinator.peers().takes_writes(*it))
+            .map(|node| (node, before.get(&node).copied().unwrap_or(now)));
+        let behind = behind.collect();
+        self.lease.state.lock().behind = behind;
+    }
+
+    /// Returns the time for which each of `missed` has been silent toward a majority of the voters that
+    /// have the change. Every lease needs one of those voters.
+    async fn silence_toward_voters(&self, layout: &Layout, missed: &[NodeId]) -> Vec<Duration> {
+        let (me, mut voters) = (self.coordinator.context().node, established_voters(layout));
+        let (needed, unknown) = (majority(voters.len()), vec![Duration::ZERO; missed.len()]);
+        if !self.coordinator.supports(Feature::SafeDefaults) {
+            return unknown;
+        }
+        voters.retain(|voter| !missed.contains(voter));
+        let request = &RegistryRequest::Silence { members: missed.to_vec() };
+        let ask = |voter: NodeId| async move {
+            if voter == me {
+                return Some(self.silence_of(missed));
+            }
+            match call_peer(&self.coordinator, voter, request).await {
+                Ok(RegistryReply::Silence { times }) => Some(times),
+                _ => None,
+            }
+        };
+        let calls: FuturesUnordered<_> = voters.into_iter().map(ask).collect();
+        let replies: Vec<Vec<Duration>> = calls.filter_map(ready).take(needed).collect().await;
+        if replies.len() < needed {
+            return unknown;
+        }
+        let shortest = |index| replies.iter().map(|it| it.get(index).copied()).min().flatten();
+        (0..missed.len()).map(|index: usize| shortest(index).unwrap_or_default()).collect()
     }
 
     /// Waits until none of `missed` can act on the predecessor of the committed `record`.
@@ -311,18 +350,22 @@ impl Registry {
             return;
         }
         let clock = &*self.coordinator.context().clock;
-        let (committed, offer_end) = (clock.monotonic(), deadline_in(clock, OFFER_TIMEOUT));
-        self.note_absent_members(layout, &missed);
-        let outlast = |node: NodeId| async move {
-            let absent = self.lease.state.lock().absent.get(&node).copied();
-            let lease_end = absent.map_or(committed, |it| it.min(committed)) + LEASE_END;
+        let committed = clock.monotonic();
+        self.note_members_behind(&missed);
+        let silence = self.silence_toward_voters(layout, &missed);
+        let Some(silence) = timeout_at(clock, committed + LEASE_END, silence).await else { return };
+        let (replied, offer_end) = (clock.monotonic(), deadline_in(clock, OFFER_TIMEOUT));
+        let outlast = |(node, silence): (NodeId, Duration)| async move {
+            let behind = self.lease.state.lock().behind.get(&node).copied().unwrap_or(committed);
+            let lease_end = (behind.min(committed) + LEASE_END)
+                .min(replied + LEASE_END.saturating_sub(silence));
             let offer = self.coordinator.replicate(node, row, ALL_MEMBERS, record.clone());
             if !matches!(timeout_at(clock, lease_end.max(offer_end), offer).await, Some(Ok(_))) {
                 return clock.sleep_until(lease_end).await;
             }
-            self.note_contact(node);
+            self.lease.state.lock().behind.remove(&node);
         };
-        join_all(missed.into_iter().map(outlast)).await;
+        join_all(missed.into_iter().zip(silence).map(outlast)).await;
     }
 }
 

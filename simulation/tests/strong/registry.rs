@@ -226,3 +226,40 @@ fn restarted_node_without_peers_becomes_ready() {
         assert_eq!(harness.node(3).registry().unready(), None);
     });
 }
+
+#[test]
+fn revocation_outlasts_the_lease_of_a_member_that_only_its_coordinator_cannot_reach() {
+    with_cluster(54, Level::Strong, |harness| async move {
+        let (registry, cut_off) = (harness.node(1).registry().clone(), harness.node(3));
+        let mut keys = Vec::new();
+        for _ in 0..5 {
+            keys.push(registry.create_credential("app", None).await.unwrap().access_key_id.clone());
+        }
+        harness.isolate(3);
+        harness.heal(3, 2);
+        harness.sleep(30).await;
+
+        for key in keys {
+            cut_off.registry().confirm_current().await.unwrap();
+            registry.delete_credential(&key).await.unwrap();
+
+            cut_off.registry().confirm_current().await.unwrap();
+            assert!(cut_off.registry().credential(&key).is_none(), "the revoked key works");
+        }
+    });
+}
+
+#[test]
+fn revocation_does_not_wait_for_a_member_that_has_long_been_down() {
+    with_cluster(55, Level::Strong, |harness| async move {
+        let node = harness.node(1);
+        let key = node.registry().create_credential("app", None).await.unwrap();
+        harness.cluster.crash(id(3));
+        harness.sleep(30).await;
+        let started = node.environment().clock.monotonic();
+
+        node.registry().delete_credential(&key.access_key_id).await.unwrap();
+
+        assert!(node.environment().clock.monotonic().since(started) < Duration::from_secs(1));
+    });
+}
