@@ -236,6 +236,8 @@ def test_a_share_link_ends_with_the_administrator_who_made_it(node: Node) -> Non
     headers = {"authorization": f"Bearer {session.info['session']}"}
     link = web.request("POST", f"{session.url}/api/links", headers=headers, json=wanted).json()["url"]
     assert web.request("GET", link).status == 200
+    node.s3().create_bucket(Bucket=f"{name}-foreign")
+    assert session.status("api/links", "POST", json=wanted | {"bucket": f"{name}-foreign"}) == 400
 
     node.cli("user", "delete", name, "--force")
 

@@ -85,12 +85,16 @@ pub(super) async fn create_link(
     );
     audit::object(&request.bucket, &request.key);
     let bucket = state.config.catalog.registry().bucket(&request.bucket);
-    let credential = match &principal {
-        // A link that the administrator's own key signs ends with that administrator's access.
-        Principal::Administrator(key)
-            if request.share.is_some()
-                && bucket.is_some_and(|it| it.allows(&key.account, Right::Read)) =>
-        {
+    let credential = match (&principal, bucket) {
+        // Only a link that the administrator's own key signs ends with that administrator's access.
+        (Principal::Administrator(key), Some(bucket)) if request.share.is_some() => {
+            if !bucket.allows(&key.account, Right::Read) {
+                return Err(ConsoleError::Invalid(format!(
+                    "cannot share an object of bucket '{}', because your own key would sign the \
+                     link; grant your account read access, or sign in as the bucket's owner",
+                    bucket.name
+                )));
+            }
             Arc::clone(key)
         }
         _ => state.credential_for(&principal, &request.bucket)?,
