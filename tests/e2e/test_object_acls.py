@@ -1,6 +1,7 @@
 """Only an owner publishes objects, and a bucket that is shown as private is private."""
 
 import json
+import pathlib
 from collections.abc import Callable
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 from cluster import BINARY, Cluster, Node
 from iam_accounts import Account, allow, client, enable_acls, policy
 from kv import Kv
+from minio_clients import Shell
 from prerequisites import former_binary
 from refusals import refused, send
 from test_forms import post
@@ -87,7 +89,9 @@ def test_an_acl_in_a_new_bucket_is_accepted_and_never_publishes(account: Account
     writes = publishing_writes(client(node, "s3", key), bucket)
 
     assert {write() for write in writes.values()} == {200}
-    account.s3.put_object_acl(Bucket=bucket, Key="source", ACL="public-read")
+    account.s3.put_object_acl(Bucket=bucket, Key="source", ACL="private")
+    with refused("NotImplemented"):
+        account.s3.put_object_acl(Bucket=bucket, Key="source", ACL="public-read")
 
     for state in ("off", "on"):
         node.cli("bucket", "set", bucket, "--acls", state)
@@ -141,6 +145,37 @@ def test_owning_an_object_does_not_allow_publishing_it(account: Account) -> None
     other.s3.put_object_acl(Bucket=bucket, Key="k", ACL="bucket-owner-read")
     with refused("AccessDenied"):
         other.s3.put_object_acl(Bucket=bucket, Key="k", ACL="public-read")
+
+
+@pytest.mark.parametrize("everyone", [False, True])
+def test_a_policy_lets_no_other_account_change_who_has_access(account: Account, everyone: bool) -> None:
+    place, other = {"Bucket": account.bucket()}, Account(account.node)
+    principal = "*" if everyone else {"AWS": other.number}
+    account.s3.put_bucket_policy(**place, Policy=policy({**allow("s3:*"), "Principal": principal}))
+    other.s3.put_bucket_tagging(**place, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+
+    for change in (
+        lambda: enable_acls(other.s3, place["Bucket"]),
+        lambda: other.s3.put_bucket_acl(**place, ACL="public-read"),
+        lambda: other.s3.delete_public_access_block(**place),
+    ):
+        with refused("AccessDenied"):
+            change()
+
+
+@pytest.mark.needs("mc")
+def test_mc_calls_only_a_private_bucket_private(account: Account, tmp_path: pathlib.Path) -> None:
+    bucket, sh = account.bucket(), Shell(account.node.s3_port, account.key, tmp_path)
+    enable_acls(account.s3, bucket)
+    assert "`private`" in sh(f"mc anonymous get store/{bucket}")
+
+    account.s3.put_object(Bucket=bucket, Key="k", ACL="public-read")
+
+    assert "`custom`" in sh(f"mc anonymous get store/{bucket}")
+    assert "`download`" in sh(f"mc anonymous set download store/{bucket}")
+    assert "`custom`" in sh(f"mc anonymous set private store/{bucket}")
+    with refused("NoSuchBucketPolicy"):
+        account.s3.get_bucket_policy(Bucket=bucket)
 
 
 def test_a_bucket_that_a_network_may_read_is_not_shown_as_private(account: Account) -> None:

@@ -7,9 +7,10 @@
 //! 2. A deny in the bucket policy applies to every caller, including the bucket owner. Policy
 //!    management is the exception: the owner's root key can always manage the policy, and no other
 //!    account can.
-//! 3. An allow in the bucket policy grants access, with two exceptions. If the bucket restricts
-//!    public policies, a public policy grants nothing to other accounts. A policy also grants no
-//!    access to an object of another account, because the bucket owner lacks that access.
+//! 3. An allow in the bucket policy grants access, with three exceptions. It lets no other account
+//!    change who has access. If the bucket restricts public policies, a public policy grants nothing
+//!    to other accounts. A policy also grants no access to an object of another account, because the
+//!    bucket owner lacks that access.
 //! 4. Owners have access to their own resources. The bucket owner may act on the bucket, its keys
 //!    and their tags, and an object owner may act on the object. The operator can also grant some
 //!    of the bucket owner's rights to another account (an *operator grant*).
@@ -135,8 +136,9 @@ impl AccessContext {
         match self.policy_decision(action, object).into() {
             PolicyDecision::Denied => return false,
             PolicyDecision::Allowed => {
-                let restricted = settings.blocked().restrict_public_buckets
-                    && policy.is_some_and(|policy| policy.is_public());
+                let restricted = action.governs_access()
+                    || (settings.blocked().restrict_public_buckets
+                        && policy.is_some_and(|policy| policy.is_public()));
                 // If object ownership was never configured, follow the AWS default, under which the
                 // bucket owner owns every object.
                 let is_ownership_set = self.bucket.settings.ownership.is_some();
@@ -402,6 +404,8 @@ impl AccessContext {
         }
         let cause = if action.manages_policy() {
             "only the bucket's owner may manage its policy"
+        } else if action.governs_access() {
+            "only the bucket's owner, or a credential with an owner grant, may change who has access"
         } else if action == Action::ShareNewObject {
             "an ACL that shares an object needs an owner grant, or s3:PutObjectAcl in the bucket policy"
         } else if self.other_owner(object).is_some() {

@@ -174,6 +174,17 @@ impl Action {
         matches!(self, Self::GetBucketPolicy | Self::PutBucketPolicy | Self::DeleteBucketPolicy)
     }
 
+    /// Returns whether the action changes who else has access. A policy cannot allow it to another
+    /// account, whose access would then outlast that policy.
+    pub(crate) const fn governs_access(self) -> bool {
+        matches!(
+            self,
+            Self::PutBucketAcl
+                | Self::PutBucketOwnershipControls
+                | Self::PutBucketPublicAccessBlock
+        )
+    }
+
     /// Returns the equivalent action for a request that specifies a version.
     pub(crate) const fn for_version(self) -> Self {
         match self {

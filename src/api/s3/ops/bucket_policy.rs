@@ -23,9 +23,23 @@ impl GetBucketPolicy {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let text = call.registry().policy_text(&bucket.settings);
-        let text = text.ok_or_else(|| S3Error::for_bucket(Code::NoSuchBucketPolicy, bucket))?;
-        Ok(reply::json(text.to_owned()))
+        if let Some(text) = text {
+            return Ok(reply::json(text.to_owned()));
+        }
+        // `mc` calls a bucket without a policy "private", and one with an empty policy "custom".
+        if is_mc(&call.request) && call.catalog().exposure_of(bucket).await != Exposure::Private {
+            return Ok(reply::json(r#"{"Version":"2012-10-17","Statement":[]}"#.to_owned()));
+        }
+        Err(S3Error::for_bucket(Code::NoSuchBucketPolicy, bucket))
     }
+}
+
+/// Returns whether MinIO's command sent the request. It appends its file name and its release to the
+/// user agent of MinIO's library.
+fn is_mc(request: &Request) -> bool {
+    let agent = request.header("user-agent").filter(|it| it.starts_with("MinIO "));
+    let program = agent.and_then(|it| it.rsplit(' ').next()?.split_once('/'));
+    program.is_some_and(|(name, release)| name == "mc" || release.starts_with("RELEASE."))
 }
 
 /// The PutBucketPolicy operation, whose parameters are in the request body.

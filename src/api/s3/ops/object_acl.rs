@@ -10,6 +10,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::types::Key;
 use quorate_catalog::ObjectSettings;
+use quorate_registry::settings::{Grant, Grantee};
 
 use super::bucket_acl::{check_acls_enabled, read_requested_acl};
 use super::get_object::check_version;
@@ -61,7 +62,18 @@ impl PutObjectAcl {
         let (record, _) = permit.read_record(call.catalog(), &self.key).await?;
         let owner = permit.owner_of(&record.settings).into_owned();
         let requested_acl = read_requested_acl(self.requested_acl, body, &owner).await?;
-        let acl = requested_acl.for_object(&owner, bucket, call.registry())?;
+        let acl = requested_acl.resolve(&owner, bucket, call.registry())?;
+        let is_on = bucket.settings.heeds_object_acls();
+        let is_other = |it: &Grant| !matches!(&it.0, Grantee::User(id) if *id == owner);
+        if !is_on && acl.iter().flat_map(|it| &it.0).any(is_other) {
+            let message = format!(
+                "The object ACLs of this bucket are off, so the ACL would have no effect. To turn \
+                 them on, run 'quorate bucket set {} --acls on'.",
+                bucket.name
+            );
+            return Err(S3Error::with(Code::NotImplemented, message));
+        }
+        let acl = acl.filter(|_| is_on);
         permit.check_acl(&owner, acl.as_ref())?;
         let stored_acl = acl.map(|it| bucket.acl_to_store(&owner, it));
         let previous_owner = record.settings.owner;
