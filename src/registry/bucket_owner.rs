@@ -1,4 +1,4 @@
-//! Transfer of a bucket to another account.
+//! Transfer of a bucket to another account, and the end of an owner's access.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,14 @@ const ATTEMPTS_MAX: u64 = 8;
 /// The owner of a bucket that belongs to no account.
 const NO_OWNER: &str = "operator";
 
+fn pass_bucket_acl(settings: &mut BucketSettings, previous: &OwnerId, owner: &OwnerId) {
+    for (grantee, _) in settings.acl.iter_mut().flat_map(|acl| &mut acl.0) {
+        if matches!(grantee, Grantee::User(id) if id == previous) {
+            *grantee = Grantee::User(owner.clone());
+        }
+    }
+}
+
 impl Registry {
     /// Returns `row` with a new owner. The previous owner's entries in ACLs pass to the new owner, and
     /// the new owner's grant is dropped, so neither retains access after it loses the bucket.
@@ -32,17 +40,12 @@ impl Registry {
         let mut settings = BucketSettings::clone(&row.settings);
         settings.grants.remove(owner);
         settings.grants.remove(&row.owner);
-        let entries = settings.acl.iter_mut().flat_map(|acl| &mut acl.0);
-        for (grantee, _) in
-            entries.filter(|(it, _)| matches!(it, Grantee::User(id) if *id == row.owner))
-        {
-            *grantee = Grantee::User(owner.clone());
-        }
-        if row.owner.0 != NO_OWNER {
+        self.check_import_continues(&row, owner)?;
+        if row.owner.0 == NO_OWNER {
+            pass_bucket_acl(&mut settings, &row.owner, owner);
+        } else {
             self.require(Feature::SafeDefaults, "transfers that end the previous owner's access")?;
-            let losses = settings.former_owners.entry(row.owner.clone()).or_default();
-            *losses = losses.saturating_add(1);
-            self.withdraw_from_policy(&mut settings, &row.owner, owner);
+            self.end_ownership(&mut settings, &row.owner, owner);
             for purpose in [Purpose::Notification, Purpose::Replication] {
                 let internal = row.settings.subscriptions.of(purpose);
                 let internal = internal.filter(|it| self.is_internal_target(&it.target));
@@ -52,6 +55,43 @@ impl Registry {
         }
         let (epoch, settings) = (row.epoch.saturating_add(1), Arc::new(settings));
         Ok(BucketRow { owner: owner.clone(), epoch, settings, ..row })
+    }
+
+    /// Fails if the bucket could no longer read the objects that it has not imported yet.
+    fn check_import_continues(
+        &self,
+        row: &BucketRow,
+        owner: &OwnerId,
+    ) -> Result<(), RegistryError> {
+        let origins = row.settings.subscriptions.of(Purpose::Import);
+        let mut origins = origins.filter_map(|it| self.target(&it.target));
+        let Some(origin) = origins.find(|it| !it.allows_name(row.name.as_str(), owner)) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "cannot transfer bucket '{}', because the target of its import does not admit the new \
+             owner; finish the import, or add 'account:{}' with 'quorate target set {} --allow'",
+            row.name,
+            AccountNumber::of(&owner.0),
+            origin.name
+        );
+        Err(RegistryError::Refused { reason })
+    }
+
+    /// Ends the access that the account `previous` could have given itself with an owner's rights.
+    pub(super) fn end_ownership(
+        &self,
+        settings: &mut BucketSettings,
+        previous: &OwnerId,
+        owner: &OwnerId,
+    ) {
+        pass_bucket_acl(settings, previous, owner);
+        self.withdraw_from_policy(settings, previous, owner);
+        // The revocation of a grant cannot wait for the end of an upgrade.
+        if self.require(Feature::SafeDefaults, "").is_ok() {
+            let losses = settings.former_owners.entry(previous.clone()).or_default();
+            *losses = losses.saturating_add(1);
+        }
     }
 
     /// Removes the account `previous` from every `Allow`. Its exemptions from a `Deny` pass to `owner`.

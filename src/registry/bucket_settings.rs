@@ -78,6 +78,11 @@ impl Registry {
         let restores_default = change == SettingsChange::Ownership(None);
         let mut settings = current.settings.changed(change);
         settings.object_acls_opt_in |= restores_default && self.can_turn_off_object_acls().is_ok();
+        for (account, rights) in &current.settings.grants {
+            if rights.owner && !settings.rights_of(account).owner && *account != current.owner {
+                self.end_ownership(&mut settings, account, &current.owner);
+            }
+        }
         let row = BucketRow { settings: Arc::new(settings), ..current.clone() };
         self.replace(Some(&current), &row, Propagation::Quorum).await.map(drop)
     }

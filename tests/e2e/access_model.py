@@ -124,15 +124,18 @@ class Bucket(Named):
     def has_public_policy(self):
         return any(it.effect == "Allow" and it.principal == EVERYONE and not it.is_local for it in self.policy)
 
-    def transfer(self, owner):
-        """The former owner retains nothing."""
+    def end_ownership(self, former, owner):
+        """An account that had an owner's rights retains nothing."""
         for found in self.objects.values():
-            if found.owner in (self.owner, owner):
+            if found.owner in (former, owner):
                 found.owner = None
         for acl in (self.acl, *(it.acl for it in self.objects.values())):
-            if self.owner in acl:
-                acl[owner] = acl.pop(self.owner)
-        self.policy = [it for it in self.policy if it.effect == "Deny" or account_of(it.principal) is not self.owner]
+            if former in acl:
+                acl[owner] = acl.pop(former)
+        self.policy = [it for it in self.policy if it.effect == "Deny" or account_of(it.principal) is not former]
+
+    def transfer(self, owner):
+        self.end_ownership(self.owner, owner)
         self.grants.pop(owner, None)
         self.owner = owner
 

@@ -201,6 +201,8 @@ class Store:
             self.via.admin(
                 "PATCH", f"/v1/buckets/{bucket.name}/grants", access_key_id=self.root(account).key[0], revoke=rights
             )
+            if "owner" in rights:
+                bucket.end_ownership(account, bucket.owner)
 
     def set_owner(self, bucket, account):
         if account is not bucket.owner:
@@ -277,5 +279,7 @@ class Store:
     def put_acl(self, signer, bucket, key, acl):
         headers, grants = self._acl(acl)
         response = self.via.s3(signer, "PUT", f"/{bucket.name}/{key}?acl=", None, headers)
-        if self._decided(response, m.allows_acl(signer, m.PUT_ACL, bucket, key, grants)):
+        if not bucket.has_acls and set(grants) - {bucket.owner}:
+            assert response.status in (401, 403, 501), "an ACL that has no effect is rejected"
+        elif self._decided(response, m.allows_acl(signer, m.PUT_ACL, bucket, key, grants)):
             bucket.objects[key].acl = dict(grants) if bucket.has_acls else {}

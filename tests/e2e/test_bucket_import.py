@@ -15,6 +15,7 @@ from botocore.exceptions import ClientError
 
 from cluster import clean_environment, free_port, until
 from content import MIB, data
+from iam_accounts import Account
 from minio_clients import SDKS
 from programs import run, stored
 from refusals import refused
@@ -502,3 +503,15 @@ def test_minio_is_migrated_under_a_live_client_and_follows_by_replication(cluste
     )
     run(["rclone", "--config", tmp_path / "rclone.conf", "check", "--download", f"old:{m.name}", f"new:{m.name}"])
     print(f"{client.requests} requests without a failure")
+
+
+def test_a_transfer_cannot_cut_a_bucket_off_from_its_origin(cluster, origin):
+    it = Migration(cluster, origin.nodes[0].endpoint, origin.key)
+    it.fill("old")
+    it.new.create_bucket(Bucket=it.name)
+    it.node.cli("target", "set", it.name, "--allow", it.name)
+    it.start(*STALLED)
+
+    refusal = it.node.cli("bucket", "set-owner", it.name, Account(it.node).key[0], check=False)
+
+    assert refusal.returncode == 1 and "does not admit the new owner" in refusal.stderr

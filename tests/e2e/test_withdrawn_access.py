@@ -168,6 +168,34 @@ def test_a_former_owner_keeps_no_statement_and_no_destination(account: Account) 
     assert f"notification rules for the target {bucket} were deleted" in report
 
 
+def test_a_revoked_owner_grant_leaves_nothing_that_its_holder_gave_itself(account: Account) -> None:
+    node, holder, partner = account.node, Account(account.node), Account(account.node)
+    place, own_id = {"Bucket": account.bucket()}, holder.s3.list_buckets()["Owner"]["ID"]
+    node.cli("key", "grant", holder.key[0], place["Bucket"], "--owner")
+    enable_acls(holder.s3, place["Bucket"])
+    holder.s3.put_bucket_policy(**place, Policy=policy(listing(holder.number), listing(partner.number)))
+    holder.s3.put_bucket_acl(**place, GrantFullControl=f"id={own_id}")
+    holder.s3.put_object(**place, Key="k", GrantFullControl=f"id={own_id}")
+
+    node.cli("key", "revoke", holder.key[0], place["Bucket"])
+
+    assert [may_list(node, it.key, place["Bucket"]) for it in (holder, partner)] == [False, True]
+    with refused("AccessDenied"):
+        holder.s3.get_object(**place, Key="k")
+
+
+@pytest.mark.lengthy
+def test_a_withdrawal_names_the_site_that_has_missed_it(new_cluster: NewCluster) -> None:
+    with contextlib.closing(SitePair(new_cluster(1), new_cluster(1))) as sites:
+        first, second = Account(sites.east), Account(sites.east)
+        assert sites.east.cli("key", "delete", first.key[0], "--force").stderr == ""
+
+        sites.cut()
+
+        result = sites.east.cli("key", "delete", second.key[0], "--force", check=False)
+        assert result.returncode == 3 and "site west is unreachable" in result.stderr
+
+
 @pytest.mark.lengthy
 def test_a_user_that_another_site_deletes_leaves_no_allow(new_cluster: NewCluster) -> None:
     with contextlib.closing(SitePair(new_cluster(1), new_cluster(1))) as sites:
@@ -203,3 +231,25 @@ def test_a_node_of_the_previous_release_gives_a_reused_name_no_allow(new_cluster
     account.iam.delete_user(UserName="ann")
 
     assert not may_list(old, account.user("ann"), bucket)
+
+
+@pytest.mark.upgrade("cdb732a")
+def test_a_name_that_the_previous_release_freed_passes_on_no_allow(new_cluster: NewCluster) -> None:
+    (node,) = new_cluster(1, binary=former_binary("cdb732a")).nodes
+    account = Account(node)
+    kept = account.user("bob")
+    account.iam.create_user(UserName="ann")
+    bucket = bucket_with(account, *(listing(account.arn(f"user/{it}")) for it in ("ann", "bob")))
+    role = account.role("job", trust(account.arn("user/ann")))
+    account.iam.delete_user(UserName="ann")
+
+    node.switch_to(BINARY)
+
+    eventually(lambda: "ann#" in str(account.iam.get_role(RoleName="job")), "the name is pinned")
+    heir = account.user("ann")
+    assert [may_list(node, it, bucket) for it in (heir, kept)] == [False, True]
+    with refused("AccessDenied"):
+        assume(account, heir, role)
+    in_advance = bucket_with(account, listing(account.arn("user/cyd")))
+    node.switch_to(BINARY)
+    assert may_list(node, account.user("cyd"), in_advance)

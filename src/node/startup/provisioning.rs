@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 
 use quorate_base::env::log;
 use quorate_base::ring::LayoutVersion;
+use quorate_base::types::ExponentialBackoff;
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_migration::TakeOver;
 use quorate_registry::settings::{KvMode, Ownership, Policy, PublicAccessBlock};
@@ -39,7 +40,10 @@ use quorate_admin::backend::any_peer_has_layout;
 
 /// The key of the local row with the ID of the root credential that this node last applied.
 const ROOT_KEY: &[u8] = b"root";
+/// The key of the local row that shows that no policy favors a name which an earlier release freed.
+const NAMES_PINNED_KEY: &[u8] = b"names_pinned";
 
+const PIN_DELAY_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the number of running nodes must equal `cluster.expect` before the cluster is
 /// initialized.
@@ -164,6 +168,30 @@ impl NodeProcess {
         }
         while self.node.registry().pin_target_users().await.is_err() {
             clock.sleep(RETRY_DELAY).await;
+        }
+        self.pin_free_names_once().await;
+    }
+
+    /// Ends the access of the names that were deleted before this node was upgraded. A later policy may
+    /// name a user in advance.
+    async fn pin_free_names_once(&self) {
+        let (environment, coordinator) = (self.node.environment(), &self.node.coordinator);
+        if !matches!(environment.meta.get(Family::Local, NAMES_PINNED_KEY), Ok(None)) {
+            return;
+        }
+        let (backoff, mut delay) =
+            (ExponentialBackoff::new(RETRY_DELAY, PIN_DELAY_MAX), RETRY_DELAY);
+        while coordinator.context().boot > 1
+            && let Err(error) = self.node.registry().pin_free_names().await
+        {
+            log::debug!(%error, "failed to remove deleted users and roles from policies; retrying");
+            environment.clock.sleep(delay).await;
+            delay = backoff.after(delay);
+        }
+        let mut batch = Batch::new();
+        batch.put(Family::Local, NAMES_PINNED_KEY, Vec::new());
+        if let Err(error) = coordinator.replica().rows().commit(batch).await {
+            log::warn!(%error, "could not record that the policies have been checked");
         }
     }
 

@@ -19,13 +19,22 @@ pub struct AccountEdit<'a> {
     pub(super) root_name: &'a str,
     /// A function that returns whether a credential or another account uses an access key ID.
     pub(super) is_key_taken: &'a dyn Fn(&str) -> bool,
+    /// Whether the edit only withdraws access, which must work in a full account.
+    pub(super) is_withdrawal: bool,
 }
 
 impl<'a> AccountEdit<'a> {
     /// Returns an edit of an empty account that is never stored, to check changes without a cluster.
     pub fn trial(now: UnixMillis, entropy: &'a dyn Entropy) -> Self {
         let account = Account::new(crate::Registry::root_account());
-        Self { account, now, entropy, root_name: "root", is_key_taken: &|_| false }
+        Self {
+            account,
+            now,
+            entropy,
+            root_name: "root",
+            is_key_taken: &|_| false,
+            is_withdrawal: false,
+        }
     }
 }
 

@@ -289,13 +289,14 @@ impl Registry {
             entropy,
             root_name: &root.name,
             is_key_taken: &is_key_taken,
+            is_withdrawal: false,
         };
         change(&mut edit)?;
         invariant!(edit.account.revision >= old.revision, "a change lowered an account's revision");
         self.record_deleted_keys(&old, &mut edit.account);
         let text = encode(&edit.account, entropy.next_id())?;
         // Disabling a key or revoking a session adds a few bytes, and must work in a full account.
-        let is_small = text.len() <= old_bytes + SMALL_CHANGE_BYTES;
+        let is_small = edit.is_withdrawal || text.len() <= old_bytes + SMALL_CHANGE_BYTES;
         if text.len() > ACCOUNT_BYTES_MAX + if is_small { ACCOUNT_BYTES_MAX / 4 } else { 0 } {
             return Err(IamError::LimitExceeded(format!(
                 "The identities and policies of the account would exceed {} MiB. Delete some, or \

@@ -106,6 +106,7 @@ impl Node {
             entropy: &entropy,
             root_name: "admin",
             is_key_taken: &is_key_taken,
+            is_withdrawal: false,
         };
         let result = change(&mut edit)?;
         self.store(&format!("key:#account:{OWNER}"), "row", &encode(&edit, [0; 16])?);

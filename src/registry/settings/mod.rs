@@ -103,7 +103,7 @@ pub struct BucketSettings {
     /// earlier release until its ownership rule is deleted.
     #[serde(skip_serializing_if = "is_default")]
     pub object_acls_opt_in: bool,
-    /// The number of times that each account has lost the bucket in a transfer.
+    /// The number of times that each account has lost the bucket in a transfer, or an owner grant.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub former_owners: BTreeMap<OwnerId, u32>,
     /// Permissions that the operator granted to other accounts.

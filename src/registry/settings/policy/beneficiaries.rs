@@ -56,27 +56,31 @@ impl<'a> Beneficiary<'a> {
         id == owner || AccountNumber::parse(id) == Some(AccountNumber::of(owner))
     }
 
+    /// Returns `user` or `role`, the name that an ARN has, and the position after that name.
+    pub(crate) fn identity(self) -> Option<(&'a str, &'a str, usize)> {
+        if !matches!(self.key, None | Some(ConditionKey::PrincipalArn)) {
+            return None;
+        }
+        match self.text.splitn(6, ':').nth(5)?.split_once('/')? {
+            ("assumed-role", path) => {
+                let (role, session) = path.split_once('/')?;
+                Some(("role", role, self.text.len() - session.len() - 1))
+            }
+            (noun, path) => Some((noun, path.rsplit('/').next()?, self.text.len())),
+        }
+    }
+
     /// Returns the text with the unique ID of `holder`, if it names `holder` in a policy of `author`.
     pub(crate) fn pinned(self, holder: &NameHolder<'_>, author: &str) -> Option<String> {
-        let end = match self.key {
-            Some(ConditionKey::UserName) if holder.noun == "user" && holder.account == author => {
-                self.text.eq_ignore_ascii_case(holder.name).then_some(self.text.len())?
+        let (noun, name, end) = match self.key {
+            Some(ConditionKey::UserName) if holder.account == author => {
+                ("user", self.text, self.text.len())
             }
-            None | Some(ConditionKey::PrincipalArn) if self.is_of_account(holder.account) => {
-                let (noun, path) = self.text.splitn(6, ':').nth(5)?.split_once('/')?;
-                let (noun, name, end) = match noun {
-                    "assumed-role" => {
-                        let (role, session) = path.split_once('/')?;
-                        ("role", role, self.text.len() - session.len() - 1)
-                    }
-                    _ => (noun, path.rsplit('/').next()?, self.text.len()),
-                };
-                (noun == holder.noun && name.eq_ignore_ascii_case(holder.name)).then_some(end)?
-            }
-            _ => return None,
+            _ => self.identity().filter(|_| self.is_of_account(holder.account))?,
         };
         let (start, rest) = self.text.split_at_checked(end)?;
-        Some(format!("{start}{PIN_SEPARATOR}{}{rest}", holder.id))
+        (noun == holder.noun && name.eq_ignore_ascii_case(holder.name))
+            .then(|| format!("{start}{PIN_SEPARATOR}{}{rest}", holder.id))
     }
 }
 
