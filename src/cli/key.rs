@@ -96,6 +96,12 @@ pub(super) enum KeyCommand {
     },
 }
 
+impl KeyCommand {
+    pub(super) const fn withdraws_access(&self) -> bool {
+        matches!(self, Self::Delete { .. } | Self::Revoke { .. } | Self::Rotate { .. })
+    }
+}
+
 /// Runs `quorate key`.
 #[boxed]
 pub(super) async fn run(

@@ -339,6 +339,11 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Key(key::KeyCommand::List)
             | Command::Encryption(encryption::EncryptionCommand::List { .. })
     );
+    let withdraws_access = match &command {
+        Command::Key(command) => command.withdraws_access(),
+        Command::Identity(command) => command.withdraws_access(),
+        _ => false,
+    };
     let report = match command {
         Command::Server(_) | Command::Salvage(_) => {
             anyhow::bail!("cannot run this command on the single-threaded client runtime")
@@ -386,6 +391,9 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
     }?;
     if lists_secrets {
         secret::warn_about_undecryptable(&admin()?).await;
+    }
+    if withdraws_access && site::warn_about_unreachable(&admin()?).await {
+        return Ok(report.exit(Exit::Warn));
     }
     Ok(report)
 }

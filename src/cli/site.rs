@@ -1,5 +1,6 @@
 //! The `quorate site` command, which manages the list of sites.
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -211,6 +212,22 @@ async fn notify_targets(admin: &AdminClient, site: &str) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Names the sites that may have missed a withdrawal of access, and returns whether there is one.
+pub(super) async fn warn_about_unreachable(admin: &AdminClient) -> bool {
+    // The withdrawal itself succeeded, so a failure here is not reported.
+    let sites = admin.get(endpoints::LIST_SITES).await.map(|it| it.sites).unwrap_or_default();
+    let missing: Vec<_> = sites.iter().filter(|it| !it.local && it.error.is_some()).collect();
+    for site in &missing {
+        drop(writeln!(
+            std::io::stderr(),
+            "warning: site {} is unreachable, and allows this access until it reconnects; to reject \
+             a key there now, run 'quorate site disable-key' at that site",
+            site.name
+        ));
+    }
+    !missing.is_empty()
 }
 
 async fn invite(admin: &AdminClient) -> anyhow::Result<SiteInvitation> {

@@ -37,6 +37,24 @@ pub(super) enum IdentityCommand {
     Session(InAccount<session::SessionCommand>),
 }
 
+impl IdentityCommand {
+    pub(super) const fn withdraws_access(&self) -> bool {
+        use access_key::AccessKeyCommand as Key;
+        use user::UserCommand as User;
+        match self {
+            Self::User(InAccount { command, .. }) => matches!(
+                command,
+                User::Disable { .. }
+                    | User::Delete { .. }
+                    | User::RevokeSessions { .. }
+                    | User::Key(Key::Disable { .. } | Key::Delete { .. })
+            ),
+            Self::Session(_) => true,
+            Self::Group(_) | Self::Policy(_) | Self::Role(_) => false,
+        }
+    }
+}
+
 // A command with the account that it applies to. A doc comment would replace the command's help.
 #[derive(Args, Debug)]
 pub(super) struct InAccount<C: Subcommand> {
