@@ -3,6 +3,7 @@
 import re
 import types
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from minio.credentials import LdapIdentityProvider
@@ -112,6 +113,15 @@ def test_wrong_credentials_are_indistinguishable_and_limited(world):
         assert error(world, "dave")[0] == "Throttling"
         put(world, "ada", "key")
         assert PASSWORD not in world.node.log_text()
+
+
+def test_concurrent_guesses_get_no_more_answers_than_successive_ones(world):
+    with world.server.started(), ThreadPoolExecutor(40) as pool:
+        configure(world)
+
+        codes = list(pool.map(lambda number: error(world, "nobody", f"guess {number}")[0], range(40)))
+
+        assert 0 < codes.count("AccessDenied") <= 11
 
 
 def test_an_unusable_server_is_a_health_finding(world, tmp_path_factory):

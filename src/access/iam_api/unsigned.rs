@@ -76,10 +76,15 @@ pub(super) async fn run(
             let username = params.required("LDAPUsername")?;
             let password = params.required("LDAPPassword")?;
             let (throttle, attempt) = (&state.config.sign_ins, Attempt::Ldap(username));
-            throttle.check(request.peer, attempt).map_err(|error| {
-                QueryError::new(Code::Throttling, format!("Cannot issue credentials: {error}."))
-            })?;
+            let check = || {
+                throttle.check(request.peer, attempt).map_err(|error| {
+                    QueryError::new(Code::Throttling, format!("Cannot issue credentials: {error}."))
+                })
+            };
+            check()?;
             let result = federation.ldap_identity(&sign_in, username, password).await;
+            // Concurrent guesses have all passed the first check.
+            check()?;
             if matches!(result, Err(FederationError::WrongPassword)) {
                 throttle.record_failure(request.peer, attempt);
             }
