@@ -11,6 +11,7 @@ from membership import findings
 from refusals import refused, send
 
 FORWARDING = [{"x-forwarded-for": "127.0.0.1"}, {"forwarded": "for=127.0.0.1"}, {"x-real-ip": "127.0.0.1"}]
+FORWARDING += [{"x-forwarded-proto": "https"}, {"x-forwarded-host": "example.org"}, {"via": "1.1 proxy"}]
 # Conditions that hold for a direct client on loopback, each with its opposite.
 CONDITIONS = [
     ("IpAddress", "NotIpAddress", "aws:SourceIp", "127.0.0.0/8"),
@@ -35,15 +36,15 @@ def test_a_rule_for_the_network_of_the_proxy_admits_none_of_its_clients(new_clus
         ):
             account.s3.put_bucket_policy(Bucket=bucket, Policy=policy(*statements))
             statuses = [send(node, "GET", f"/{bucket}", it, signed=False)[0] for it in [{}, *FORWARDING]]
-            assert statuses == [200, 403, 403, 403], statements
+            assert statuses == [200] + [403] * len(FORWARDING), statements
 
     until(lambda: "UNLISTED_PROXY" in findings(node), 30, lambda: "the proxy is reported")
     assert "127.0.0.1 is your proxy, add it to s3.trusted_proxies" in json.dumps(findings(node)["UNLISTED_PROXY"])
-    assert node.metric("quorate_http_unlisted_proxy_requests_total") == 6 * len(CONDITIONS)
+    assert node.metric("quorate_http_unlisted_proxy_requests_total") == 2 * len(FORWARDING) * len(CONDITIONS)
 
     user = account.user("inside", allow("*"), {**deny("*"), "Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.1"}}})
     kv, iam = Kv(node, user, signed=True), client(node, "iam", user)
-    assert [kv.scan(bucket, headers=it).status for it in [{}, *FORWARDING]] == [200, 403, 403, 403]
+    assert [kv.scan(bucket, headers=it).status for it in [{}, *FORWARDING]] == [200] + [403] * len(FORWARDING)
     assert Kv(node, account.key).scan(bucket, headers=FORWARDING[0]).status == 403, "a bearer token needs loopback"
     iam.list_users()
     iam.meta.events.register("before-send", lambda request, **_: request.headers.update(FORWARDING[0]))

@@ -59,7 +59,7 @@ fn verify_bearer<L: KeyLookup>(
 ) -> Result<Arc<L::Credential>, KvError> {
     if !caller.is_some_and(|caller| caller.is_private()) {
         let message = "bearer tokens are accepted only over TLS or loopback, because they could be \
-             intercepted; use HTTPS or sign the request";
+             intercepted; use HTTPS, list a proxy in s3.trusted_proxies, or sign the request";
         return Err(KvError::new(Kind::AccessDenied, message));
     }
     let invalid = || KvError::new(Kind::AccessDenied, "invalid access key ID or secret access key");

@@ -22,12 +22,12 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
 const FORWARDED_TLS_VERSION: &str = "x-forwarded-tls-version";
 
-/// The headers by which a proxy shows that it sends a request for somebody else.
-static FORWARDING_HEADERS: [HeaderName; 3] = [
-    HeaderName::from_static(FORWARDED_FOR),
-    http::header::FORWARDED,
-    HeaderName::from_static("x-real-ip"),
-];
+/// Returns whether a header shows that a proxy has sent the request.
+fn is_forwarding_header(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    name.starts_with("x-forwarded-")
+        || matches!(name, "forwarded" | "via" | "x-real-ip" | "cf-connecting-ip" | "true-client-ip")
+}
 
 static RELAYED_REQUESTS: PerNode<IntCounter> = PerNode::new(|| {
     metrics::counter(
@@ -94,7 +94,7 @@ impl Proxies {
     /// entries are untrusted, and show that an internal address is yet another proxy. If the entry is
     /// not a valid address, the client address is unknown.
     pub fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
-        if !FORWARDING_HEADERS.iter().any(|name| headers.contains_key(name)) {
+        if !headers.keys().any(is_forwarding_header) {
             return caller;
         }
         let mut seen = caller.address;
