@@ -60,8 +60,9 @@ impl Target {
     #[must_use]
     pub fn allows(&self, bucket: &BucketRecord) -> bool {
         let mut subscriptions = bucket.settings.subscriptions.iter();
+        let is_of_backup = self.connection.role.is_some() && self.allow == [bucket.name.as_str()];
         self.allows_name(bucket.name.as_str(), &bucket.owner)
-            || (self.allow.is_empty()
+            || ((self.allow.is_empty() || is_of_backup)
                 && subscriptions.any(|it| it.target == self.name && it.purpose() != Purpose::Site))
     }
 

@@ -101,7 +101,10 @@ impl Enrollment<'_> {
     /// Returns whether every change of the bucket goes to its copy.
     pub(super) fn is_in_force(&self) -> bool {
         let wanted = self.target();
-        let is_equal = |it: Arc<Target>| *it == Target { created: it.created, ..wanted.clone() };
+        // The rule keeps its target when the bucket gets another owner.
+        let is_equal = |it: Arc<Target>| {
+            *it == Target { created: it.created, owners: it.owners.clone(), ..wanted.clone() }
+        };
         self.has_rule() && self.registry().target(&wanted.name).is_some_and(is_equal)
     }
 
