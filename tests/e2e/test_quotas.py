@@ -1,5 +1,7 @@
 """Quotas of buckets and owners, in bytes and objects."""
 
+import time
+
 import pytest
 
 from cluster import Node, until
@@ -155,3 +157,16 @@ def test_counts_are_right_after_a_crash(new_cluster):
     with refused("QuotaExceeded", status=403):
         s3.put_object(Bucket="crashing", Key="3", Body=b"x")
     assert "in 3 objects" in cluster.nodes[0].cli("bucket", "info", "crashing").stdout
+
+
+@pytest.mark.lengthy
+def test_an_idle_gateway_counts_what_the_others_have_stored(cluster, s3, bucket):
+    limit(cluster, bucket, "--max-objects", "3")
+    idle = cluster.nodes[1].s3()
+    idle.put_object(Bucket=bucket, Key="first")
+    for key in ("second", "third"):
+        s3.put_object(Bucket=bucket, Key=key)
+    # A gateway may use its count for this long.
+    time.sleep(11)
+
+    assert not fits(idle, bucket, "fourth", b"")

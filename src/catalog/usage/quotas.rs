@@ -22,8 +22,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use tokio::sync::oneshot;
 
-use quorate_base::env::{Monotonic, PerNode, log, metrics, probe};
+use quorate_base::env::{Monotonic, PerNode, log, metrics, probe, timeout_at};
 use quorate_base::types::{NodeId, SortedMap, boxed_future};
 use quorate_macros::boxed;
 use quorate_registry::settings::{ChangeSource, Quota, StorageAmount, Usage};
@@ -47,6 +48,9 @@ static REJECTED_WRITES: PerNode<prometheus::IntCounter> = PerNode::new(|| {
 
 /// The age after which a count is refreshed.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The longest wait of a write for the refresh of an old count, so that a hung replica blocks no write.
+const RECOUNT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The minimum time between the last count and a recount for a write that would be rejected.
 const RECOUNT_DELAY: Duration = Duration::from_millis(500);
@@ -139,9 +143,16 @@ impl Catalog {
             None => self.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await,
             Some(queried_at) if arrived.since(queried_at) > COUNT_AGE_MAX => {
                 let (catalog, scope, ledger) = (self.clone(), scope.clone(), Arc::clone(&ledger));
-                let recount =
-                    async move { catalog.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await };
+                let (sender, counted) = oneshot::channel::<()>();
+                let recount = async move {
+                    catalog.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await;
+                    drop(sender);
+                };
                 self.coordinator.context().tasks.spawn("ask for counts", recount.boxed()).detach();
+                // Other gateways may have used up the quota while this one was idle.
+                if arrived.since(queried_at) > COUNT_AGE_MAX * 2 {
+                    timeout_at(&**clock, arrived + RECOUNT_WAIT_MAX, counted).await;
+                }
             }
             Some(_) => {}
         }
