@@ -208,3 +208,12 @@ def test_siblings_reject_every_conditional_write(cluster: Cluster) -> None:
         assert all(it.status == 501 and b"causal context" in it.body for it in rejected), rejected
     assert batch(api, bucket, [put("k", if_match=tag)])[0]["status"] == 501
     assert api.get(bucket, "k", headers={"if-match": tag}).body == b"v"
+
+
+def test_a_ttl_cannot_delete_what_a_deny_protects(account: Account) -> None:
+    bucket, api = account.bucket(), Kv(account.node, account.key)
+    restrict(account.s3, bucket, "s3:DeleteObject")
+
+    assert api.put(bucket, "k", b"v").status == 204
+    assert api.put(bucket, "k", b"v", headers={"x-quorate-ttl": "1"}).status == 403
+    assert batch(api, bucket, [put("k") | {"ttl": 1}])[0]["status"] == 403

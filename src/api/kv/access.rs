@@ -15,6 +15,7 @@ use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_registry::{BucketRecord, Principal, Registry};
 
 use super::error::{Kind, KvError};
+use super::headers::TTL;
 use super::restrictions::{ConditionTexts, Requester, Target};
 use super::route::{Operation, Route};
 
@@ -49,7 +50,8 @@ pub(super) fn authorize(
         _ => {
             let (if_match, if_none_match) =
                 (request.header("if-match"), request.header("if-none-match"));
-            let conditions = ConditionTexts { if_match, if_none_match };
+            let has_ttl = request.headers.contains_key(TTL);
+            let conditions = ConditionTexts { if_match, if_none_match, has_ttl };
             authorize_key(requester, (operation, &route.key), conditions, call)?;
         }
     }
@@ -75,6 +77,9 @@ pub(super) fn authorize_key(
     }
     let call = call().with_resource_account(&bucket.owner.0);
     require(principal, operation.action(), &format!("{}/{key}", bucket.name), &call)?;
+    if conditions.has_ttl {
+        requester.check_denials(Operation::Delete, Target::Key(key, conditions), &call)?;
+    }
     requester.check_denials(operation, Target::Key(key, conditions), &call)
 }
 

@@ -282,7 +282,8 @@ impl<'a> Progress<'a> {
         document.check_fields()?;
         let (if_match, if_none_match) =
             (document.if_match.as_deref(), document.if_none_match.as_deref());
-        self.admit((document.operation(), &key), ConditionTexts { if_match, if_none_match })?;
+        let texts = ConditionTexts { if_match, if_none_match, has_ttl: document.ttl.is_some() };
+        self.admit((document.operation(), &key), texts)?;
         let conditions = headers::parse_conditions(if_match, if_none_match)?;
         let ttl = document.ttl.map(|seconds| headers::check_ttl(Some(seconds))).transpose()?;
         let context = document.context.as_deref();

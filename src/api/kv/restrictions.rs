@@ -35,6 +35,8 @@ pub(super) struct Requester<'a> {
 pub(super) struct ConditionTexts<'a> {
     pub(super) if_match: Option<&'a str>,
     pub(super) if_none_match: Option<&'a str>,
+    /// Whether the operation sets a TTL, which deletes the entry.
+    pub(super) has_ttl: bool,
 }
 
 /// The keys that an operation concerns.
