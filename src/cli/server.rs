@@ -112,8 +112,8 @@ impl ServerArgs {
         if initial_resources.encrypts_all && resolved.is_new() {
             bail!(
                 "cannot apply MINIO_KMS_AUTO_ENCRYPTION without a secret from outside the data \
-                 disks; set MINIO_KMS_SECRET_KEY, or set QUORATE_CLUSTER__SECRET to the output of \
-                 'openssl rand -hex 32'"
+                 disks; set MINIO_KMS_SECRET_KEY to a key that is no published sample, or set \
+                 QUORATE_CLUSTER__SECRET to the output of 'openssl rand -hex 32'"
             );
         }
         let is_dev = *fileless == Some(FilelessMode::Dev);

@@ -52,6 +52,9 @@ pub struct SecretState {
     pub previous: Option<String>,
     /// Whether the node still encrypts new credentials and keys with the previous secret.
     pub seals_under_previous: bool,
+    /// Whether the node's data directory stores the previous secret, which a configured one replaces.
+    #[serde(default)]
+    pub exposes_previous: bool,
     /// Credentials and keys that only the previous secret decrypts.
     pub under_previous: EncryptedRowSet,
     /// Credentials and keys that neither secret decrypts.
@@ -109,6 +112,7 @@ impl Registry {
             current: secrets.fingerprint(SecretRole::Current).unwrap_or_default(),
             previous: secrets.fingerprint(SecretRole::Previous),
             seals_under_previous: self.active_secret() == SecretRole::Previous,
+            exposes_previous: self.secret_on_disks() == SecretOnDisks::PreviousHere,
             ..SecretState::default()
         };
         for row in self.cache.live_rows() {
@@ -204,7 +208,7 @@ impl SecretOnDisks {
     #[must_use]
     pub const fn remedy(self) -> &'static str {
         match self {
-            Self::Neither | Self::Previous => "run 'quorate secret rewrap'",
+            Self::Neither | Self::Previous | Self::PreviousHere => "run 'quorate secret rewrap'",
             Self::Current => {
                 "save the output of 'openssl rand -hex 32' in a file outside the data disks, restart \
                  with QUORATE_CLUSTER__SECRET_FILE set to its path, and run 'quorate secret rewrap' \
@@ -320,7 +324,7 @@ impl Registry {
         erased.await.map_err(ReplicationError::from)?;
         log::info!("erased the credentials and keys that a previous cluster secret encrypted");
         let mut secret = self.cache.secret_on_disks.lock();
-        if *secret == SecretOnDisks::Previous {
+        if *secret != SecretOnDisks::Current {
             *secret = SecretOnDisks::Neither;
         }
         Ok(())

@@ -237,6 +237,7 @@ impl ConfigSource {
         };
         if config.cluster.secret.is_none() {
             config.cluster.secret = minio.cluster_secret()?;
+            config.cluster.secret_file = config.cluster.secret.as_ref().and(minio.kms_key_file());
         }
         config.node.volumes = self.volumes(minio.volumes(), &config.node.volumes)?;
         let data_dir = self.data.as_ref().or(self.positional.first());

@@ -1,5 +1,7 @@
 """A MinIO compose file whose image was replaced: its command, variables and volume are followed or rejected."""
 
+import base64
+import os
 import json
 import subprocess
 
@@ -133,7 +135,7 @@ def test_the_default_files_of_the_image_count_if_they_exist(service, tmp_path):
 def test_minio_volumes_and_auto_encryption_are_followed(service, tmp_path):
     volume, marker = tmp_path / "volume", b"a text that must not be on the disk"
     variables = {**ROOT, "MINIO_VOLUMES": volume, "MINIO_KMS_AUTO_ENCRYPTION": "on", "MINIO_COMPRESSION_ENABLE": "off"}
-    variables["MINIO_KMS_SECRET_KEY"] = "main:" + "A" * 43 + "="
+    variables["MINIO_KMS_SECRET_KEY"] = "main:" + base64.b64encode(os.urandom(32)).decode()
     lines = "".join(f'{name}="{value}"\r\n' for name, value in variables.items())
     (tmp_path / "minio.env").write_text("\ufeff# Saved on Windows\r\n" + lines)
     service.said["MINIO_CONFIG_ENV_FILE"] = str(tmp_path / "minio.env")

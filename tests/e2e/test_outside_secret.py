@@ -85,6 +85,60 @@ def test_minios_key_is_the_outside_secret(tmp_path: pathlib.Path) -> None:
         assert not on_disk(server.disks, {"key": key.encode()})
 
 
+@pytest.mark.parametrize("key", ["OSMM+vkKUTCvQs9YL/CVMIMt43HFhkUpqJxTmGl6rYw=", "A" * 43 + "="])
+def test_a_published_key_is_no_secret(tmp_path: pathlib.Path, key: str) -> None:
+    server = Server(tmp_path, disks=2, env={"MINIO_KMS_AUTO_ENCRYPTION": "on", "MINIO_KMS_SECRET_KEY": f"main:{key}"})
+
+    assert "no published sample" in server.local_cli("server", *server.arguments).stderr
+
+
+def test_a_key_file_on_a_data_disk_is_no_outside_secret(tmp_path: pathlib.Path) -> None:
+    server = Server(tmp_path, disks=2)
+    file = server.disks[0] / ".kms.key"
+    file.write_text("main:" + base64.b64encode(secrets.token_bytes(32)).decode())
+    server.env["MINIO_KMS_SECRET_KEY_FILE"] = str(file)
+    with server:
+        assert REMEDY in server.cli("encryption", "on", check=False).stderr
+
+
+@pytest.mark.parametrize("way", ["cluster", "bucket"])
+def test_an_upload_that_was_open_stores_no_further_plaintext(new_cluster: Callable[..., Cluster], way: str) -> None:
+    (node,) = new_cluster(1, partitions=FEW_PARTITIONS).nodes
+    s3, place, body = node.s3(), {"Bucket": "first", "Key": "k"}, secrets.token_bytes(100_000)
+    s3.create_bucket(Bucket="first")
+    upload = place | {"UploadId": s3.create_multipart_upload(**place)["UploadId"]}
+
+    if way == "cluster":
+        node.cli("encryption", "on")
+    else:
+        s3.put_bucket_encryption(Bucket="first", ServerSideEncryptionConfiguration=RULE)
+
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body)["ETag"]}
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    found = s3.get_object(**place)
+    assert (found["Body"].read(), found["ServerSideEncryption"]) == (body, "AES256")
+    assert not on_disk([node.data_dir], {"part": body})
+
+
+@pytest.mark.lengthy
+def test_the_rewrap_runs_where_the_old_secret_is_stored(tmp_path: pathlib.Path) -> None:
+    with Server(tmp_path, disks=2) as first, Server(tmp_path, "s2", 2, join=first) as second:
+        until(lambda: first.cli("node", "add", "s2", "--yes", check=False).returncode == 0, 60, first.tail)
+        old, new = first.secret, secrets.token_hex(32)
+        second.env["QUORATE_CLUSTER__PREVIOUS_SECRET"] = old
+        for server in (second, first):
+            server.stop()
+            server.env["QUORATE_CLUSTER__SECRET"] = new
+            server.start()
+
+        def refusal() -> str:
+            return second.cli("secret", "rewrap", check=False).stderr
+
+        until(lambda: "the old secret would stay on the disks" in refusal(), 60, refusal)
+        until(lambda: first.cli("secret", "rewrap", check=False).returncode == 0, 60, first.tail)
+        await_erasure(first.disks, {"secret": old.encode()})
+
+
 @pytest.mark.lengthy
 def test_minios_variables_encrypt_an_existing_store_from_its_restart_on(tmp_path: pathlib.Path) -> None:
     with Server(tmp_path, disks=2) as server:

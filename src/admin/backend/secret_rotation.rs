@@ -142,6 +142,13 @@ impl AdminBackend {
     }
 
     async fn rewrap_secrets(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
+        let holders = names_where(&report.nodes, |it| it.is_some_and(|it| it.exposes_previous));
+        if !holders.is_empty() && !self.node.registry.secret_state().exposes_previous {
+            let message = format!(
+                "cannot rewrap on this node, because the old secret would stay on the disks of {holders}"
+            );
+            return Err(AdminError::new(ErrorKind::Conflict, message).next("run the command there"));
+        }
         match report.stage {
             RotationStage::NeedsRewrap => {}
             RotationStage::Unknown | RotationStage::Restarting | RotationStage::Unreadable => {

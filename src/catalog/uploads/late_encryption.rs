@@ -1,6 +1,6 @@
 //! Late encryption of multipart uploads. An upload that was created without encryption switches to
-//! SSE-S3 when a part is copied into it from an encrypted object. Clients copy large objects this
-//! way, and CreateMultipartUpload does not identify the source.
+//! SSE-S3 when a part arrives after that became the default, or is copied from an encrypted object.
+//! Clients copy large objects this way, and CreateMultipartUpload does not identify the source.
 //!
 //! # Invariants
 //! 1. Data from an encrypted object is never stored as a plaintext part.
@@ -39,14 +39,13 @@ use super::parts::{CompletedPart, NewPart, StoredPart};
 
 fn retry_error(upload: UploadId) -> CatalogError {
     let reason = format!(
-        "upload {upload} is being encrypted because a part is a copy of an encrypted object; retry the request"
+        "upload {upload} is being encrypted because one of its parts needs encryption; retry the request"
     );
     CatalogError::Unavailable { outcome: Outcome::None, reason }
 }
 
 impl<'a> Uploads<'a> {
-    /// Stores a part that is copied from an encrypted object, and encrypts the upload first if
-    /// necessary.
+    /// Stores a part that must be encrypted, and encrypts the upload first if necessary.
     ///
     /// # Errors
     /// Returns the same errors as [`Self::put_part`].

@@ -372,20 +372,20 @@ impl Config {
     pub(crate) fn secret_on_disks(&self) -> SecretOnDisks {
         let Self { node, cluster, .. } = self;
         let stored = GeneratedSettings::stored_secrets(&node.data_dir).unwrap_or_default();
-        let is_stored = |secret: Option<&Secret>| {
-            let text = secret.map(|it| it.reveal().trim());
-            text.is_some_and(|it| {
-                it.starts_with(GENERATED_PREFIX) || stored.iter().any(|own| own == it)
-            })
-        };
+        let is_here = |it: &Secret| stored.iter().any(|own| own == it.reveal().trim());
+        let is_stored =
+            |it: &Secret| it.reveal().trim().starts_with(GENERATED_PREFIX) || is_here(it);
         let disks = node.disks.iter().chain(&node.fast_disks).chain([&node.data_dir]);
-        let mut disks = disks.filter_map(|it| fs::canonicalize(it).ok());
+        let mut disks = disks
+            .filter_map(|it| fs::canonicalize(crate::startup::minio_volume::drive_of(it)).ok());
         let file = cluster.secret_file.as_ref().and_then(|it| fs::canonicalize(it).ok());
-        if is_stored(cluster.secret.as_ref())
+        if cluster.secret.as_ref().is_some_and(is_stored)
             || file.is_some_and(|file| disks.any(|it| file.starts_with(it)))
         {
             SecretOnDisks::Current
-        } else if is_stored(cluster.previous_secret.as_ref()) {
+        } else if cluster.previous_secret.as_ref().is_some_and(is_here) {
+            SecretOnDisks::PreviousHere
+        } else if cluster.previous_secret.as_ref().is_some_and(is_stored) {
             SecretOnDisks::Previous
         } else {
             SecretOnDisks::Neither

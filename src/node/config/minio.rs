@@ -9,7 +9,7 @@
 //!
 //! The root credential and the initial buckets are read in `root.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -34,6 +34,10 @@ const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
 const SUPPORTED: [&str; 5] = [ENV_FILE, AUTO_ENCRYPTION, KEY, KEY_FILE, DOMAIN];
 
 const KEY: &str = "MINIO_KMS_SECRET_KEY";
+/// The starts of the keys in MinIO's documentation and scripts, which many installations have copied.
+const SAMPLE_KEYS: [&str; 2] = ["OSMM+vkKUTCv", "IyqsU3kMFloC"];
+/// The number of different characters below which a key is a placeholder. A random one has about 32.
+const KEY_VARIETY_MIN: usize = 10;
 /// The length of 32 bytes in Base64.
 const KEY_CHARACTERS: usize = 44;
 const COMPRESSION: [&str; 3] =
@@ -138,14 +142,19 @@ impl MinioVariables {
             .any(|name| self.0.get(*name).is_some_and(|it| parse_switch(it) == Some(true)))
     }
 
+    /// Returns the file with the static key of MinIO's KMS.
+    #[must_use]
+    pub fn kms_key_file(&self) -> Option<PathBuf> {
+        // MinIO's image always names the file, and MinIO ignores it unless it exists.
+        self.0.get(KEY_FILE).map(|it| secret_path(it)).filter(|it| it.exists())
+    }
+
     /// Returns the static key of MinIO's KMS, from its variable or its file.
     ///
     /// # Errors
     /// Returns a [`MinioError`] if the file exists but cannot be read.
     pub fn kms_key(&self) -> Result<Option<String>, MinioError> {
-        // MinIO's image always names the file, and MinIO ignores it unless it exists.
-        let Some(path) = self.0.get(KEY_FILE).map(|it| secret_path(it)).filter(|it| it.exists())
-        else {
+        let Some(path) = self.kms_key_file() else {
             return Ok(self.0.get(KEY).map(|it| trim_value(it).to_owned()));
         };
         let text = std::fs::read(&path)
@@ -156,16 +165,20 @@ impl MinioVariables {
         Ok(Some(text.trim().to_owned()))
     }
 
-    /// Returns the static key of MinIO's KMS as the cluster secret of a node that has no other.
+    /// Returns the static key of MinIO's KMS as the cluster secret of a node that has no other, unless
+    /// the key is a sample. The admin token is derived from that secret.
     ///
     /// # Errors
     /// Returns a [`MinioError`] if the key is unreadable or malformed.
     pub fn cluster_secret(&self) -> Result<Option<Secret>, MinioError> {
         let Some(key) = self.kms_key()? else { return Ok(None) };
-        match key.split_once(':').is_some_and(|(_, base64)| base64.len() == KEY_CHARACTERS) {
-            true => Ok(Some(Secret::new(key))),
-            false => Err(rejected(KEY, "expected a name, a colon and 32 bytes in Base64")),
-        }
+        let Some((_, base64)) = key.split_once(':').filter(|it| it.1.len() == KEY_CHARACTERS)
+        else {
+            return Err(rejected(KEY, "expected a name, a colon and 32 bytes in Base64"));
+        };
+        let is_sample = SAMPLE_KEYS.iter().any(|start| base64.starts_with(start))
+            || base64.bytes().collect::<BTreeSet<_>>().len() < KEY_VARIETY_MIN;
+        Ok((!is_sample).then(|| Secret::new(key)))
     }
 
     /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.

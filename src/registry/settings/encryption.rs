@@ -50,8 +50,10 @@ pub enum SecretOnDisks {
     /// Neither secret is.
     #[default]
     Neither,
-    /// Only the previous secret is, and rows may still depend on it.
+    /// Only the previous secret is, on another machine, and rows may still depend on it.
     Previous,
+    /// Only the previous secret is, in this node's data directory.
+    PreviousHere,
     /// The current secret is.
     Current,
 }

@@ -37,7 +37,9 @@ impl dyn LocalNode {
     fn exposure_finding(&self) -> Option<Finding> {
         let (secret, code) = (self.secret_on_disks(), HealthCode::SecretOnDisks);
         let summary = match secret {
-            SecretOnDisks::Previous => "the data disks still store the previous cluster secret",
+            SecretOnDisks::Previous | SecretOnDisks::PreviousHere => {
+                "the data disks still store the previous cluster secret"
+            }
             SecretOnDisks::Current if self.registry.uses_cluster_keys() => {
                 "the data disks store the cluster secret, so anyone who has one of them can decrypt \
                  its encrypted data"
