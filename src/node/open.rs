@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use quorate_admin::backend::STORED_SECRETS;
 use quorate_base::env::blocking;
-use quorate_cluster::membership::Identity;
+use quorate_cluster::membership::{FormerMember, Identity};
 use quorate_store::{
     Disk, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
     create_private_directory,
@@ -44,7 +44,7 @@ impl OpenedNode {
         let ServeOptions { config, supervision, .. } = options;
         let secrets = Secrets::of(config, options.initial_resources.root.as_ref())?;
         let former = find_former_member(config, &secrets, &environment, options.empty).await?;
-        let environment = open_storage(options, environment).await?;
+        let environment = open_storage(options, environment, former.as_ref()).await?;
         if let Some(member) = former {
             adopt_identity(&environment, &config.node.name, member).await?;
         }
@@ -63,11 +63,14 @@ impl OpenedNode {
 async fn open_storage(
     options: &ServeOptions,
     environment: ProcessEnvironment,
+    former: Option<&FormerMember>,
 ) -> anyhow::Result<NodeEnvironment> {
     let ProcessEnvironment { clock, entropy, tasks } = environment;
     let (config, generated) = (&options.config, options.generated.clone());
     let (directory, supervision) = (config.node.data_dir.clone(), options.supervision.clone());
-    let (node, loss) = (config.node.clone(), options.loss);
+    let (mut node, loss) = (config.node.clone(), options.loss);
+    // The peers rebuild a member, so its old backups are not the only copy.
+    node.metadata_backup_dir.take_if(|_| former.is_some());
     let (defaults, buffers_max) = (MetaOptions::default(), config.store.write_buffers);
     let options = MetaOptions {
         block_cache: config.store.block_cache.unwrap_or(defaults.block_cache),

@@ -107,14 +107,16 @@ impl MountTable {
     fn check(&self, path: &Path, disks: &[PathBuf], fstab: &str) -> anyhow::Result<()> {
         let resolved = resolve(path);
         let Some(place) = self.place(&resolved) else { return Ok(()) };
-        for point in declared_points(fstab) {
+        for (point, may_repeat) in declared_points(fstab) {
             // The mount point of another disk may hang, so only its parent is resolved.
             let target = match point.parent().zip(point.file_name()) {
                 _ if path.starts_with(&point) => resolve(&point),
                 Some((parent, name)) => resolve(parent).join(name),
                 None => continue,
             };
-            if resolved.starts_with(&target) && !place.point.starts_with(&target) {
+            let is_mounted = place.point.starts_with(&target)
+                || (may_repeat && self.0.iter().any(|it| it.point == target));
+            if resolved.starts_with(&target) && !is_mounted {
                 bail!("/etc/fstab lists '{}', but it is not mounted; mount it", point.display());
             }
         }
@@ -192,13 +194,18 @@ fn read_table(path: &str) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
-fn declared_points(fstab: &str) -> impl Iterator<Item = PathBuf> {
+/// Returns the mount points, and whether each mounts a subvolume or a directory, which its parent mount
+/// may show as well.
+fn declared_points(fstab: &str) -> impl Iterator<Item = (PathBuf, bool)> {
     let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
-    // Swap entries have `none` or `swap` in this field.
-    entries
-        .filter_map(|line| line.split_whitespace().nth(1))
-        .map(unescape)
-        .filter(|it| it.is_absolute())
+    let points = entries.filter_map(|line| {
+        let mut fields = line.split_whitespace();
+        let point = unescape(fields.nth(1)?);
+        let mut options = fields.nth(1).unwrap_or_default().split(',');
+        Some((point, options.any(|it| it.starts_with("subvol") || it.ends_with("bind"))))
+    });
+    // Swap entries have `none` or `swap` as their mount point.
+    points.filter(|it| it.0.is_absolute())
 }
 
 /// Follows the symbolic links in the part of `path` that exists.
@@ -280,6 +287,9 @@ mod tests {
         assert!(accepts(&[], "/nowhere/old", fstab) && accepts(&[], "/nowhere/ab", fstab));
         assert!(!accepts(&[], "/nowhere/a/data", fstab) && accepts(&TWO, "/nowhere/a/data", fstab));
         assert!(!accepts(&["8:1 /nowhere/a /nowhere/a"], "/nowhere/a/data", fstab));
+        let nested = "LABEL=root /nowhere/a btrfs noatime,subvol=/@/nowhere/a 0 0";
+        assert!(accepts(&["0:30 /@ /", "0:30 /@/nowhere/a /nowhere/a"], "/nowhere/a/data", nested));
+        assert!(!accepts(&["0:30 /@ /"], "/nowhere/a/data", nested));
         // A btrfs subvolume may have the name of its mount point.
         assert!(accepts(&["0:30 /root /", "0:30 /nowhere/a /nowhere/a"], "/nowhere/a/data", fstab));
         assert!(!accepts(&[], "/nowhere/my disk", fstab));

@@ -75,3 +75,17 @@ def test_an_approval_rebuilds_one_member_once(cluster):
     first.kill()
     for key, body in BODIES.items():
         assert third.s3().get_object(Bucket="kept", Key=key)["Body"].read() == body
+
+
+@pytest.mark.lengthy
+def test_old_metadata_backups_do_not_prevent_a_rebuild(cluster, tmp_path):
+    first, _, third = cluster.nodes
+    (tmp_path / "metadata-backups/1700000000").mkdir(parents=True)
+    third.variables["QUORATE_NODE__METADATA_BACKUP_DIR"] = str(tmp_path)
+    third.stop()
+    shutil.rmtree(third.data_dir)
+    approve(first, "n3")
+
+    third.start(wait="ready")
+
+    assert first.s3().list_buckets()["Owner"] == third.s3().list_buckets()["Owner"]
