@@ -74,6 +74,8 @@ impl Start {
 pub(super) enum Relation {
     /// A version of this file declared the item.
     Own,
+    /// So did another file with a `name`, which now decides about the item.
+    Shared,
     /// The other file shares an entity with this one, so it may be this file at another path.
     Similar,
     /// The history does not say which file it was.
@@ -226,13 +228,18 @@ impl Author {
         self.is_superseded || (time < other.modified && !is_same)
     }
 
+    pub(super) fn disclaim(&self, record: &mut Record) {
+        record.files.retain(|it| !self.own.contains(it));
+    }
+
     pub(super) fn relation_to(&self, record: &Record) -> Relation {
         let has = |files: &[FileId]| record.files.iter().any(|it| files.contains(it));
         if record.files.is_empty() {
             let is_own = Some(record.origin.text) == self.predecessor;
             if is_own { Relation::Own } else { Relation::Unknown }
         } else if has(&self.own) {
-            Relation::Own
+            let is_other = |it: &FileId| it.is_named() && !self.own.contains(it);
+            if record.files.iter().any(is_other) { Relation::Shared } else { Relation::Own }
         } else if has(&self.similar) {
             Relation::Similar
         } else {

@@ -83,7 +83,7 @@ impl Scope<'_> {
             Some(bucket) if bucket.owner == self.owner => Some(state_of(registry, &bucket)),
             Some(_) => {
                 let message = "another account owns this bucket; transfer it with 'quorate bucket \
-                               set NAME --owner', or name that account in 'account'";
+                               set-owner NAME KEYID', or name that account in 'account'";
                 return Err(entity.problem("", message));
             }
             None => None,

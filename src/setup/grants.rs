@@ -74,6 +74,13 @@ pub(super) fn retain(kind: Kind, field: &str, value: &Value, keeps: &mut Filter<
     super::input::or_null(kept)
 }
 
+/// Returns the entries of a target's allow list that name buckets. Without them, the target would serve
+/// all buckets of its account.
+pub(super) fn bucket_names(allow: &Value) -> Value {
+    let is_name = |it: &&Value| it.as_str().is_some_and(|it| it != "*" && !it.contains(':'));
+    super::input::or_null(allow.as_array().into_iter().flatten().filter(is_name).cloned().collect())
+}
+
 /// Filters the statements of a policy that allow something. Returns null if no statement is left.
 fn statements(policy: &Value, keeps: &mut Filter<'_>) -> Value {
     let text = policy.as_str().or(policy["text"].as_str()).unwrap_or_default();

@@ -270,6 +270,13 @@ impl History {
         }
     }
 
+    /// Records that the file leaves a field to the other files that declare it.
+    pub(super) fn disclaim(&mut self, entity: &Entity, field: &str) {
+        if let Some(record) = self.items.get_mut(&key(entity, field)) {
+            self.author.disclaim(record);
+        }
+    }
+
     /// Records that the file declares a value, and that the field keeps an operator's.
     pub(super) fn decline(&mut self, entity: &Entity, field: &str, value: &Value) {
         let (record, digest) =

@@ -52,6 +52,7 @@ use quorate_macros::boxed;
 use quorate_sync::sites::Placements;
 
 use apply::Run;
+use author::Start;
 use file::Declaration;
 use history::History;
 use plan::Mode;
@@ -173,18 +174,23 @@ impl Setup<'_> {
         };
         log_changes(&run.apply().await?, "setup file");
         self.leave_other_accounts(&run).await?;
+        if file.declaration.is_blank {
+            return Ok(());
+        }
         self.forget_skipped(Some(&run.scope.document_name()?)).await
     }
 
     /// Withdraws what this node's earlier files declared for other accounts than that of `run`.
     #[boxed]
     async fn leave_other_accounts(&self, run: &Run<'_>) -> Result<(), SetupError> {
-        let (registry, empty) = (self.catalog.registry(), Declaration::of_state(State::new()));
+        let (registry, mut empty) = (self.catalog.registry(), Declaration::of_state(State::new()));
+        empty.is_blank = run.file.is_blank;
+        let has_access = |it: &Start| it.content != empty.content || !it.skipped.is_empty();
         let node = self.catalog.coordinator().context().node.to_string();
         for name in self.file_documents() {
             let Ok(Some(history)) = registry.document::<History>(&name) else { continue };
             if let Some(owner) = history.owner.as_ref().filter(|it| **it != run.scope.owner)
-                && history.starts.get(&node).is_some_and(|it| it.content != empty.content)
+                && history.starts.get(&node).is_some_and(has_access)
                 && registry.account(owner).is_ok()
             {
                 let scope = Scope::of_owner(*self, owner.clone(), Level::Strong);

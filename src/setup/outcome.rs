@@ -62,6 +62,7 @@ pub(super) fn record(history: &mut History, plans: &[EntityPlan]) {
             }
         }
         plan.released.iter().for_each(|field| history.release(entity, field));
+        plan.disclaimed.iter().for_each(|field| history.disclaim(entity, field));
     }
 }
 

@@ -84,7 +84,12 @@ pub(super) fn check(plans: &[EntityPlan]) -> Parsed<()> {
         for it in
             plan.fields.iter().filter(|it| matches!(it.action, Action::Create | Action::Update))
         {
-            check_value(it.field, &plan.entity.input(it.field, &it.after))?;
+            let input = plan.entity.input(it.field, &it.after);
+            let stored = it.before.as_array().map(Vec::as_slice).unwrap_or_default();
+            let items = if it.after.is_array() { input.items()? } else { vec![input] };
+            for item in items.iter().filter(|item| !stored.contains(item.value)) {
+                check_value(it.field, item)?;
+            }
         }
     }
     Ok(())

@@ -108,6 +108,8 @@ pub(super) struct EntityPlan {
     pub(super) unwritten: Fields,
     /// The fields that no file speaks for any more. The empty name stands for the entity.
     pub(super) released: Vec<&'static str>,
+    /// The fields that this file leaves to another file.
+    pub(super) disclaimed: Vec<&'static str>,
 }
 
 impl Action {
@@ -126,6 +128,7 @@ impl EntityPlan {
             fields: Vec::new(),
             unwritten: Fields::new(),
             released: Vec::new(),
+            disclaimed: Vec::new(),
         }
     }
 
@@ -338,7 +341,10 @@ impl Planner<'_> {
         let is_untouched = record.current == Some(Digest::of(field, before));
         let is_own = relation == Relation::Own && record.current.is_some() && schema.is_pruned;
         let mut rest = before.clone();
-        if is_untouched && schema.is_pruned && relation != Relation::Foreign && self.prunes() {
+        if relation == Relation::Shared {
+            plan.disclaimed.push(field);
+        } else if is_untouched && schema.is_pruned && relation != Relation::Foreign && self.prunes()
+        {
             return match before.is_null() || before == default {
                 true => plan.released.push(field),
                 false => plan.push(field, Action::Delete, before, default),
@@ -348,6 +354,9 @@ impl Planner<'_> {
                 self.restrictions.contains(&it) || !(is_untouched || record.grants.contains(&it))
             };
             rest = grants::retain(entity.kind, field, before, &mut keeps);
+            if field == "allow" && rest.is_null() {
+                rest = grants::bucket_names(before);
+            }
             if rest != *before {
                 let after = if rest.is_null() { default } else { &rest };
                 plan.push(field, Action::Withdraw, before, after);
@@ -378,6 +387,16 @@ impl Planner<'_> {
             (_, None) => {
                 plan.released.push("");
                 (relation == Relation::Own && !is_outdated).then_some(plan)
+            }
+            (Relation::Shared, Some(stored)) => {
+                (plan.action, plan.keeps_access) = (Some(Action::Undeclared), true);
+                plan.disclaimed.push("");
+                for schema in entity.kind.fields() {
+                    let (before, relation) =
+                        (value_of(stored, schema.name), self.relation(entity, schema.name));
+                    self.omitted_field(&mut plan, schema, before, relation);
+                }
+                Some(plan)
             }
             (_, Some(_)) if self.prunes() => Some(EntityPlan::new(entity, Some(Action::Delete))),
             (_, Some(stored)) => {

@@ -7,7 +7,7 @@ use quorate_admin::backend::find_account;
 use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
-use quorate_registry::identities::{Account, IamError};
+use quorate_registry::identities::{Account, IamError, IdentityKind};
 use quorate_registry::settings::policy::AccountNumber;
 use quorate_registry::{OwnerId, Registry, RegistryError};
 use quorate_sync::sites::Placements;
@@ -197,6 +197,14 @@ impl<'a> Scope<'a> {
             {
                 let access = buckets::access_without_field(&bucket).into_iter();
                 found.extend(access.map(|(key, it)| (entity.path(key), it.to_owned())));
+            }
+            if let (Kind::User, Ok(user)) =
+                (entity.kind, account.identity(IdentityKind::User, &entity.name))
+            {
+                let roles = account
+                    .roles_naming(user)
+                    .map(|it| format!("the role {} trusts this user", it.name));
+                found.extend(roles.map(|reason| (entity.path("roles"), reason)));
             }
             for other in identities::dependents(&account, entity) {
                 if !declared.contains_key(&other) && history.of(&other, "").current.is_none() {

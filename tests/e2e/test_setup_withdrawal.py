@@ -8,6 +8,7 @@ import subprocess
 import time
 
 import pytest
+from iam_accounts import trust
 from receivers import Webhook, configure, rule
 from servers import Server
 from test_setup import APP_KEY, BLOCKS, MATCHES, ROOT_KEY, NewNode, anonymous, apply, error_of, node, started, write
@@ -225,3 +226,55 @@ def test_pasted_and_unlikely_values_are_rejected_with_their_cause(node: NewNode,
         Bucket="site", CORSConfiguration={"CORSRules": [{"AllowedOrigins": ["a.example"], "AllowedMethods": ["GET"]}]}
     )
     assert apply(it, write(file, apply(it, "--export"))) == MATCHES
+
+
+def test_a_user_that_has_moved_to_another_file_belongs_to_that_file(node: NewNode, tmp_path: pathlib.Path) -> None:
+    it, first, second = started(node()), tmp_path / "a.toml", tmp_path / "b.toml"
+    apply(it, write(first, f"name = 'a'\n{PRIVATE}"))
+    apply(it, write(second, f"name = 'b'\n{PRIVATE}"))
+
+    shown = apply(it, "--prune", "--yes", write(first, "name = 'a'\n[buckets.other]"), code=3)
+
+    assert "? users.app is not declared (declared by b)" in shown and can_list(it, APP_KEY)
+    assert apply(it, "--check", first) == MATCHES
+    apply(it, write(second, "name = 'b'\n[buckets.site]"))
+    assert not can_list(it, APP_KEY)
+
+
+def test_a_dropped_target_serves_no_more_buckets(node: NewNode) -> None:
+    target = "[targets.remote]\nurl = 'http://127.0.0.1:1'\nbucket = 'remote'\nallow = ['logs']\n"
+    keys = "access_key_id = 'id'\nsecret_access_key = { env = 'APP_SECRET' }"
+    it = started(node(target + keys))
+
+    it.run("apply", write(it.said["QUORATE_SETUP"], "[buckets.site]"))
+
+    assert json.loads(it.run("target", "info", "remote", "-o", "json").stdout)["allow"] == ["logs"]
+
+
+def test_a_blank_file_withdraws_nothing_from_another_account(node: NewNode, tmp_path: pathlib.Path) -> None:
+    it = started(node())
+    assert it.run("key", "create", "tenant").returncode == 0
+    it.said["QUORATE_SETUP"] = write(tmp_path / "setup.toml", f"account = 'tenant'\n{PRIVATE}")
+    assert can_list(started(it), APP_KEY)
+
+    write(it.said["QUORATE_SETUP"], "")
+    assert can_list(started(it), APP_KEY) and "the file is blank" in skipped(it)
+    write(it.said["QUORATE_SETUP"], "# Nothing is declared.")
+    assert not can_list(started(it), APP_KEY)
+
+
+def test_a_forced_rule_does_not_block_a_change_to_another_rule(node: NewNode, tmp_path: pathlib.Path) -> None:
+    it = started(node())
+    text = "[buckets.site]\nlifecycle = [{ prefix = 'tmp/*', expire_days = 1 }, { prefix = 'a/', expire_days = 2 }]"
+    apply(it, "--force", write(tmp_path / "setup.toml", text))
+
+    assert "~ buckets.site.lifecycle" in apply(it, write(tmp_path / "setup.toml", text.replace("2", "3")))
+
+
+def test_a_role_that_trusts_a_declared_user_is_drift(node: NewNode) -> None:
+    it = started(node(PRIVATE))
+    arn = json.loads(it.run("user", "info", "app", "-o", "json").stdout)["arn"]
+    file = write(it.log.with_suffix(".json"), trust(arn))
+    assert it.run("role", "create", "admin", file).returncode == 0
+
+    assert "the role admin trusts this user" in apply(it, "--check", it.said["QUORATE_SETUP"], code=3)
