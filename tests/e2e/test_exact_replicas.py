@@ -135,6 +135,16 @@ def test_every_kind_of_version_is_exact_before_and_after_garbage_collection(pair
     assert contents(it.remote, it.copy) == expected
 
 
+def test_default_encryption_of_the_destination_leaves_a_large_sse_c_replica_readable(pair):
+    it = pair()
+    default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+    it.remote.put_bucket_encryption(Bucket=it.copy, ServerSideEncryptionConfiguration={"Rules": [default]})
+
+    put_parts(it, "customer", [20 * MIB + 1, 13 * MIB], **SSE_C)
+
+    assert len(assert_exact(it)) == 1
+
+
 def test_appends_to_an_encrypted_object_and_to_its_replica(pair):
     it = pair()
     it.s3.put_object(Bucket=it.bucket, Key="log", Body=b"one ", **SSE_S3)

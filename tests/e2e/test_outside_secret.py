@@ -101,7 +101,7 @@ def test_a_key_file_on_a_data_disk_is_no_outside_secret(tmp_path: pathlib.Path) 
         assert REMEDY in server.cli("encryption", "on", check=False).stderr
 
 
-@pytest.mark.parametrize("way", ["cluster", "bucket"])
+@pytest.mark.parametrize("way", ["cluster", "AES256", "aws:kms"])
 def test_an_upload_that_was_open_stores_no_further_plaintext(new_cluster: Callable[..., Cluster], way: str) -> None:
     (node,) = new_cluster(1, partitions=FEW_PARTITIONS).nodes
     s3, place, body = node.s3(), {"Bucket": "first", "Key": "k"}, secrets.token_bytes(100_000)
@@ -111,7 +111,8 @@ def test_an_upload_that_was_open_stores_no_further_plaintext(new_cluster: Callab
     if way == "cluster":
         node.cli("encryption", "on")
     else:
-        s3.put_bucket_encryption(Bucket="first", ServerSideEncryptionConfiguration=RULE)
+        rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": way}}
+        s3.put_bucket_encryption(Bucket="first", ServerSideEncryptionConfiguration={"Rules": [rule]})
 
     part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body)["ETag"]}
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})

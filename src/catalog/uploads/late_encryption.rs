@@ -1,6 +1,6 @@
 //! Late encryption of multipart uploads. An upload that was created without encryption switches to
-//! SSE-S3 when a part arrives after that became the default, or is copied from an encrypted object.
-//! Clients copy large objects this way, and CreateMultipartUpload does not identify the source.
+//! SSE-S3 when a client sends a part after encryption became the default, or copies one from an
+//! encrypted object. CreateMultipartUpload does not identify the source of such a copy.
 //!
 //! # Invariants
 //! 1. Data from an encrypted object is never stored as a plaintext part.
@@ -45,6 +45,25 @@ fn retry_error(upload: UploadId) -> CatalogError {
 }
 
 impl<'a> Uploads<'a> {
+    /// Stores a client's part, which is encrypted if new objects are. The uploads that stage a replica or
+    /// an import instead keep the form of their source.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Self::put_part`].
+    pub async fn put_client_part(
+        self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+        part: NewPart,
+        body: &mut dyn BodySource,
+    ) -> Result<PutReceipt, CatalogError> {
+        match bucket.settings.encryption.is_some() || self.catalog.registry.encrypts_all() {
+            true => self.put_encrypted_part(bucket, key, upload, part, body).await,
+            false => self.put_part(bucket, key, upload, part, body).await,
+        }
+    }
+
     /// Stores a part that must be encrypted, and encrypts the upload first if necessary.
     ///
     /// # Errors

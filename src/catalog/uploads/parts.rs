@@ -38,7 +38,6 @@ use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{RowKey, ServiceLevel, VersionOrder};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::DefaultKey;
 use quorate_registry::settings::StorageAmount;
 
 use super::handle::Uploads;
@@ -211,11 +210,6 @@ impl<'a> Uploads<'a> {
         part: impl Into<NewPart> + Send,
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
-        let has_rule =
-            bucket.settings.encryption.as_ref().map(|it| &it.under) == Some(&DefaultKey::Cluster);
-        if has_rule || self.catalog.registry.encrypts_all() {
-            return self.put_encrypted_part(bucket, key, upload, part.into(), body).await;
-        }
         let open = self.get(bucket, key, upload).await?;
         self.add_part(bucket, open, part.into(), body).await
     }

@@ -44,7 +44,7 @@ impl UploadPart {
         let part = NewPart { number: part, clients_key };
         let mut body = body.open();
         let receipt =
-            call.catalog().uploads().put_part(bucket, &key, upload, part, &mut body).await?;
+            call.catalog().uploads().put_client_part(bucket, &key, upload, part, &mut body).await?;
         let mut reply = reply::empty(StatusCode::OK);
         reply::etag(&mut reply, &receipt.head.etag);
         for sum in &receipt.head.checksums {

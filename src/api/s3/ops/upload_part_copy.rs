@@ -63,7 +63,9 @@ impl UploadPartCopy {
                         .put_encrypted_part(bucket, &key, upload, part, &mut body)
                         .await?
                 }
-                None => catalog.uploads().put_part(bucket, &key, upload, part, &mut body).await?,
+                None => {
+                    catalog.uploads().put_client_part(bucket, &key, upload, part, &mut body).await?
+                }
             };
             let mut xml = Xml::document("CopyPartResult");
             xml.text("LastModified", &dates::iso_seconds(receipt.head.modified))
