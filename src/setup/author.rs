@@ -228,6 +228,11 @@ impl Author {
         self.is_superseded || (time < other.modified && !is_same)
     }
 
+    /// Returns whether this file had the name `file` until this start.
+    pub(super) fn is_former_name(&self, file: FileId) -> bool {
+        file.is_named() && self.own.contains(&file) && !self.claims.contains(&file)
+    }
+
     pub(super) fn disclaim(&self, record: &mut Record) {
         record.files.retain(|it| !self.own.contains(it));
     }

@@ -93,8 +93,9 @@ impl Record {
         (self.current, self.is_withdrawn) = (current, false);
     }
 
-    fn claim(&mut self, files: &[FileId]) {
-        for file in files {
+    fn claim(&mut self, author: &Author) {
+        self.files.retain(|it| !author.is_former_name(*it));
+        for file in &author.claims {
             if !self.files.contains(file) {
                 self.files.push(*file);
             }
@@ -252,7 +253,7 @@ impl History {
         let (record, digest) =
             (self.items.entry(key(entity, field)).or_default(), Digest::of(field, value));
         record.set(Some(digest), self.author.origin);
-        record.claim(&self.author.claims);
+        record.claim(&self.author);
         record.grants = grants::of(entity.kind, field, value);
         remember(&mut record.applied, digest);
     }
@@ -266,7 +267,7 @@ impl History {
     /// Records that the file declares a field that is already known.
     pub(super) fn claim(&mut self, entity: &Entity, field: &str) {
         if let Some(record) = self.items.get_mut(&key(entity, field)) {
-            record.claim(&self.author.claims);
+            record.claim(&self.author);
         }
     }
 
@@ -282,7 +283,7 @@ impl History {
         let (record, digest) =
             (self.items.entry(key(entity, field)).or_default(), Digest::of(field, value));
         record.set(record.current.or(Some(digest)), self.author.origin);
-        record.claim(&self.author.claims);
+        record.claim(&self.author);
         record.grants = grants::of(entity.kind, field, value);
     }
 

@@ -241,6 +241,13 @@ def test_a_user_that_has_moved_to_another_file_belongs_to_that_file(node: NewNod
     assert not can_list(it, APP_KEY)
 
 
+def test_a_renamed_file_still_withdraws(node: NewNode) -> None:
+    it = started(node(f"name = 'a'\n{PRIVATE}"))
+    for text, has_access in ((PRIVATE, True), ("[buckets.site]", False)):
+        write(it.said["QUORATE_SETUP"], f"name = 'b'\n{text}")
+        assert can_list(started(it), APP_KEY) == has_access
+
+
 def test_a_dropped_target_serves_no_more_buckets(node: NewNode) -> None:
     target = "[targets.remote]\nurl = 'http://127.0.0.1:1'\nbucket = 'remote'\nallow = ['logs']\n"
     keys = "access_key_id = 'id'\nsecret_access_key = { env = 'APP_SECRET' }"
