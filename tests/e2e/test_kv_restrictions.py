@@ -217,3 +217,5 @@ def test_a_ttl_cannot_delete_what_a_deny_protects(account: Account) -> None:
     assert api.put(bucket, "k", b"v").status == 204
     assert api.put(bucket, "k", b"v", headers={"x-quorate-ttl": "1"}).status == 403
     assert batch(api, bucket, [put("k") | {"ttl": 1}])[0]["status"] == 403
+    user = Kv(account.node, account.user("keeper", allow("kv:*"), deny("kv:DeleteValue")))
+    assert user.put(account.bucket(), "k", b"v", headers={"x-quorate-ttl": "1"}).status == 403

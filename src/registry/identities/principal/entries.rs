@@ -57,10 +57,12 @@ impl Principal {
         query: &PolicyQuery<'_>,
     ) -> Option<EntryDenial> {
         // An entry has no versions, so its deletion is permanent even where an object's is not.
-        let is_permanent = query.action == "kv:DeleteValue" && bucket.is_versioned();
-        let permanent = is_permanent.then_some("s3:DeleteObjectVersion");
+        let deletion = Some("kv:DeleteValue").filter(|it| *it == query.action);
+        let permanent = deletion.and(bucket.is_versioned().then_some("s3:DeleteObjectVersion"));
         let mut actions = object_action(query.action).into_iter().chain(permanent);
-        actions.find_map(|action| self.denial_of(action, bucket, query))
+        let denial = actions.find_map(|action| self.denial_of(action, bucket, query));
+        // A TTL needs no permission to delete, but obeys a denial of it.
+        denial.or_else(|| self.own_denial(deletion?, query))
     }
 
     fn denial_of(
@@ -69,9 +71,9 @@ impl Principal {
         bucket: &BucketRecord,
         query: &PolicyQuery<'_>,
     ) -> Option<EntryDenial> {
-        let own = CallerFacts { principal: self, is_foreign: false, request: query.facts };
         if let Some(policy) = &bucket.settings.policy {
-            let facts = CallerFacts { is_foreign: bucket.owner != *self.account(), ..own };
+            let is_foreign = bucket.owner != *self.account();
+            let facts = CallerFacts { principal: self, is_foreign, request: query.facts };
             let query = PolicyQuery { action, facts: &facts, ..*query };
             let is_named = |requester| policy.denies_by_name(&PolicyQuery { requester, ..query });
             if policy.evaluate(&query) == ResourceDecision::Denied
@@ -80,6 +82,11 @@ impl Principal {
                 return Some(EntryDenial::Bucket(action));
             }
         }
+        self.own_denial(action, query)
+    }
+
+    fn own_denial(&self, action: &'static str, query: &PolicyQuery<'_>) -> Option<EntryDenial> {
+        let own = CallerFacts { principal: self, is_foreign: false, request: query.facts };
         let as_minio = MinioFacts { principal: self, request: &own };
         let is_denied = self.policies.iter().chain(&self.boundaries).any(|policy| {
             let facts: &dyn ConditionContext = if policy.is_minio() { &as_minio } else { &own };
