@@ -37,6 +37,8 @@ pub(super) struct Freshness {
     fresh_as_of: AtomicU64,
     /// Whether this node is still fetching the changes that it missed while it was down.
     is_restarting: AtomicBool,
+    /// Whether the replica had caught up before this start.
+    pub(super) is_inherited: bool,
 }
 
 impl Freshness {
@@ -53,6 +55,7 @@ impl Freshness {
             .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
             .unwrap_or_default();
         let (fresh_as_of, is_restarting) = (AtomicU64::new(stored), AtomicBool::new(stored > 0));
+        let is_inherited = stored > 0;
         let (last_comparisons, stored) = (Mutex::default(), AtomicU64::new(stored));
         Ok(Arc::new(Self {
             meta,
@@ -61,6 +64,7 @@ impl Freshness {
             stored,
             fresh_as_of,
             is_restarting,
+            is_inherited,
         }))
     }
 

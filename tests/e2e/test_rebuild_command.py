@@ -7,7 +7,8 @@ import pytest
 
 from cluster import Cluster, until
 from content import KIB, MIB, data
-from membership import wait_until_down
+from iam_accounts import Account, trust
+from membership import wait_until_down, wait_until_healthy
 
 BODIES = {f"k{size}": data(size, size) for size in (10, 20 * KIB, MIB + 1)}
 
@@ -78,8 +79,10 @@ def test_an_approval_rebuilds_one_member_once(cluster):
 
 
 @pytest.mark.lengthy
-def test_old_metadata_backups_do_not_prevent_a_rebuild(cluster, tmp_path):
+def test_a_rebuild_ignores_old_metadata_backups_and_changes_no_policy(cluster, tmp_path):
     first, _, third = cluster.nodes
+    account = Account(first)
+    account.role("job", trust(account.arn("user/later")))
     (tmp_path / "metadata-backups/1700000000").mkdir(parents=True)
     third.variables["QUORATE_NODE__METADATA_BACKUP_DIR"] = str(tmp_path)
     third.stop()
@@ -88,4 +91,5 @@ def test_old_metadata_backups_do_not_prevent_a_rebuild(cluster, tmp_path):
 
     third.start(wait="ready")
 
-    assert first.s3().list_buckets()["Owner"] == third.s3().list_buckets()["Owner"]
+    wait_until_healthy(first)
+    assert "later#" not in str(account.iam.get_role(RoleName="job"))

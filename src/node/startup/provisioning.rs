@@ -181,9 +181,7 @@ impl NodeProcess {
         }
         let (backoff, mut delay) =
             (ExponentialBackoff::new(RETRY_DELAY, PIN_DELAY_MAX), RETRY_DELAY);
-        while coordinator.context().boot > 1
-            && let Err(error) = self.node.registry().pin_free_names().await
-        {
+        while let Err(error) = self.node.registry().pin_free_names().await {
             log::debug!(%error, "failed to remove deleted users and roles from policies; retrying");
             environment.clock.sleep(delay).await;
             delay = backoff.after(delay);

@@ -128,13 +128,16 @@ impl Registry {
         self.pin_all(Pins(&pin)).await
     }
 
-    /// Pins the ARNs of the users and roles that do not exist. A node calls this once after an upgrade
-    /// from a release whose deletions left such names to their next holders.
+    /// Pins the ARNs of the users and roles that do not exist, unless this replica is new or rebuilt. A
+    /// node calls this once, because the deletions of earlier releases left names to their next holders.
     ///
     /// # Errors
     /// Returns [`IamError::Registry`] if the metadata voters have no quorum.
     #[boxed]
     pub async fn pin_free_names(&self) -> Result<(), IamError> {
+        if !self.freshness.is_inherited {
+            return Ok(());
+        }
         let pin = |it: Beneficiary<'_>, author: &OwnerId| {
             let (noun, name, _) =
                 it.identity().filter(|it| !it.1.contains(['*', '?', '#', '$']))?;
