@@ -222,7 +222,7 @@ pub(super) async fn warn_about_unreachable(admin: &AdminClient) -> bool {
     for site in &missing {
         drop(writeln!(
             std::io::stderr(),
-            "warning: site {} is unreachable, and allows this access until it reconnects; to reject \
+            "warning: site {} is unreachable, and misses this change until it reconnects; to reject \
              a key there now, run 'quorate site disable-key' at that site",
             site.name
         ));

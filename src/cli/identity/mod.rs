@@ -38,19 +38,33 @@ pub(super) enum IdentityCommand {
 }
 
 impl IdentityCommand {
+    /// Returns false for the commands that only show or add something.
     pub(super) const fn withdraws_access(&self) -> bool {
-        use access_key::AccessKeyCommand as Key;
-        use user::UserCommand as User;
-        match self {
-            Self::User(InAccount { command, .. }) => matches!(
-                command,
-                User::Disable { .. }
-                    | User::Delete { .. }
-                    | User::RevokeSessions { .. }
-                    | User::Key(Key::Disable { .. } | Key::Delete { .. })
+        use access_key::AccessKeyCommand as K;
+        use provider::ProviderCommand as V;
+        use {group::GroupCommand as G, policy::PolicyCommand as P};
+        use {role::RoleCommand as R, user::UserCommand as U};
+        !match self {
+            Self::User(it) => matches!(
+                it.command,
+                U::Create { .. }
+                    | U::List
+                    | U::Info { .. }
+                    | U::Enable { .. }
+                    | U::Key(K::Create { .. } | K::List { .. } | K::Info { .. } | K::Enable { .. })
             ),
-            Self::Session(_) => true,
-            Self::Group(_) | Self::Policy(_) | Self::Role(_) => false,
+            Self::Group(it) => matches!(it.command, G::Create { .. } | G::List | G::Info { .. }),
+            Self::Policy(it) => {
+                matches!(it.command, P::Create { .. } | P::List | P::Info { .. } | P::Show { .. })
+            }
+            Self::Role(it) => matches!(
+                it.command,
+                R::Create { .. }
+                    | R::List
+                    | R::Info { .. }
+                    | R::Provider(V::Add { .. } | V::List | V::Info { .. })
+            ),
+            Self::Session(_) => false,
         }
     }
 }
