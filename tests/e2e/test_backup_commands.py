@@ -15,7 +15,6 @@ from iam_accounts import Account
 from kv import Kv
 from replicas import ENABLED, PATIENCE_SECONDS, Relay, add_target, catch_up, end_second, replicate, rule, state
 from test_backup_manual import write_profile
-from test_backup_stores import await_complete, status
 from test_entry_history import kv, values
 from test_ransomware import GOOD, contents, versions
 
@@ -236,13 +235,18 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
 def test_a_backup_stays_complete_when_its_bucket_gets_another_owner(clusters: Clusters) -> None:
     node, heir = clusters.production, Account(clusters.production)
     clusters.protect()
-    await_complete(node, 1)
+
+    def states() -> list[str]:
+        shown = node.cli("backup", "status", "-o", "json", check=False).stdout
+        return [it["state"] for it in json.loads(shown)["buckets"]]
+
+    until(lambda: states() == ["complete"], PATIENCE_SECONDS, lambda: str(states()))
 
     node.cli("bucket", "set-owner", "photos", heir.key[0])
 
     heir.s3.put_object(**BUCKET, Key="later", Body=b"later")
     for _ in range(20):
-        assert [it["state"] for it in status(node)["buckets"]] == ["complete"]
+        assert states() == ["complete"]
         time.sleep(0.2)
     catch_up(node, "photos")
     assert contents(clusters.backup.s3(), "photos")["later"] == b"later"
