@@ -152,7 +152,7 @@ def test_a_policy_lets_no_other_account_change_who_has_access(account: Account, 
     place, other = {"Bucket": account.bucket()}, Account(account.node)
     principal = "*" if everyone else {"AWS": other.number}
     account.s3.put_bucket_policy(**place, Policy=policy({**allow("s3:*"), "Principal": principal}))
-    other.s3.put_bucket_tagging(**place, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    other.s3.put_bucket_acl(**place, ACL="private")
 
     for change in (
         lambda: enable_acls(other.s3, place["Bucket"]),

@@ -167,6 +167,14 @@ impl Permit {
         }
     }
 
+    /// Checks that the caller may give the bucket this ACL.
+    ///
+    /// # Errors
+    /// Returns `AccessDenied` if sharing is not allowed.
+    pub(crate) fn check_bucket_acl(&self, acl: Option<&Acl>) -> Result<(), S3Error> {
+        self.context.check_bucket_sharing(acl)
+    }
+
     /// Returns the error for a missing object: `NoSuchKey` if the caller may list the bucket, and
     /// `AccessDenied` otherwise.
     pub(crate) fn missing_object_error(&self) -> S3Error {

@@ -38,6 +38,9 @@ use super::attributes::{ConditionKeyValues, ObjectView, RequestAttributes, Uploa
 use super::caller::Caller;
 use super::permission::{Action, ActionTarget, GrantingAcl};
 
+const ONLY_OWNERS_SHARE: &str =
+    "only the bucket's owner, or a credential with an owner grant, may change who has access";
+
 /// The state of the object to which an access check applies.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ObjectState<'a> {
@@ -405,7 +408,7 @@ impl AccessContext {
         let cause = if action.manages_policy() {
             "only the bucket's owner may manage its policy"
         } else if action.governs_access() {
-            "only the bucket's owner, or a credential with an owner grant, may change who has access"
+            ONLY_OWNERS_SHARE
         } else if action == Action::ShareNewObject {
             "an ACL that shares an object needs an owner grant, or s3:PutObjectAcl in the bucket policy"
         } else if self.other_owner(object).is_some() {
@@ -469,6 +472,15 @@ impl AccessContext {
             true => Ok(()),
             false => self.check(Action::ShareNewObject, ObjectState::Unread),
         }
+    }
+
+    /// Rejects a bucket ACL that names anyone but the owner, if only a policy lets the caller put it.
+    pub(super) fn check_bucket_sharing(&self, acl: Option<&Acl>) -> Result<(), S3Error> {
+        let is_owner = |it: &Grantee| matches!(it, Grantee::User(id) if *id == self.bucket.owner);
+        let is_allowed = acl.is_none_or(|acl| acl.0.iter().all(|(grantee, _)| is_owner(grantee)))
+            || self.acts_for_owner(Action::PutBucketAcl)
+            || self.acl_allows(Action::PutBucketAcl, ObjectState::Absent);
+        if is_allowed { Ok(()) } else { Err(S3Error::denied(ONLY_OWNERS_SHARE)) }
     }
 }
 

@@ -175,14 +175,9 @@ impl Action {
     }
 
     /// Returns whether the action changes who else has access. A policy cannot allow it to another
-    /// account, whose access would then outlast that policy.
+    /// account, whose access would then outlast that policy. For a bucket ACL, its grantees decide.
     pub(crate) const fn governs_access(self) -> bool {
-        matches!(
-            self,
-            Self::PutBucketAcl
-                | Self::PutBucketOwnershipControls
-                | Self::PutBucketPublicAccessBlock
-        )
+        matches!(self, Self::PutBucketOwnershipControls | Self::PutBucketPublicAccessBlock)
     }
 
     /// Returns the equivalent action for a request that specifies a version.

@@ -44,6 +44,7 @@ impl PutBucketAcl {
         check_acls_enabled(bucket)?;
         let requested = read_requested_acl(self.0, body, &bucket.owner).await?;
         let stored_acl = requested.resolve(&bucket.owner, bucket, call.registry())?;
+        call.access.target()?.check_bucket_acl(stored_acl.as_ref())?;
         call.registry().change_settings(bucket, SettingsChange::Acl(stored_acl)).await?;
         Ok(reply::empty(StatusCode::OK))
     }
