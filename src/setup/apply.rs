@@ -109,6 +109,9 @@ impl Run<'_> {
             Edition { file: self.file, path: self.path, mtime: self.mtime },
             context.clock.wall().0,
         );
+        if self.is_command() {
+            history.adopt(edition.label().0, &self.file.state);
+        }
         history.author = match self.is_command() {
             true => Author::of_command(edition, &history, now),
             false => Author::of_start(edition, &history, context.node.to_string(), now),

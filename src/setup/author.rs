@@ -32,7 +32,7 @@ impl FileId {
         Self(Self::of_path(name).0 | 1)
     }
 
-    const fn is_named(self) -> bool {
+    pub(super) const fn is_named(self) -> bool {
         self.0 & 1 == 1
     }
 }
@@ -113,7 +113,7 @@ pub(super) struct Author {
 }
 
 impl Edition<'_> {
-    fn label(self) -> (FileId, String) {
+    pub(super) fn label(self) -> (FileId, String) {
         match (&self.file.name, self.path.unwrap_or(UNNAMED)) {
             (Some(name), _) => (FileId::of_name(name), name.clone()),
             (None, path) => (FileId::of_path(path), path.to_owned()),

@@ -17,7 +17,7 @@ use quorate_registry::OwnerId;
 use super::author::{Author, FileId, Start};
 use super::grants;
 use super::plan::DISABLED;
-use super::schema::{Entity, Kind};
+use super::schema::{Entity, Kind, State};
 
 /// The number of earlier values that are remembered for each field.
 const VALUES_MAX: usize = 50;
@@ -201,6 +201,35 @@ impl History {
         let files = self.local(entity, field).map(|it| &it.files[..]).unwrap_or_default();
         let is_other = |id: &FileId| files.contains(id) && !self.author.claims.contains(id);
         self.labels.iter().filter(|it| is_other(&it.0)).map(|it| it.1.as_str()).collect()
+    }
+
+    /// Returns whether only other files have declared a field.
+    pub(super) fn is_of_other_file(&self, entity: &Entity, field: &str) -> bool {
+        let files = self.local(entity, field).map(|it| &it.files[..]).unwrap_or_default();
+        !files.is_empty() && !files.iter().any(|it| self.author.claims.contains(it))
+    }
+
+    /// Takes over what `file` has declared more recently at other sites, so that it can withdraw that.
+    /// Sites may keep unrelated files at one path, so a file without a name must share an entity.
+    pub(super) fn adopt(&mut self, file: FileId, declared: &State) {
+        let is_own = |it: &Record| it.current.is_some() && it.files.contains(&file);
+        for other in &self.others {
+            let is_shared = |it: &Entity| other.local(it, "").is_some_and(is_own);
+            if !file.is_named() && !declared.keys().any(is_shared) {
+                continue;
+            }
+            for (key, theirs) in other.items.iter().filter(|it| is_own(it.1)) {
+                let ours = self.items.entry(key.clone()).or_default();
+                if ours.origin.modified < theirs.origin.modified {
+                    let former = std::mem::replace(ours, theirs.clone());
+                    former.applied.into_iter().for_each(|it| remember(&mut ours.applied, it));
+                    ours.files.extend(former.files.iter().filter(|it| !theirs.files.contains(it)));
+                }
+            }
+            let is_new = |it: &&(FileId, String)| !self.labels.contains(it);
+            let labels: Vec<_> = other.labels.iter().filter(is_new).cloned().collect();
+            self.labels.extend(labels);
+        }
     }
 
     /// Records the pending secrets as applied, unless `account` shows that no edit followed them.

@@ -203,6 +203,17 @@ def test_clusters_with_their_own_files_become_sites_and_share_revocations(tmp_pa
             assert "staff" in pair.east.cli("group", "list").stdout
             assert error_of(pair.west.s3(APP_KEY).list_buckets) == "InvalidAccessKeyId"
 
+            shop = tmp_path / "shop.toml"
+            pair.east.cli("apply", write(shop, "[buckets.shop]\npublic = true"))
+            until(lambda: error_of(pair.west.s3().get_bucket_policy, Bucket="shop") is None, PATIENCE_SECONDS, str)
+            write(shop, "[buckets.shop]")
+
+            def withdraws() -> bool:
+                return "no longer declared" in pair.west.cli("apply", str(shop), check=False).stdout
+
+            until(withdraws, PATIENCE_SECONDS, str)
+            assert error_of(pair.west.s3().get_bucket_policy, Bucket="shop") == "NoSuchBucketPolicy"
+
 
 def test_nodes_that_start_with_different_files_end_with_the_newest(
     new_cluster: Callable[..., Cluster], tmp_path: pathlib.Path
