@@ -39,7 +39,7 @@ pub(super) struct ApplyArgs {
     /// Prune without asking for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Restore secrets that were revoked, store unlikely values, and accept a file that declares nothing
+    /// Restore secrets that were revoked, store unlikely values, prune a similar file's items, and accept an empty file
     #[arg(long)]
     force: bool,
     /// Print the file for the existing cluster, without secrets

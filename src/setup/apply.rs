@@ -192,6 +192,7 @@ impl Run<'_> {
     ) -> Result<SetupReport, SetupError> {
         let plans = self.plan(history)?;
         self.check(&plans).await?;
+        self.check_confirmed(&plans, history).map_err(|problem| self.file.lines.error(problem))?;
         let mut report = self.report(&plans, history)?;
         let stored = self.store(&plans, history, lease).await;
         if stored.is_err() {
@@ -278,22 +279,31 @@ impl Run<'_> {
         if matches!(self.mode, Mode::Startup | Mode::Command { force: false, .. }) {
             pitfalls::check(plans).map_err(|problem| self.file.lines.error(problem))?;
         }
-        self.check_confirmed(plans).map_err(|problem| self.file.lines.error(problem))?;
         for plan in changing(plans, Kind::Bucket).filter(|it| is_deleted(it)) {
             self.check_empty(&plan.entity).await?;
         }
         self.edit_account(plans, Edit::Trial).await
     }
 
-    fn check_confirmed(&self, plans: &[EntityPlan]) -> Parsed<()> {
-        let Some(confirmed) = self.confirmed else { return Ok(()) };
-        for plan in plans {
+    /// Fails if `plans` prune something that the operator has not agreed to.
+    fn check_confirmed(&self, plans: &[EntityPlan], history: &History) -> Parsed<()> {
+        let is_forced = matches!(self.mode, Mode::Command { force: true, .. });
+        for plan @ EntityPlan { entity, .. } in plans {
             let fields = plan.fields.iter().filter(|it| it.action == Action::Delete);
-            let mut pruned =
-                is_deleted(plan).then_some("").into_iter().chain(fields.map(|it| it.field));
-            if let Some(field) = pruned.find(|it| !confirmed.contains(&plan.entity.path(it))) {
-                let message = "the confirmed plan did not prune this; repeat the command";
-                return Err(plan.entity.problem(field, message));
+            for field in is_deleted(plan).then_some("").into_iter().chain(fields.map(|it| it.field))
+            {
+                let message = match self.confirmed {
+                    Some(items) if !items.contains(&entity.path(field)) => {
+                        "the confirmed plan did not prune this; repeat the command".to_owned()
+                    }
+                    None if !is_forced && history.is_of_other_file(entity, field) => format!(
+                        "cannot prune what another file has declared ({}); if that is a version of \
+                         this file, confirm without --yes, or add --force",
+                        history.other_files(entity, field).join(", ")
+                    ),
+                    _ => continue,
+                };
+                return Err(entity.problem(field, message));
             }
         }
         Ok(())

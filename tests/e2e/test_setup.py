@@ -321,7 +321,9 @@ def test_a_rejected_file_changes_nothing_and_pruning_keeps_data(node: NewNode, t
     assert "? buckets.site.policy = public (download) is not declared (declared by /" in shown
     assert "toml': buckets.uploads: cannot prune a bucket that is not empty" in apply(it, "--prune", file, code=1)
     assert error_of(it.client(*APP_KEY).list_objects_v2, Bucket="site") is None
-    changes = json.loads(apply(it, "--prune", "--yes", write(file, "[buckets.uploads]"), "-o", "json"))["changes"]
+    refusal = apply(it, "--prune", "--yes", write(file, "[buckets.uploads]"), code=1)
+    assert f"another file has declared ({it.said['QUORATE_SETUP']})" in refusal and "site" in buckets(root)
+    changes = json.loads(apply(it, "--prune", "--yes", "--force", file, "-o", "json"))["changes"]
     assert {change["item"] for change in changes} == {
         "buckets.site",
         "buckets.uploads.lifecycle",

@@ -24,7 +24,8 @@ pub struct SetupRequest {
     pub dry_run: bool,
     /// Whether to remove what earlier versions of the file declared and this one does not.
     pub prune: bool,
-    /// Whether a key may get back a secret that was revoked, and whether an empty file may prune.
+    /// Whether a key may get back a secret that was revoked, and whether pruning accepts an empty file,
+    /// or a similar file's items that are not `confirmed`.
     pub force: bool,
 }
 
