@@ -24,8 +24,18 @@ fn file_of(path: &Path) -> Option<PathBuf> {
     Some(state.join(format!("quorate/place-{name:08x}")))
 }
 
+/// Returns the names under which the absolute `path` is recorded. A link can vanish with its disk,
+/// and the next start can spell the path differently.
+fn spellings(path: &Path) -> [PathBuf; 2] {
+    [path, &resolve(path)].map(|it| it.components().collect())
+}
+
 /// Records the place of the absolute `path`, on which a node is about to run.
 pub(super) fn remember(path: &Path) {
+    spellings(path).iter().for_each(|it| write(it));
+}
+
+fn write(path: &Path) {
     let mounts = MountTable::read();
     let Some((file, place)) = file_of(path).zip(mounts.place(&resolve(path))) else { return };
     // A record on the same file system would vanish with it, and temporary stores would leave many.
@@ -43,6 +53,10 @@ pub(super) fn remember(path: &Path) {
 
 /// Fails if the absolute `path`, which holds no store, had one at another place.
 pub(super) fn reject_displaced(path: &Path) -> anyhow::Result<()> {
+    spellings(path).iter().try_for_each(|it| check(it))
+}
+
+fn check(path: &Path) -> anyhow::Result<()> {
     let Some(file) = file_of(path) else { return Ok(()) };
     let text = fs::read_to_string(&file).unwrap_or_default();
     let [directory, device, inner] = text.lines().collect::<Vec<_>>()[..] else { return Ok(()) };

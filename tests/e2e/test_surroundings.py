@@ -109,6 +109,22 @@ def test_a_restart_without_the_only_disk_creates_no_store(isolated: Isolated, se
     isolated(work)
 
 
+@pytest.mark.parametrize(("first", "second"), [("d1", "d1/"), ("./d1//", "d1"), ("link", "d1"), ("d1", "link")])
+def test_a_bare_mount_point_is_recognized_in_any_spelling(
+    isolated: Isolated, server: Server, first: str, second: str
+) -> None:
+    def work() -> None:
+        mount_disks("d1")
+        (HOST / "link").symlink_to("d1")
+        assert ACCEPTED in rejection(server, f"{HOST}/{first}")
+
+        sh(f"umount {HOST}/d1")
+
+        assert "is not mounted" in rejection(server, f"{HOST}/{second}") and not list((HOST / "d1").iterdir())
+
+    isolated(work)
+
+
 def test_only_the_nearest_entry_of_fstab_must_be_mounted(isolated: Isolated, server: Server) -> None:
     def work() -> None:
         (HOST / "fstab").write_text(f"LABEL=parent {HOST}/parent xfs nofail 0 2\n")
