@@ -61,7 +61,7 @@ impl Reason {
                 "an unknown file gave this access; apply that file again, or add --prune"
             }
             Self::DeclaredByFile => "a setup file declares another value than the variables",
-            Self::Upgrading => "disabling a target needs a finished upgrade; then repeat this step",
+            Self::Upgrading => "disabling a target needs a finished upgrade",
             Self::Blank => "the file is blank; to withdraw everything, leave a comment in it",
             Self::Rejected => "the value conflicts with another setting",
         }

@@ -270,3 +270,18 @@ def test_stored_policies_keep_every_spelling_of_a_date(new_cluster: NewCluster) 
     node.switch_to(BINARY)
 
     assert [read(node.s3(), bucket, "k") for bucket in dates] == [b"text"] * 2
+
+
+def test_a_webhook_that_is_switched_off_during_a_hold_stops_with_the_hold(new_cluster: NewCluster) -> None:
+    (node,) = new_cluster(1, binary=OLD_BINARY).nodes
+    switch = "MINIO_NOTIFY_WEBHOOK_ENABLE_PRIMARY"
+    node.variables = {**node.variables, "MINIO_NOTIFY_WEBHOOK_ENDPOINT_PRIMARY": "http://127.0.0.1:9/", switch: "on"}
+    node.switch_to(OLD_BINARY)
+    node.cli("upgrade", "hold")
+    node.variables[switch] = "off"
+    node.switch_to(BINARY)
+    assert not report(node, "target", "info", "PRIMARY")["disabled"]
+
+    node.cli("upgrade", "finalize")
+
+    until(lambda: report(node, "target", "info", "PRIMARY")["disabled"], 60, node.tail)

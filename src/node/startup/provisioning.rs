@@ -19,13 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::sync::oneshot;
 
 use quorate_base::env::log;
 use quorate_base::ring::LayoutVersion;
 use quorate_base::types::ExponentialBackoff;
-use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_cluster::membership::{Feature, Liveness, PeerState, facts};
+use quorate_macros::boxed;
 use quorate_migration::TakeOver;
 use quorate_registry::settings::{KvMode, Ownership, Policy, PublicAccessBlock};
 use quorate_registry::{
@@ -44,6 +45,7 @@ const ROOT_KEY: &[u8] = b"root";
 const NAMES_PINNED_KEY: &[u8] = b"names_pinned";
 
 const PIN_DELAY_MAX: Duration = Duration::from_secs(60);
+const UPGRADE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the number of running nodes must equal `cluster.expect` before the cluster is
 /// initialized.
@@ -80,6 +82,20 @@ impl InitialSetup {
             file: file.map(Arc::new),
             disabled_webhooks: crate::config::disabled_webhooks(&environment),
             public_buckets: crate::config::public_buckets(environment.into_iter()),
+        }
+    }
+
+    fn variables(
+        &self,
+        resources: &InitialResources,
+        webhooks: &[Target],
+        owner: OwnerId,
+    ) -> Variables {
+        Variables {
+            owner,
+            buckets: resources.buckets.iter().map(|it| (it.clone(), self.access_to(it))).collect(),
+            webhooks: webhooks.to_vec(),
+            disabled_webhooks: self.disabled_webhooks.clone(),
         }
     }
 
@@ -145,6 +161,7 @@ impl NodeProcess {
         if resources.encrypts_all {
             self.turn_on_encryption().await;
         }
+        let is_upgrading = self.is_upgrading();
         let mut attempts = 0;
         while let Err(error) = self.apply_variables(&resources, &webhooks, &setup).await {
             attempts += 1;
@@ -166,10 +183,46 @@ impl NodeProcess {
         if let Some((migrator, request)) = migrator.zip(take_over.as_ref()) {
             migrator.update_take_over(request).await;
         }
-        while self.node.registry().pin_target_users().await.is_err() {
-            clock.sleep(RETRY_DELAY).await;
+        let pins = async {
+            while self.node.registry().pin_target_users().await.is_err() {
+                clock.sleep(RETRY_DELAY).await;
+            }
+            self.pin_free_names_once().await;
+        };
+        let skipped = async {
+            if is_upgrading {
+                self.apply_after_upgrade(&resources, &webhooks, &setup).await;
+            }
+        };
+        join(pins, skipped).await;
+    }
+
+    fn is_upgrading(&self) -> bool {
+        self.node.registry().require(Feature::SafeDefaults, "").is_err()
+    }
+
+    /// Applies the declarations again once the upgrade has ended, because a target cannot be disabled
+    /// before that.
+    #[boxed]
+    async fn apply_after_upgrade(
+        &self,
+        resources: &InitialResources,
+        webhooks: &[Target],
+        setup: &InitialSetup,
+    ) {
+        let variables = setup.variables(resources, webhooks, self.root_owner(resources));
+        while self.is_upgrading() || self.node.setup().apply_variables(&variables).await.is_err() {
+            self.node.environment().clock.sleep(UPGRADE_POLL_INTERVAL).await;
         }
-        self.pin_free_names_once().await;
+        if let Some(file) = &setup.file {
+            self.node.setup().apply_at_startup(file, self.default_level).await;
+        }
+    }
+
+    fn root_owner(&self, resources: &InitialResources) -> OwnerId {
+        let root = resources.root.as_ref();
+        let known = root.and_then(|it| self.node.registry().credential(it.access_key_id.as_str()));
+        known.map_or_else(Registry::root_account, |it| it.owner.clone())
     }
 
     /// Ends the access of the names that were deleted before this node was upgraded. A later policy may
@@ -338,13 +391,7 @@ impl NodeProcess {
             owner = self.ensure_root_credential(root).await?;
             self.create_buckets(&owner, resources, setup).await?;
         }
-        let variables = Variables {
-            owner,
-            buckets: resources.buckets.iter().map(|it| (it.clone(), setup.access_to(it))).collect(),
-            webhooks: webhooks.to_vec(),
-            disabled_webhooks: setup.disabled_webhooks.clone(),
-        };
-        self.node.setup().apply_variables(&variables).await?;
+        self.node.setup().apply_variables(&setup.variables(resources, webhooks, owner)).await?;
         if setup.file.is_none() {
             self.node.setup().start_without_file().await?;
         }
