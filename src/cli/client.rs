@@ -190,6 +190,10 @@ impl AdminClient {
         match serde_json::from_slice::<AdminError>(&response.body) {
             Ok(mut error) => {
                 error.message = terminal::escape(&error.message);
+                if error.message.contains("unknown field") {
+                    error.message +=
+                        "; if the node runs an older release, use that release's command";
+                }
                 Err(error.into())
             }
             Err(_) => {
