@@ -110,7 +110,7 @@ impl Run<'_> {
             context.clock.wall().0,
         );
         if self.is_command() {
-            history.adopt(edition.label().0, &self.file.state);
+            history.adopt(edition.label(), &self.file.state);
         }
         history.author = match self.is_command() {
             true => Author::of_command(edition, &history, now),
@@ -294,13 +294,12 @@ impl Run<'_> {
             {
                 let message = match self.confirmed {
                     Some(items) if !items.contains(&entity.path(field)) => {
-                        "the confirmed plan did not prune this; repeat the command".to_owned()
+                        "the confirmed plan did not prune this; repeat the command"
                     }
-                    None if !is_forced && history.is_of_other_file(entity, field) => format!(
-                        "cannot prune what another file has declared ({}); if that is a version of \
-                         this file, confirm without --yes, or add --force",
-                        history.other_files(entity, field).join(", ")
-                    ),
+                    None if !is_forced && history.is_of_other_file(entity, field) => {
+                        "another file may have declared this; repeat the command without --yes to review \
+                         it, or add --force, and give the file a 'name'"
+                    }
                     _ => continue,
                 };
                 return Err(entity.problem(field, message));

@@ -23,7 +23,7 @@ const UNNAMED: &str = "standard input";
 pub(super) struct FileId(u32);
 
 impl FileId {
-    fn of_path(path: &str) -> Self {
+    pub(super) fn of_path(path: &str) -> Self {
         let [a, b, c, d, ..] = twox_hash::XxHash64::oneshot(0, path.as_bytes()).to_le_bytes();
         Self(u32::from_le_bytes([a, b, c, d]) & !1)
     }

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use quorate_registry::OwnerId;
 
-use super::author::{Author, FileId, Start};
+use super::author::{Author, FileId, Relation, Start};
 use super::grants;
 use super::plan::DISABLED;
 use super::schema::{Entity, Kind, State};
@@ -203,32 +203,44 @@ impl History {
         self.labels.iter().filter(|it| is_other(&it.0)).map(|it| it.1.as_str()).collect()
     }
 
-    /// Returns whether only other files have declared a field.
+    /// Returns whether a field was declared, but not by a known version of this file.
     pub(super) fn is_of_other_file(&self, entity: &Entity, field: &str) -> bool {
-        let files = self.local(entity, field).map(|it| &it.files[..]).unwrap_or_default();
-        !files.is_empty() && !files.iter().any(|it| self.author.claims.contains(it))
+        let relation = self.local(entity, field).map(|it| self.author.relation_to(it));
+        relation.is_some_and(|it| it != Relation::Own)
     }
 
-    /// Takes over what `file` has declared more recently at other sites, so that it can withdraw that.
-    /// Sites may keep unrelated files at one path, so a file without a name must share an entity.
-    pub(super) fn adopt(&mut self, file: FileId, declared: &State) {
+    /// Takes over what `file` has done more recently at other sites, so that it can withdraw that. Sites
+    /// may keep unrelated files at one path, so one without a name counts as another file.
+    pub(super) fn adopt(&mut self, (file, label): (FileId, String), declared: &State) {
         let is_own = |it: &Record| it.current.is_some() && it.files.contains(&file);
+        let label = if file.is_named() { label } else { format!("{label} at another site") };
+        let alias = if file.is_named() { file } else { FileId::of_path(&label) };
         for other in &self.others {
             let is_shared = |it: &Entity| other.local(it, "").is_some_and(is_own);
             if !file.is_named() && !declared.keys().any(is_shared) {
                 continue;
             }
-            for (key, theirs) in other.items.iter().filter(|it| is_own(it.1)) {
-                let ours = self.items.entry(key.clone()).or_default();
-                if ours.origin.modified < theirs.origin.modified {
-                    let former = std::mem::replace(ours, theirs.clone());
-                    former.applied.into_iter().for_each(|it| remember(&mut ours.applied, it));
-                    ours.files.extend(former.files.iter().filter(|it| !theirs.files.contains(it)));
+            for (key, theirs) in &other.items {
+                let ours = self.items.get(key);
+                let is_released =
+                    file.is_named() && theirs.current.is_none() && ours.is_some_and(is_own);
+                if !(is_own(theirs) || is_released)
+                    || ours.is_some_and(|it| it.origin.modified >= theirs.origin.modified)
+                {
+                    continue;
+                }
+                let (mut record, former) = (theirs.clone(), ours.cloned().unwrap_or_default());
+                former.applied.into_iter().for_each(|it| remember(&mut record.applied, it));
+                record.files.iter_mut().filter(|it| **it == file).for_each(|it| *it = alias);
+                let kept = former.files.into_iter().filter(|it| !record.files.contains(it));
+                record.files.extend(kept.filter(|_| !is_released).collect::<Vec<_>>());
+                self.items.insert(key.clone(), record);
+            }
+            for it in other.labels.iter().cloned().chain([(alias, label.clone())]) {
+                if !self.labels.contains(&it) {
+                    self.labels.push(it);
                 }
             }
-            let is_new = |it: &&(FileId, String)| !self.labels.contains(it);
-            let labels: Vec<_> = other.labels.iter().filter(is_new).cloned().collect();
-            self.labels.extend(labels);
         }
     }
 

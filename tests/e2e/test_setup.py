@@ -1,6 +1,7 @@
 """Setup files: at the start of a node or a server, through `quorate apply`, and from the values of the Helm chart."""
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -203,16 +204,18 @@ def test_clusters_with_their_own_files_become_sites_and_share_revocations(tmp_pa
             assert "staff" in pair.east.cli("group", "list").stdout
             assert error_of(pair.west.s3(APP_KEY).list_buckets) == "InvalidAccessKeyId"
 
-            shop = tmp_path / "shop.toml"
-            pair.east.cli("apply", write(shop, "[buckets.shop]\npublic = true"))
-            until(lambda: error_of(pair.west.s3().get_bucket_policy, Bucket="shop") is None, PATIENCE_SECONDS, str)
-            write(shop, "[buckets.shop]")
+            def is_public(bucket: str) -> bool:
+                return error_of(pair.west.s3().get_bucket_policy, Bucket=bucket) is None
 
-            def withdraws() -> bool:
-                return "no longer declared" in pair.west.cli("apply", str(shop), check=False).stdout
+            def shows(text: str) -> bool:
+                return text in pair.west.cli("apply", str(tmp_path / "shop.toml"), check=False).stdout
 
-            until(withdraws, PATIENCE_SECONDS, str)
-            assert error_of(pair.west.s3().get_bucket_policy, Bucket="shop") == "NoSuchBucketPolicy"
+            for bucket, name, shown in (("path", "", "at another site"), ("name", "name = 'a'\n", "no longer declared")):
+                pair.east.cli("apply", write(tmp_path / "shop.toml", f"{name}[buckets.{bucket}]\npublic = true"))
+                until(functools.partial(is_public, bucket), PATIENCE_SECONDS, str)
+                write(tmp_path / "shop.toml", f"{name}[buckets.{bucket}]")
+                until(functools.partial(shows, shown), PATIENCE_SECONDS, str)
+                assert is_public(bucket) == (bucket == "path")
 
 
 def test_nodes_that_start_with_different_files_end_with_the_newest(
@@ -322,7 +325,7 @@ def test_a_rejected_file_changes_nothing_and_pruning_keeps_data(node: NewNode, t
     assert "toml': buckets.uploads: cannot prune a bucket that is not empty" in apply(it, "--prune", file, code=1)
     assert error_of(it.client(*APP_KEY).list_objects_v2, Bucket="site") is None
     refusal = apply(it, "--prune", "--yes", write(file, "[buckets.uploads]"), code=1)
-    assert f"another file has declared ({it.said['QUORATE_SETUP']})" in refusal and "site" in buckets(root)
+    assert "another file may have declared this" in refusal and "site" in buckets(root)
     changes = json.loads(apply(it, "--prune", "--yes", "--force", file, "-o", "json"))["changes"]
     assert {change["item"] for change in changes} == {
         "buckets.site",
