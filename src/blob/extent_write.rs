@@ -78,19 +78,6 @@ pub(super) struct ExtentWrite {
     replay: Option<Vec<Piece>>,
     /// Live fallback nodes that can take over a lane, in order of preference.
     fallbacks: VecDeque<NodeId>,
-    /// Whether the seal has been sent and no background task is tracking the remaining lanes yet.
-    is_sealing: bool,
-}
-
-impl Drop for ExtentWrite {
-    /// Schedules repair for an extent that is abandoned while sealing. Only some replicas may have
-    /// sealed it, and their rows stay live until garbage collection identifies the extent as an
-    /// orphan.
-    fn drop(&mut self) {
-        if self.is_sealing {
-            self.context.coordinator.record_missed(self.plan.partition, &self.plan.owners);
-        }
-    }
 }
 
 impl ExtentWrite {
@@ -146,7 +133,6 @@ impl ExtentWrite {
             errors: Vec::new(),
             replay,
             fallbacks,
-            is_sealing: false,
         };
         write.open_lanes();
         Ok(write)
@@ -255,7 +241,6 @@ impl ExtentWrite {
             hint_targets.into_iter().try_for_each(|hinted_for| add(hinted_for, 0, self.chunks))?;
         }
         let seal = move |lane: &Lane| seals.get(&(lane.hinted_for, lane.fragment)).cloned();
-        self.is_sealing = true;
         self.send_all(&seal).await
     }
 
@@ -393,7 +378,6 @@ impl ExtentWrite {
     /// background.
     pub(super) async fn wait_for_seals(mut self) -> Result<WrittenExtent, BlobError> {
         let mut lanes = std::mem::take(&mut self.lanes);
-        let mut missed = self.plan.owners.clone();
         let clock = Arc::clone(&self.context.coordinator.context().clock);
         let (mut seal_count, mut patience) = (0, None);
         while seal_count < self.counts.wanted {
@@ -414,10 +398,7 @@ impl ExtentWrite {
                     let reason = "the node is no longer a replica of this extent".to_owned();
                     self.errors.push((replica, FailureCause::Failed(reason)));
                 }
-                Ok(()) => {
-                    seal_count += 1;
-                    missed.retain(|missed| *missed != replica);
-                }
+                Ok(()) => seal_count += 1,
                 Err((node, cause)) => self.record_failure(node, cause),
             }
             if (self.counts.needed..self.counts.wanted).contains(&seal_count) {
@@ -438,33 +419,22 @@ impl ExtentWrite {
             quorum_error(&self.context, &self.plan, self.counts.wanted, errors)
         });
         let written = WrittenExtent { extent: self.extent(), shortfall };
-        self.finish_in_background(lanes, missed);
+        self.finish_in_background(lanes);
         Ok(written)
     }
 
-    /// Collects the results of the remaining lanes in the background, and schedules repair for the
-    /// replicas that missed the extent. A lane is cancelled if this node already holds too
-    /// many late chunks.
-    fn finish_in_background(mut self, mut lanes: Vec<Lane>, mut missed: Vec<NodeId>) {
-        self.is_sealing = false;
-        let (context, partition) = (Arc::clone(&self.context), self.plan.partition);
+    /// Lets the remaining lanes finish in the background. A lane is cancelled if this node already
+    /// holds too many late chunks.
+    fn finish_in_background(&self, mut lanes: Vec<Lane>) {
         lanes.retain_mut(|lane| {
-            lane.late_permits = context.stragglers.admit_late(lane.node, lane.queued());
+            lane.late_permits = self.context.stragglers.admit_late(lane.node, lane.queued());
             lane.late_permits.is_some()
         });
-        if lanes.is_empty() {
-            return context.coordinator.record_missed(partition, &missed);
+        if !lanes.is_empty() {
+            let rest = async move { while next_outcome(&mut lanes).await.is_some() {} };
+            let tasks = &self.context.coordinator.context().tasks;
+            tasks.spawn("late extent lanes", rest.boxed()).detach();
         }
-        let tasks = Arc::clone(&context.coordinator.context().tasks);
-        let rest = async move {
-            while let Some((replica, outcome)) = next_outcome(&mut lanes).await {
-                if outcome.is_ok() {
-                    missed.retain(|missed| *missed != replica);
-                }
-            }
-            context.coordinator.record_missed(partition, &missed);
-        };
-        tasks.spawn("late extent lanes", rest.boxed()).detach();
     }
 }
 

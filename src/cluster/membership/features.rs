@@ -34,4 +34,6 @@ features! {
     /// Registry fields that restrict access or record a default. The previous release would ignore
     /// them, and drop them when it rewrites the row.
     SafeDefaults = 16,
+    /// Wide ranges for every bucket on several servers. The previous release would narrow them again.
+    UniformProtection = 16,
 }

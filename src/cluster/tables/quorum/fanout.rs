@@ -266,18 +266,14 @@ impl<C: Payload> Fanout<C> {
     /// requests to anti-entropy and returns false.
     pub fn continue_in_background(mut self, permits: &Arc<Semaphore>) -> bool {
         if self.pending.is_empty() {
-            // A replica may have rejected the write before the quorum was reached.
-            self.record_missed();
             return true;
         }
         let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
-            self.record_missed();
             return false;
         };
         let tasks = Arc::clone(&self.coordinator.context.tasks);
         let late = async move {
             while self.step().await {}
-            self.record_missed();
             for missed in
                 self.responses.iter().filter(|response| response.answer != WriteAnswer::Durable)
             {
@@ -289,18 +285,9 @@ impl<C: Payload> Fanout<C> {
         true
     }
 
-    fn record_missed(&self) {
-        self.coordinator.record_missed(self.plan.partition, &self.tally.unfilled());
-    }
-
     /// Abandons a write that cannot reach its quorum.
     #[must_use]
     pub fn refused(self) -> QuorumFailure<C::Remark> {
-        let outcome = self.tally.outcome();
-        if outcome == Outcome::Unknown {
-            // A replica may have stored the write.
-            self.record_missed();
-        }
-        QuorumFailure { outcome, answers: self.responses }
+        QuorumFailure { outcome: self.tally.outcome(), answers: self.responses }
     }
 }
