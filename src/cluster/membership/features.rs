@@ -36,4 +36,6 @@ features! {
     SafeDefaults = 16,
     /// Wide ranges for every bucket on several servers. The previous release would narrow them again.
     UniformProtection = 16,
+    /// Requests to one server that share an attachment. The previous release would close the connection.
+    SharedAttachments = 16,
 }

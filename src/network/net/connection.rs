@@ -22,7 +22,8 @@ use super::lane_writer::{LANE_QUEUE_CAPACITY, Lane, LaneWriter, write_frames};
 use super::metrics;
 use super::peer::Peer;
 use super::pending_calls::{CallOutcome, PendingCalls, Response};
-use super::stream::{Frame, StreamReadError, StreamReader, StreamWriter, code, pack, wrap_stream};
+use super::shared_attachment::omit_repeated_attachments;
+use super::stream::{Frame, StreamReadError, StreamReader, StreamWriter, code, wrap_stream};
 use super::tcp::BulkTcpPool;
 use super::transport::{Message, PeerError, ServiceId};
 use quorate_base::env::{Monotonic, log, timeout_at};
@@ -169,24 +170,29 @@ impl PeerConnection {
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
         let (clock, _transfer) = (&*self.manager.clock, Arc::clone(&self.transfers));
-        let (mut writer, mut reader) = self.open_stream(deadline).await?;
+        let (writer, mut reader) = self.open_stream(deadline).await?;
         let frame = self.frame(FrameKind::StreamRequest, service, 0, deadline, request);
         let exchange = Box::pin(async {
             // Ignore write errors. A peer that rejects the request stops reading, and its response
             // contains the reason.
-            let written = writer.write(&mut pack([frame])).await;
-            if written.is_ok() {
-                writer.finish();
-            }
+            writer.finish_with([frame]).await;
+            self.read_stream_response(&mut reader).await?.1
+        });
+        let result = timeout_at(clock, deadline, exchange).await;
+        result.unwrap_or(Err(PeerError::TimedOut { peer: self.node() }))
+    }
+
+    /// Reads a response from a dedicated stream, and returns the id and the result of its request.
+    pub(super) async fn read_stream_response(
+        &self,
+        reader: &mut StreamReader,
+    ) -> Result<(u64, Result<Message, PeerError>), PeerError> {
+        let reading = async {
             let header = reader.header().await?.ok_or(StreamReadError::Truncated)?;
             self.observe_header(&header);
-            Ok((header.kind, reader.message(&header).await?))
-        });
-        match timeout_at(clock, deadline, exchange).await {
-            Some(Ok(response)) => self.response_result(response),
-            Some(Err(error)) => Err(self.map_read_error(&error)),
-            None => Err(PeerError::TimedOut { peer: self.node() }),
-        }
+            Ok((header.id, self.response_result((header.kind, reader.message(&header).await?))))
+        };
+        reading.await.map_err(|error| self.map_read_error(&error))
     }
 
     /// Opens a bidirectional stream without sending anything.
@@ -266,7 +272,11 @@ impl PeerConnection {
             FrameKind::Response => Ok(message),
             FrameKind::Rejected => Err(PeerError::Refused { peer: self.node(), reason: reason() }),
             FrameKind::Failed => Err(PeerError::Failed { peer: self.node(), reason: reason() }),
-            FrameKind::Request | FrameKind::StreamRequest | FrameKind::Bulk | FrameKind::Gossip => {
+            FrameKind::Request
+            | FrameKind::StreamRequest
+            | FrameKind::Repeat
+            | FrameKind::Bulk
+            | FrameKind::Gossip => {
                 self.close_on_violation(&"received a request frame instead of a response");
                 Err(self.lost("invalid response"))
             }
@@ -296,7 +306,6 @@ pub(super) fn build_frame(
         body_length: length(&message.body),
         attachment_length: length(&message.attachment),
     };
-    metrics::record_sent(header.payload_length());
     Frame { header, message }
 }
 
@@ -316,7 +325,12 @@ async fn run_lane(link: Arc<PeerConnection>, mut queue: mpsc::Receiver<Frame>) {
     writer.prioritize();
     let responses = read_responses(Arc::clone(&link), StreamReader::new(receive));
     link.spawn("peer lane answers", responses);
-    write_frames(Some(first), queue, writer).await;
+    let shrink = |batch: &mut [Frame]| {
+        if link.peer.accepts_repeats() {
+            omit_repeated_attachments(batch);
+        }
+    };
+    write_frames(Some(first), queue, writer, shrink).await;
     // Close the connection, because a failed lane would otherwise discard requests indefinitely.
     link.connection.close(code::ABORTED, b"a lane broke");
 }

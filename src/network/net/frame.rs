@@ -27,7 +27,8 @@ pub(super) enum FrameKind {
     /// A request on a lane, which is a long-lived stream that many callers share. Its response may
     /// arrive on any stream.
     Request,
-    /// A request on a dedicated stream. Its response arrives on the same stream.
+    /// A request on a dedicated stream. Its response arrives on the same stream. Its id is the
+    /// number of repeats that follow it.
     StreamRequest,
     /// A successful response.
     Response,
@@ -39,10 +40,12 @@ pub(super) enum FrameKind {
     Bulk,
     /// A gossip message.
     Gossip,
+    /// A further request on a lane or a dedicated stream, whose attachment is the last one there.
+    Repeat,
 }
 
 impl FrameKind {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Request,
         Self::StreamRequest,
         Self::Response,
@@ -50,6 +53,7 @@ impl FrameKind {
         Self::Failed,
         Self::Bulk,
         Self::Gossip,
+        Self::Repeat,
     ];
 
     const fn number(self) -> u8 {
@@ -61,6 +65,7 @@ impl FrameKind {
             Self::Failed => 5,
             Self::Bulk => 6,
             Self::Gossip => 7,
+            Self::Repeat => 8,
         }
     }
 
@@ -99,6 +104,9 @@ pub(super) enum FrameError {
         /// Combined size of the body and attachment, in bytes.
         length: u64,
     },
+    /// A repeat is missing or too large, or follows no attachment.
+    #[error("invalid repeat of an attachment")]
+    Repeat,
 }
 
 /// A decoded frame header.
@@ -243,6 +251,6 @@ mod tests {
             assert_eq!(FrameKind::from_number(kind.number()), Some(kind));
         }
         assert_eq!(FrameKind::from_number(0), None);
-        assert_eq!(FrameKind::from_number(8), None);
+        assert_eq!(FrameKind::from_number(9), None);
     }
 }

@@ -56,7 +56,7 @@ impl LaneWriter {
     pub(super) async fn add_lane(&self, stream: StreamWriter) -> mpsc::Sender<Frame> {
         let (frames, queue) = mpsc::channel(LANE_QUEUE_CAPACITY);
         // If the connection has closed, dropping the lane closes its queue.
-        drop(self.new_lanes.send(write_frames(None, queue, stream).boxed()).await);
+        drop(self.new_lanes.send(write_frames(None, queue, stream, |_| ()).boxed()).await);
         frames
     }
 
@@ -88,11 +88,12 @@ impl LaneWriter {
 }
 
 /// Writes queued frames until the queue closes or the stream fails. It must run within
-/// [`LaneWriter::run`].
+/// [`LaneWriter::run`]. `shrink` may change each batch before it is written.
 pub(super) async fn write_frames(
     first: Option<Frame>,
     mut queue: mpsc::Receiver<Frame>,
     mut stream: StreamWriter,
+    shrink: impl Fn(&mut [Frame]),
 ) {
     let mut batch: Vec<Frame> = first.into_iter().collect();
     loop {
@@ -101,6 +102,7 @@ pub(super) async fn write_frames(
             return stream.finish();
         }
         metrics::record_batch(batch.len());
+        shrink(&mut batch);
         let mut chunks = pack(batch.drain(..));
         if stream.write(&mut chunks).await.is_err() {
             return;

@@ -51,6 +51,7 @@ mod runtime;
 
 mod accept;
 mod bulk;
+mod call_group;
 mod connection;
 mod connection_manager;
 mod lane_writer;
@@ -60,6 +61,7 @@ mod peer;
 mod pending_calls;
 mod quic;
 mod server;
+mod shared_attachment;
 mod silence;
 mod tcp;
 mod timed_stream;

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use super::call_group::RecentGroups;
 use super::connection::PeerConnection;
 use super::connection_manager::ConnectionManager;
 use super::endpoint::{ConnectionClass, Owner, QuicLimits};
@@ -52,6 +53,9 @@ pub(super) struct Peer {
     /// Memory budget for large requests from this peer, with one permit per KiB.
     pub(super) request_kib: Arc<Semaphore>,
     control_budget: Arc<Semaphore>,
+    /// Whether the peer may be sent repeats (`shared_attachment.rs`).
+    pub(super) accepts_repeats: AtomicBool,
+    pub(super) groups: RecentGroups,
     /// Detector for an unresponsive peer.
     pub(super) silence: SilenceDetector,
     /// Number of times that a bulk TCP connection showed the peer to be alive.
@@ -75,6 +79,8 @@ impl Peer {
             // Each node of a server admits twice the budget of a peer.
             request_kib: Arc::new(Semaphore::new(REQUEST_KIB_MAX * (2 * nodes - 1))),
             control_budget: Arc::new(Semaphore::new(CONTROL_BUDGET_BYTES * nodes)),
+            accepts_repeats: AtomicBool::new(false),
+            groups: RecentGroups::default(),
             silence: SilenceDetector::default(),
             tcp_activity: AtomicU64::new(0),
             inbound_attempts: AtomicU64::new(0),
@@ -91,6 +97,10 @@ impl Peer {
     pub(super) fn reserve_control_budget(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok().filter(|it| !is_bulk(Some(u64::from(*it))))?;
         Arc::clone(&self.control_budget).try_acquire_many_owned(bytes).ok()
+    }
+
+    pub(super) fn accepts_repeats(&self) -> bool {
+        self.accepts_repeats.load(Ordering::Relaxed)
     }
 
     pub(super) fn address(&self) -> Option<SocketAddr> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quinn::{Connection, ConnectionError};
 
+use super::call_group::GROUP_CALLS_MAX;
 use super::connection_manager::ConnectionManager;
 use super::endpoint::ConnectionClass;
 use super::frame::{FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, Header};
@@ -125,6 +126,22 @@ async fn large_request_on_lane_closes_connection() {
         .await;
     expect_violation(&header(FrameKind::Bulk, 1 << 20).encode(), StreamDirection::Bidirectional)
         .await;
+}
+
+#[tokio::test]
+async fn invalid_repeat_closes_connection() {
+    let repeat = header(FrameKind::Repeat, 0).encode();
+    let after = |kind| [header(kind, 0).encode(), repeat].concat();
+    let endless = Header { id: GROUP_CALLS_MAX as u64, ..header(FrameKind::StreamRequest, 0) };
+
+    for bytes in [
+        &repeat[..],
+        &after(FrameKind::Request),
+        &after(FrameKind::StreamRequest),
+        &endless.encode(),
+    ] {
+        expect_violation(bytes, StreamDirection::Bidirectional).await;
+    }
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ use super::identity::PeerIdentity;
 use super::metrics;
 use super::peer::{DialTarget, Peer};
 use super::purpose::is_far;
-use super::server::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_and_finish};
+use super::server::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX};
 use super::stream::{StreamWriter, code, oversized_length, pack};
 use super::tcp::{self, BulkTcpEndpoint};
 use super::timed_stream::timed;
@@ -267,8 +267,7 @@ impl QuicTransport {
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
         check_request(peer, &request)?;
-        let length = request.body.len() + request.attachment.len();
-        if length <= LANE_BYTES_MAX {
+        if request.body.len() + request.attachment.len() <= LANE_BYTES_MAX {
             let entry = self.manager.find_peer(peer).filter(|_| peer != self.manager.node);
             let link = match entry.and_then(|entry| entry.route(ConnectionClass::Control).newest())
             {
@@ -277,9 +276,21 @@ impl QuicTransport {
             };
             return link.call(service, request, deadline).await;
         }
-        let permit = self.reserve_control_budget(peer, length);
-        let link = Box::pin(self.link(peer, class_for_permit(permit.as_ref()), deadline)).await?;
+        let (link, _budget) = self.link_for(peer, &request, deadline).await?;
         Box::pin(link.call_on_stream(service, request, deadline)).await
+    }
+
+    /// Returns the connection for a large request, and its share of the control connection's budget.
+    pub(super) async fn link_for(
+        &self,
+        peer: NodeId,
+        request: &Message,
+        deadline: Monotonic,
+    ) -> Result<(Arc<PeerConnection>, Option<OwnedSemaphorePermit>), PeerError> {
+        let permit =
+            self.reserve_control_budget(peer, request.body.len() + request.attachment.len());
+        let link = Box::pin(self.link(peer, class_for_permit(permit.as_ref()), deadline)).await?;
+        Ok((link, permit))
     }
 
     fn reserve_control_budget(&self, peer: NodeId, bytes: usize) -> Option<OwnedSemaphorePermit> {
@@ -465,7 +476,7 @@ fn send_gossip_on(link: &Arc<PeerConnection>, message: Bytes) {
     let sending = async move {
         let write = async {
             if let Ok(send) = connection.open_uni().await {
-                write_and_finish(StreamWriter::new(send), frame).await;
+                StreamWriter::new(send).finish_with([frame]).await;
             }
         };
         timeout_at(&*clock, deadline, write).await;

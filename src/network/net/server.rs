@@ -13,14 +13,16 @@ use bytes::Bytes;
 use futures_util::future::{join_all, join3, select};
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, mpsc};
 
 use super::bulk::serve_bulk;
+use super::call_group::GROUP_CALLS_MAX;
 use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{GossipPacket, canonical_address};
 use super::frame::{FRAME_BYTES_MAX, FrameKind, Header};
 use super::metrics;
 use super::pending_calls::CallOutcome;
+use super::shared_attachment::LastAttachment;
 use super::stream::{
     Frame, StreamReadError, StreamReader, StreamWriter, code, oversized_length, pack, wrap_stream,
 };
@@ -130,7 +132,11 @@ async fn serve_first(
         FrameKind::Request => serve_lane(link, header, writer, reader).await,
         FrameKind::StreamRequest => serve_stream_request(link, header, writer, reader).await,
         FrameKind::Bulk => serve_bulk(link, header, writer, reader).await,
-        FrameKind::Response | FrameKind::Rejected | FrameKind::Failed | FrameKind::Gossip => {
+        FrameKind::Response
+        | FrameKind::Rejected
+        | FrameKind::Failed
+        | FrameKind::Gossip
+        | FrameKind::Repeat => {
             link.close_on_violation(&"unexpected frame type at the start of a stream");
             Ok(())
         }
@@ -146,9 +152,10 @@ async fn serve_lane(
 ) -> Result<(), StreamReadError> {
     writer.prioritize();
     let responses = link.writer.add_lane(writer).await;
-    let requests = try_unfold((Some(first), reader), |(first, mut reader)| async move {
-        let request = read_lane_request(link, first, &mut reader).await;
-        request.map(|request| request.map(|request| (request, (None, reader))))
+    let start = (Some(first), reader, LastAttachment::default());
+    let requests = try_unfold(start, |(first, mut reader, mut last)| async move {
+        let request = read_lane_request(link, first, &mut reader, &mut last).await;
+        request.map(|request| request.map(|request| (request, (None, reader, last))))
     });
     let mut batches = Box::pin(requests.ready_chunks(BATCH_REQUESTS_MAX));
     while let Some(batch) = batches.next().await {
@@ -170,16 +177,19 @@ async fn read_lane_request(
     link: &PeerConnection,
     mut header: Option<Header>,
     reader: &mut StreamReader,
+    last: &mut LastAttachment,
 ) -> Result<Option<(Header, Message)>, StreamReadError> {
     if header.is_none() {
         header = reader.header().await?.inspect(|header| link.observe_header(header));
     }
     let Some(header) = header else { return Ok(None) };
-    if header.kind != FrameKind::Request || header.payload_length() > SMALL_BYTES_MAX {
+    if header.kind == FrameKind::Repeat {
+        last.check_repeat(&header)?;
+    } else if header.kind != FrameKind::Request || header.payload_length() > SMALL_BYTES_MAX {
         link.close_on_violation(&"a lane received a frame that is not a small request");
         return Ok(None);
     }
-    Ok(Some((header, reader.message(&header).await?)))
+    Ok(Some((header, last.restore(&header, reader.message(&header).await?))))
 }
 
 /// Runs the requests concurrently, and sends each response as soon as it is ready. Each service
@@ -200,14 +210,19 @@ fn spawn_batch(
     }
 }
 
+/// Serves a large request and its repeats, and sends each response as soon as it is ready.
 async fn serve_stream_request(
     link: &Arc<PeerConnection>,
-    header: Header,
+    first: Header,
     writer: StreamWriter,
     mut reader: StreamReader,
 ) -> Result<(), StreamReadError> {
-    let mut memory_permit = None;
-    let length = header.payload_length();
+    if first.id >= GROUP_CALLS_MAX as u64 {
+        link.close_on_violation(&"a request announced too many repeats");
+        return Ok(());
+    }
+    let (writer, mut memory_permit) = (Mutex::new(writer), None);
+    let length = first.payload_length();
     if length > SMALL_BYTES_MAX {
         let kib = u32::try_from(length.div_ceil(1024)).unwrap_or(u32::MAX);
         match Arc::clone(&link.peer.request_kib).try_acquire_many_owned(kib) {
@@ -216,29 +231,47 @@ async fn serve_stream_request(
                 // Reject instead of waiting, because a peer's large requests could otherwise starve
                 // each other.
                 reader.stop(code::REJECTED);
-                reject(link, &header, "busy", Responder::Stream(writer)).await;
+                for id in 0..=first.id {
+                    reject(link, &Header { id, ..first }, "busy", Responder::Stream(&writer)).await;
+                }
+                writer.into_inner().finish();
                 return Ok(());
             }
         }
     }
-    let request = reader.message(&header).await?;
-    match admit(link, header, request) {
-        Ok(request) => {
-            let task_link = Arc::clone(link);
-            link.spawn("peer request", async move {
-                serve_request(&task_link, request, Responder::Stream(writer)).await;
-                drop(memory_permit);
-            });
-        }
-        Err(reason) => reject(link, &header, reason, Responder::Stream(writer)).await,
+    let mut last = LastAttachment::default();
+    let mut requests = vec![(first, last.restore(&first, reader.message(&first).await?))];
+    for _ in 0..first.id {
+        let header = reader.header().await?.ok_or(StreamReadError::Truncated)?;
+        link.observe_header(&header);
+        last.check_repeat(&header)?;
+        requests.push((header, last.restore(&header, reader.message(&header).await?)));
     }
+    let task_link = Arc::clone(link);
+    link.spawn("peer request", async move {
+        let serve = |request| admit_and_serve(&task_link, request, Responder::Stream(&writer));
+        join_all(requests.into_iter().map(serve)).await;
+        writer.into_inner().finish();
+        drop(memory_permit);
+    });
     Ok(())
+}
+
+async fn admit_and_serve(
+    link: &PeerConnection,
+    (header, message): (Header, Message),
+    responder: Responder<'_>,
+) {
+    match admit(link, header, message) {
+        Ok(request) => serve_request(link, request, responder).await,
+        Err(reason) => reject(link, &header, reason, responder).await,
+    }
 }
 
 /// Destination of a response.
 enum Responder<'a> {
     Lane(&'a mpsc::Sender<Frame>),
-    Stream(StreamWriter),
+    Stream(&'a Mutex<StreamWriter>),
 }
 
 /// A request that counts against its peer's limit.
@@ -323,21 +356,16 @@ async fn send_response(
     match responder {
         Responder::Lane(_) if large => {
             if let Ok(send) = link.connection.open_uni().await {
-                Box::pin(write_and_finish(StreamWriter::new(send), frame)).await;
+                Box::pin(StreamWriter::new(send).finish_with([frame])).await;
             }
         }
         Responder::Lane(responses) => {
             drop(responses.send(frame).await);
             link.writer.schedule();
         }
-        Responder::Stream(writer) => Box::pin(write_and_finish(writer, frame)).await,
-    }
-}
-
-/// Writes one frame and finishes the stream.
-pub(super) async fn write_and_finish(mut writer: StreamWriter, frame: Frame) {
-    if writer.write(&mut pack([frame])).await.is_ok() {
-        writer.finish();
+        Responder::Stream(writer) => {
+            drop(Box::pin(async { writer.lock().await.write(&mut pack([frame])).await }).await);
+        }
     }
 }
 

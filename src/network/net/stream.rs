@@ -10,6 +10,7 @@ use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 use super::connection::PeerConnection;
 use super::endpoint::ConnectionClass;
 use super::frame::{FRAME_BYTES_MAX, FrameError, HEADER_BYTES, Header};
+use super::metrics;
 use super::tcp::{
     BulkTcpError, BulkTcpReader, BulkTcpWriter, REDIRECT_MARKER_BYTES, SPARE_BYTES, decode_redirect,
 };
@@ -76,10 +77,11 @@ impl WriteBuffer {
     }
 }
 
-/// Encodes `frames` as chunks for one write.
+/// Encodes `frames` as chunks for one write, and counts them as sent.
 pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
     let mut packed = WriteBuffer::default();
     for Frame { header, message } in frames {
+        metrics::record_sent(header.payload_length());
         let parts = [message.body.len(), message.attachment.len()];
         let copied: usize = parts.into_iter().filter(|length| *length <= COPY_BYTES_MAX).sum();
         packed.small.reserve(HEADER_BYTES + copied);
@@ -143,6 +145,13 @@ impl StreamWriter {
         if let WriteTransport::Quic(stream) = &self.transport {
             // The call fails only if the stream is already closed.
             drop(stream.set_priority(1));
+        }
+    }
+
+    /// Writes `frames` and ends the stream cleanly, unless the write fails.
+    pub(super) async fn finish_with(mut self, frames: impl IntoIterator<Item = Frame>) {
+        if self.write(&mut pack(frames)).await.is_ok() {
+            self.finish();
         }
     }
 

@@ -8,6 +8,7 @@ use quorate_base::types::NodeId;
 use quorate_network::net::RemoteNode;
 
 use crate::membership::facts;
+use crate::membership::features::Feature;
 use crate::membership::gossip::{Liveness, PeerState};
 use crate::membership::gossip_view::down_first;
 
@@ -22,7 +23,14 @@ pub(super) fn remote_node(peer: &PeerState) -> Option<RemoteNode> {
     let mut address = peer.peer_address;
     address.set_port(port.parse().ok()?);
     let is_up = peer.liveness == Liveness::Up;
-    Some(RemoteNode { node: peer.node, is_up, server: server.parse().ok()?, address })
+    let shares_attachments = facts::revision(&peer.facts) >= Feature::SharedAttachments.revision();
+    Some(RemoteNode {
+        node: peer.node,
+        is_up,
+        server: server.parse().ok()?,
+        address,
+        shares_attachments,
+    })
 }
 
 /// A party that runs one chitchat instance.
@@ -135,6 +143,17 @@ mod tests {
         assert_eq!(choose(Some(address(9, 1))), Some(Party::Node(address(9, 1))));
         round.end();
         assert_eq!(contacts.choose(None, &mut round).map(|(party, _)| party), Some(two));
+    }
+
+    #[test]
+    fn server_of_the_previous_release_or_under_a_hold_shares_no_attachments() {
+        let shares = |revision: u32| {
+            let mut peer = peer(2, 1, Some(2));
+            peer.facts.insert(facts::REVISION.to_owned(), revision.to_string());
+            remote_node(&peer).unwrap().shares_attachments
+        };
+
+        assert_eq!([facts::PREVIOUS_REVISION, facts::CURRENT_REVISION].map(shares), [false, true]);
     }
 
     #[test]

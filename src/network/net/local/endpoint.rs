@@ -1,5 +1,6 @@
 //! The endpoint of a server, which carries all requests and gossip between its nodes and those of
 //! other servers. Two servers thus have one connection of each class, however many disks they have.
+//! An attachment for several nodes of one server crosses that connection once (`shared_attachment.rs`).
 //!
 //! The endpoint has an ID and a certificate of its own, and shares the peer port of the first disk.
 //! Every node keeps its own transport, for separate nodes and for servers whose endpoints are
@@ -12,7 +13,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -50,6 +51,8 @@ pub struct RemoteNode {
     pub server: NodeId,
     /// The address of that endpoint.
     pub address: SocketAddr,
+    /// Whether the node's release lets several requests share an attachment.
+    pub shares_attachments: bool,
 }
 
 /// The way on which a gossip message travels.
@@ -168,9 +171,13 @@ impl ServerEndpoint {
         let before = self.network.routes();
         // Gossip may still list a former node of this server.
         let others = || nodes.iter().filter(|it| it.server != self.id());
-        // A node that is down may have a former address of its server.
+        // A node that is down may have a former release and a former address of its server.
+        let sharing: BTreeSet<_> =
+            others().filter(|it| it.is_up && it.shares_attachments).map(|it| it.server).collect();
         for remote in others().filter(|it| !it.is_up).chain(others().filter(|it| it.is_up)) {
             self.transport.learn(remote.server, remote.address);
+            let server = self.transport.manager.peer(remote.server);
+            server.accepts_repeats.store(sharing.contains(&remote.server), Ordering::Relaxed);
         }
         let route = |&RemoteNode { node, is_up, server, .. }: &RemoteNode| {
             let kept = before.get(&node).filter(|it| (it.server, it.is_up) == (server, is_up));

@@ -72,7 +72,8 @@ impl Relay {
     ) -> Result<Message, PeerError> {
         let deadline = self.deadline_in(timeout);
         let (peer, request) = (label.to, Message { body: label.wrap(&[&request.body]), ..request });
-        let response = self.endpoint.call_once(self.route.server, service, request, deadline).await;
+        let response =
+            self.endpoint.call_server(self.route.server, service, request, deadline).await;
         let response = response.map_err(|error| readdress(error, peer))?;
         let Some((receipt, body)) = Receipt::split(&response.body) else {
             return Err(PeerError::Lost { peer, reason: "invalid response".to_owned() });

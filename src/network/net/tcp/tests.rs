@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -316,6 +317,23 @@ async fn only_large_writes_use_tcp() {
     assert!(pair.relayed() - before > 1 << 20);
     pair.await_idle_tcp().await;
     assert_eq!(pair.links()[0].tcp_pool.idle()[0], idle_ids);
+}
+
+#[tokio::test]
+async fn group_of_calls_uses_tcp_once_and_frees_its_connection() {
+    let pair = Pair::with_tcp().await;
+    let (server, before, payload) =
+        (pair.receiver.manager.node, pair.relayed(), pattern(1 << 20, 2));
+    pair.sender.manager.peer(server).accepts_repeats.store(true, Ordering::Relaxed);
+    let requests =
+        [1, 2, 3].map(|seed| Message { body: pattern(90, seed), attachment: payload.clone() });
+
+    let call = |request| pair.sender.call_server(server, SERVICE, request, pair.deadline());
+    let responses = join_all(requests.clone().map(call)).await;
+
+    assert!(responses.into_iter().map(Result::unwrap).eq(requests));
+    assert_eq!((pair.relayed() - before) / payload.len(), 1);
+    pair.await_idle_tcp().await;
 }
 
 #[tokio::test]
