@@ -164,8 +164,8 @@ pub struct BlobWriteParams {
     pub code: Option<Code>,
     /// The kind of disk that the replicas should use.
     pub medium: Medium,
-    /// The number of a sole server's disks whose loss the data must survive from its acknowledgement
-    /// on. It is zero in any other cluster.
+    /// The number of disks whose loss the data must survive from its acknowledgement on. It is zero
+    /// unless the cluster consists of servers.
     pub disks_survived: usize,
 }
 
@@ -179,6 +179,12 @@ impl BlobWriteParams {
     /// only one replica does not.
     pub(super) fn awaits_protection(&self) -> bool {
         self.disks_survived > 0 && self.level.writes(self.n) > 1
+    }
+
+    /// Returns whether the copies on fallback nodes must not all share a failure domain. A sloppy level
+    /// prefers availability.
+    pub(super) fn needs_two_domains(&self) -> bool {
+        self.awaits_protection() && !self.level.is_sloppy()
     }
 }
 

@@ -23,7 +23,7 @@ use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRecord, ExtentRef};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
 use super::patience::{patiently, wait_once};
-use super::placement::Placement;
+use super::placement::{Placement, is_in_one_domain};
 use super::reserve_lane::ReserveLane;
 use super::stragglers::CHUNK_TIME_MAX;
 use super::wire::STALL_MAX;
@@ -78,6 +78,7 @@ pub(super) struct ExtentWrite {
     replay: Option<Vec<Piece>>,
     /// Live fallback nodes that can take over a lane, in order of preference.
     fallbacks: VecDeque<NodeId>,
+    needs_two_domains: bool,
 }
 
 impl ExtentWrite {
@@ -93,7 +94,7 @@ impl ExtentWrite {
             let zone_load =
                 context.coordinator.request_layout()?.zone_load(placement.plan.partition, code);
             let wanted = zone_safe_fragment_count(code, params, zone_load)
-                .max(placement.protective_quorum(context, params, code.data()));
+                .max(placement.protective_fragments(context, params, code));
             let is_enough = placement.plan.owners.len() == code.fragments()
                 && placement.usable(context, params) >= wanted;
             let quorum = fragment_write_quorum(code, params.level);
@@ -111,7 +112,8 @@ impl ExtentWrite {
                 let placement = Placement::new(context, params, None)?;
                 let quorum = placement.plan.writes();
                 let pacing = quorum.max(majority(placement.plan.owners.len()));
-                let wanted = quorum.max(placement.protective_quorum(context, params, 1));
+                let placement = placement.protected(context, params)?;
+                let wanted = placement.plan.writes();
                 // One replica is enough as the source of a rewrite.
                 let needed = if params.awaits_protection() { 1 } else { quorum };
                 (placement, LaneCounts { needed, quorum, wanted, pacing }, None)
@@ -133,6 +135,7 @@ impl ExtentWrite {
             errors: Vec::new(),
             replay,
             fallbacks,
+            needs_two_domains: params.needs_two_domains(),
         };
         write.open_lanes();
         Ok(write)
@@ -374,14 +377,19 @@ impl ExtentWrite {
         Ok(self.context.plan_at(self.id.as_bytes(), n, self.plan.level)?.owners)
     }
 
+    fn is_protected_by(&self, sealed: &[NodeId]) -> bool {
+        sealed.len() >= self.counts.wanted
+            && !(self.needs_two_domains && is_in_one_domain(&self.context, &self.plan, sealed))
+    }
+
     /// Waits until enough nodes have sealed the extent. The remaining lanes continue in the
     /// background.
     pub(super) async fn wait_for_seals(mut self) -> Result<WrittenExtent, BlobError> {
         let mut lanes = std::mem::take(&mut self.lanes);
         let clock = Arc::clone(&self.context.coordinator.context().clock);
-        let (mut seal_count, mut patience) = (0, None);
-        while seal_count < self.counts.wanted {
-            if seal_count + lanes.len() < self.counts.needed {
+        let (mut sealed, mut patience) = (Vec::new(), None);
+        while !self.is_protected_by(&sealed) {
+            if sealed.len() + lanes.len() < self.counts.needed {
                 lanes.extend(self.resume_reserve().await);
             }
             let next = match patience {
@@ -394,20 +402,20 @@ impl ExtentWrite {
             match outcome {
                 // A node that has left the partition may have finished its handoff without this
                 // extent.
-                Ok(()) if !self.current_replicas()?.contains(&replica) => {
+                Ok(_) if !self.current_replicas()?.contains(&replica) => {
                     let reason = "the node is no longer a replica of this extent".to_owned();
                     self.errors.push((replica, FailureCause::Failed(reason)));
                 }
-                Ok(()) => seal_count += 1,
+                Ok(node) => sealed.push(node),
                 Err((node, cause)) => self.record_failure(node, cause),
             }
-            if (self.counts.needed..self.counts.wanted).contains(&seal_count) {
-                let is_last = seal_count >= self.counts.pacing;
-                patience = Some(if is_last { self.grace(seal_count) } else { STALL_MAX });
+            if (self.counts.needed..self.counts.wanted).contains(&sealed.len()) {
+                let is_last = sealed.len() >= self.counts.pacing;
+                patience = Some(if is_last { self.grace(sealed.len()) } else { STALL_MAX });
             }
         }
-        self.require_enough(seal_count)?;
-        let is_complete = seal_count >= self.counts.wanted;
+        self.require_enough(sealed.len())?;
+        let is_complete = self.is_protected_by(&sealed);
         if !is_complete {
             lanes.iter().for_each(|lane| self.leave_behind(lane.node));
         }
@@ -445,9 +453,9 @@ pub(super) struct WrittenExtent {
     pub(super) shortfall: Option<BlobError>,
 }
 
-/// The result of a lane, with the replica that the lane wrote to or substituted for. An error
-/// includes the node that failed, which may be a fallback node.
-type LaneOutcome = (NodeId, Result<(), (NodeId, FailureCause)>);
+/// The result of a lane, with the replica that the lane wrote to or substituted for. The result
+/// names the lane's own node, which may be a fallback node.
+type LaneOutcome = (NodeId, Result<NodeId, (NodeId, FailureCause)>);
 
 /// Waits until one of `lanes` ends, and removes it. Returns `None` if there are no lanes.
 async fn next_outcome(lanes: &mut Vec<Lane>) -> Option<LaneOutcome> {
@@ -458,5 +466,6 @@ async fn next_outcome(lanes: &mut Vec<Lane>) -> Option<LaneOutcome> {
     let (result, index, _) = select_all(outcomes).await;
     let lane = lanes.remove(index);
     let ended = |_| Err(LaneError::Failed("the transfer ended without a result".into()));
-    Some((lane.replica(), result.unwrap_or_else(ended).map_err(|error| (lane.node, error.into()))))
+    let result = result.unwrap_or_else(ended).map_err(|error| (lane.node, error.into()));
+    Some((lane.replica(), result.map(|()| lane.node)))
 }

@@ -102,6 +102,7 @@ pub use fetch_order::RepairOrder;
 pub use fetch_queue::ExtentWriteHook;
 pub use fetch_stats::FetchStats;
 pub use fetcher::ExtentFetcher;
+pub use placement::protective_copies;
 pub use probe::{ExtentProber, RoutedExtent, Share};
 pub use read_group::SharedReadCache;
 pub use reader::BlobReader;

@@ -1,6 +1,8 @@
 //! The placement of a new extent. An extent's id determines its replicas, so the gateway generates
 //! ids until it finds one whose replicas are healthy.
 
+use quorate_base::consensus::majority;
+use quorate_base::ring::DomainLevel;
 use quorate_base::types::{Code, ExtentId, NodeId, wide_extent};
 use quorate_cluster::tables::{Level, ReplicaPlan};
 
@@ -56,20 +58,43 @@ impl Placement {
             .ok_or_else(|| BlobError::Full("no replica set could be selected".into()))
     }
 
-    /// Returns how many nodes must store the extent, so that `needed` of them remain after a sole server
-    /// has lost [`BlobWriteParams::disks_survived`]. Disks that have already failed are among those.
-    pub(super) fn protective_quorum(
+    /// Returns how many fragments must be stored, so that the extent is readable without
+    /// [`BlobWriteParams::disks_survived`]. Its own disks that have already failed are among those.
+    pub(super) fn protective_fragments(
         &self,
         context: &BlobContext,
         params: &BlobWriteParams,
-        needed: usize,
+        code: Code,
     ) -> usize {
-        let layout = params.awaits_protection().then(|| context.coordinator.request_layout());
-        let Some(Ok(layout)) = layout else { return 0 };
-        let disks =
-            layout.members().iter().filter(|it| it.capacity.owns() || self.plan.is_owner(it.node));
-        let failed = disks.filter(|it| context.coordinator.has_failed(it.node)).count();
-        (needed + params.disks_survived).min(self.plan.owners.len()).saturating_sub(failed)
+        if !params.awaits_protection() {
+            return 0;
+        }
+        let failed = self.plan.owners.iter().filter(|it| context.coordinator.has_failed(**it));
+        code.fragments().min(code.data() + params.disks_survived).saturating_sub(failed.count())
+    }
+
+    /// Makes a replicated extent wait for all the copies that protect it (I21). It gets a sloppy quorum at
+    /// every level, so that another disk can take the place of a failed, slow or full one. An extent
+    /// never changes, so that quorum does not weaken consistency.
+    pub(super) fn protected(
+        self,
+        context: &BlobContext,
+        params: &BlobWriteParams,
+    ) -> Result<Self, BlobError> {
+        if !params.awaits_protection() || params.level == Level::All {
+            return Ok(self);
+        }
+        let nodes = self.plan.replica_set.all();
+        let mut copies = protective_copies(params.disks_survived, nodes.len());
+        if params.level.is_sloppy() {
+            copies =
+                copies.min(nodes.iter().filter(|it| !is_absent(context, params, **it)).count());
+        }
+        let w = u8::try_from(copies.max(self.plan.writes())).unwrap_or(u8::MAX);
+        let mut plan =
+            context.plan_at(self.id.as_bytes(), params.replicas(), Level::Numbers { r: 1, w })?;
+        plan.fallbacks.retain(|it| !context.coordinator.has_failed(*it));
+        Ok(Self { plan, ..self })
     }
 
     /// Returns the number of replicas that are expected to keep up with the write.
@@ -79,6 +104,30 @@ impl Placement {
             |node| !is_absent(context, params, node) && !context.stragglers.is_slow(node, now);
         self.plan.owners.iter().filter(|node| is_usable(**node)).count()
     }
+}
+
+/// Returns the number of copies that an acknowledgement on servers needs, if `nodes` can store them.
+/// A cluster that is still growing promises more than its lists allow.
+#[must_use]
+pub fn protective_copies(disks_survived: usize, nodes: usize) -> usize {
+    (disks_survived + 1).min(majority(nodes))
+}
+
+/// Returns whether the copies on `stored` would be lost with one server or zone, although the replicas
+/// of `plan` span three. A gateway that is cut off finds all its fallback nodes on its own server.
+pub(super) fn is_in_one_domain(
+    context: &BlobContext,
+    plan: &ReplicaPlan,
+    stored: &[NodeId],
+) -> bool {
+    let Ok(layout) = context.coordinator.request_layout() else { return false };
+    let domains = |level: DomainLevel, nodes: &[NodeId]| {
+        level.loads(nodes.iter().filter_map(|it| layout.member(*it))).len()
+    };
+    !stored.iter().all(|it| plan.is_owner(*it))
+        && [DomainLevel::Zone, DomainLevel::Server]
+            .into_iter()
+            .any(|level| domains(level, &plan.owners) >= 3 && domains(level, stored) < 2)
 }
 
 /// Returns whether `node` is down or restarting, or is a disk that the write counts as failed.

@@ -237,7 +237,7 @@ impl ExtentProber {
         let mut others = self.context.secondary_sources(&plan, width);
         others.push(self.context.local_node());
         others.extend(reassignment.iter().flat_map(|reassignment| &reassignment.leaving));
-        // Only a sloppy quorum and a sole server write to fallback nodes, and never fragments.
+        // Only a sloppy quorum and servers write to fallback nodes, and never fragments.
         if (level.is_sloppy() || layout.may_have_wide_extents()) && routed.extent.code.is_none() {
             others.extend(plan.replica_set.fallbacks(width));
         }

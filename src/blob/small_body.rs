@@ -9,9 +9,7 @@
 //! levels, the write skips a replica that is down, rejects the write or does not respond, provided
 //! that a quorum remains. Repair soon informs a replica of any body that it missed.
 //!
-//! A sole server needs all replicas before the acknowledgement (I21). It uses a sloppy quorum at every
-//! level, so that another disk can take the place of a slow or full one. An extent never changes, so
-//! that quorum does not weaken consistency.
+//! Servers need all replicas before the acknowledgement ([`Placement::protected`]).
 //!
 //! Storing bodies of up to 64 KiB inline instead would save a sync, but no CPU time.
 
@@ -27,7 +25,6 @@ use quorate_base::codec::{Crc32c, encode_format, encode_message};
 use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{ExtentId, NodeId};
-use quorate_cluster::tables::Level;
 use quorate_cluster::tables::{Fanout, Payload, WriteAnswer, WriteResponse};
 use quorate_macros::boxed;
 use quorate_network::net::Message;
@@ -36,12 +33,12 @@ use super::context::BlobContext;
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, CHUNK_BYTES, ExtentRecord, ExtentRef, LOCAL_SLOT};
 use super::lane::{LaneError, check_may_acknowledge, lane_result, quorum_error};
-use super::placement::Placement;
+use super::placement::{Placement, is_in_one_domain};
 use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
 /// How long a replica may be silent before a fallback node takes its place.
 const FALLBACK_DELAY: Duration = Duration::from_millis(500);
-/// The same time for the disk of a sole server, where every write waits for the slowest replica.
+/// The same time for the disk of a server, where every write waits for the slowest replica.
 const DISK_FALLBACK_DELAY: Duration = Duration::from_millis(100);
 
 /// A small body that is being sent to its replicas.
@@ -105,20 +102,18 @@ pub(super) async fn put_small_body(
     params: BlobWriteParams,
     body: Bytes,
 ) -> Result<ExtentRef, BlobError> {
-    let placement = Placement::new(context, &params, None)?;
-    let quorum = placement.protective_quorum(context, &params, 1).max(placement.plan.writes());
-    let Placement { id, mut plan } = placement;
-    if params.awaits_protection() && params.level != Level::All {
-        let level = Level::Numbers { r: 1, w: u8::try_from(quorum).unwrap_or(u8::MAX) };
-        plan = context.plan_at(id.as_bytes(), params.replicas(), level)?;
-    }
+    let Placement { id, plan } =
+        Placement::new(context, &params, None)?.protected(context, &params)?;
+    let needs_two_domains = params.needs_two_domains();
     let routing = Bytes::copy_from_slice(id.as_bytes());
     let (length, is_protected) = (body.len() as u64, params.awaits_protection());
     let delay = if is_protected { DISK_FALLBACK_DELAY } else { FALLBACK_DELAY };
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
     let body = SmallBody { context: Arc::clone(context), id, routing, params, body, checksums };
     let mut write = Fanout::begin(&context.coordinator, &plan, body, delay);
-    if !has_bug("head-before-bytes") && !write.reached().await {
+    let is_spread =
+        |stored: &[NodeId]| !needs_two_domains || !is_in_one_domain(context, &plan, stored);
+    if !has_bug("head-before-bytes") && !(write.reached().await && write.until(&is_spread).await) {
         let failure = write.refused();
         let errors = failure
             .answers

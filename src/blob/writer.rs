@@ -18,7 +18,7 @@
 //! - *An erasure-coded extent lacks a fragment that it needs for its quorum or to survive the loss
 //!   of a zone, or a layout change leaves too few nodes for its code.* The extent is rewritten as a
 //!   replicated extent before the write finishes.
-//! - *An extent on a sole server misses a working disk.* It is rewritten as replicas on other disks, so
+//! - *An extent on servers misses a working disk.* It is rewritten as replicas on other disks, so
 //!   that it survives the promised number of failures from its acknowledgement on (I21).
 //! - *The client disconnects after the first extents.* No record refers to those extents, so they
 //!   are freed immediately.

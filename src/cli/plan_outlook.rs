@@ -3,7 +3,6 @@
 use quorate_base::types::counted;
 use quorate_topology::{LayoutOutlook, PlanOutlook, PlanTolerance};
 
-use super::storage::replica_limit_note;
 use super::table::Table;
 
 const LABELS: [&str; 6] = [
@@ -50,6 +49,5 @@ pub(super) fn render(PlanOutlook { before, after, reencoding }: &PlanOutlook) ->
         }
         false => String::new(),
     };
-    let limit = replica_limit_note(after.requests.nodes, after.large_objects.nodes);
-    format!("{}\n{limit}{note}", table.render())
+    format!("{}\n{note}", table.render())
 }

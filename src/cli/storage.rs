@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use quorate_admin::admin_api::ServerProtection;
+use quorate_admin::admin_api::{CurrentProtection, ServerProtection};
 use quorate_admin::admin_api::{
     NodeStatus, StorageDisk, StorageReport, StorageServer, ToleratedFailures, endpoints,
 };
@@ -12,6 +12,7 @@ use quorate_topology::HealingMember;
 use super::client::AdminClient;
 use super::maintenance::state_suffix;
 use super::table::{Table, or_dash};
+use super::terminal::escape;
 
 /// The number of disks above which `quorate status` lists only those that need attention.
 const DISKS_LISTED_MAX: usize = 16;
@@ -40,22 +41,24 @@ pub(super) fn failures(ToleratedFailures { disks, servers, zones }: ToleratedFai
     if parts.is_empty() { "no disk".to_owned() } else { parts.join(" or ") }
 }
 
-/// Explains why requests survive far fewer failures than large objects do, if that is the case.
-pub(super) const fn replica_limit_note(requests: u64, large_objects: u64) -> &'static str {
-    match (requests, large_objects) {
-        (1, 3) => {
-            "The 3 replicas of small objects and of a new bucket's metadata limit requests.\n"
+/// Formats the protection that all stored data has now.
+pub(super) fn render_current(now: &CurrentProtection) -> String {
+    let mut text = match now.survives {
+        None => "Now: some data may be unreadable".to_owned(),
+        Some(it) if it.disks == 0 => "Now: some data survives no further failure".to_owned(),
+        Some(it) => format!("Now: all data survives the further loss of {}", failures(it)),
+    };
+    if !now.weakest.is_empty() {
+        text += &format!("\nWeakest: {}", escape(&now.weakest.join("; ")));
+        if now.unverified_disks > 0 {
+            text +=
+                &format!(" ({} not verified yet)", counted(now.unverified_disks.into(), "disk"));
         }
-        // Five replicas keep the automatic code only if it has four parity fragments.
-        (1, 4..) => {
-            "The 3 replicas of small objects and of a new bucket's metadata limit requests. To \
-             survive 2 failures: quorate bucket create NAME --n 5\n"
-        }
-        _ => "",
     }
+    text + "\n"
 }
 
-/// Formats the promise of a sole server, followed by its exceptions.
+/// Formats the promise of servers, followed by its exceptions.
 fn render_protection(protection: &ServerProtection, writes: ToleratedFailures) -> String {
     let count = |count: u64, noun| (count > 0).then(|| counted(count, noun));
     let uncounted = || Some("older objects, which are being counted".to_owned());
@@ -69,7 +72,7 @@ fn render_protection(protection: &ServerProtection, writes: ToleratedFailures) -
     let mut text = format!(
         "When healthy: every acknowledged write stays readable after the loss of {}, and writes \
          continue without {}\n",
-        counted(protection.disks.into(), "disk"),
+        failures(ToleratedFailures { disks: protection.disks, ..writes }),
         failures(writes)
     );
     if !weaker.is_empty() {
@@ -88,9 +91,10 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
         None => counted(summary.replicas.into(), "replica"),
     };
     let free = summary.free.map(|free| format!(", of which {free} is free")).unwrap_or_default();
+    let now = summary.now.as_ref().map(render_current).unwrap_or_default();
     if let Some(protection) = &summary.protection {
         return format!(
-            "Usable space: {} with {scheme}{free}\n{}",
+            "Usable space: {} with {scheme}{free}\n{}{now}",
             summary.usable,
             render_protection(protection, summary.requests)
         );
@@ -102,11 +106,10 @@ pub(super) fn render_summary(report: &StorageReport) -> String {
     format!(
         "Usable space: {} with {scheme}{free}\nWhen healthy: requests survive the failure of {}, and so \
          does every write that a majority acknowledged\nOnce completely written, the data of large objects survives \
-         the loss of {}{small}\n{}",
+         the loss of {}{small}\n{now}",
         summary.usable,
         failures(summary.requests),
-        failures(summary.large_objects),
-        replica_limit_note(summary.requests.disks.into(), summary.large_objects.disks.into())
+        failures(summary.large_objects)
     )
 }
 

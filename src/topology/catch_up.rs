@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use quorate_base::env::{NextStep, Step, Worker, log, probe};
-use quorate_base::reconfiguration::{ReplicaAssignments, has_merged_enough};
+use quorate_base::reconfiguration::{ReplicaAssignments, SourceRule, has_merged_enough};
 use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::{METADATA_PARTITION, ReplicationError};
@@ -75,10 +75,10 @@ impl Topology {
                 replication_factors.iter().any(is_replica)
             })
             .collect();
+        let rule =
+            if assigned.is_empty() { SourceRule::default() } else { self.source_rule(layout) };
         for batch in assigned.chunks(CONCURRENT_CATCH_UPS) {
-            let catch_ups = batch.iter().map(|reassigned| {
-                self.catch_up_partition(layout, *reassigned, &replication_factors)
-            });
+            let catch_ups = batch.iter().map(|it| self.catch_up_partition(layout, *it, &rule));
             for result in join_all(catch_ups).await {
                 is_done &= result?;
             }
@@ -105,8 +105,9 @@ impl Topology {
         &self,
         layout: &Layout,
         (partition, epoch): (Partition, Epoch),
-        replication_factors: &BTreeSet<usize>,
+        rule: &SourceRule,
     ) -> Result<bool, ReplicationError> {
+        let replication_factors = &rule.factors;
         let status = Arc::clone(self.coordinator.replica().local_status());
         let local_assignments = &status.catch_up;
         let since = local_assignments.joining(partition);
@@ -122,7 +123,7 @@ impl Topology {
         if since.is_some() {
             status.watermarks.forget_purged(partition).await?;
         }
-        if !self.repair.merge_owners(layout, partition, replication_factors).await? {
+        if !self.repair.merge_owners(layout, partition, rule).await? {
             return Ok(false);
         }
         let destroyed = self.destroyed_members(layout, partition);

@@ -47,9 +47,11 @@ mod report;
 mod review;
 mod server_changes;
 mod service;
+mod sources;
 mod space;
 mod splitter;
 mod stall;
+mod survival;
 mod uncounted;
 mod widening;
 
@@ -70,6 +72,7 @@ pub use report::{
 };
 pub use service::{TOPOLOGY_SERVICE, Topology};
 pub use splitter::DEFAULT_SPLIT_SIZE;
+pub use survival::{ClusterView, Margin, Margins, Part, VOTERS_PART, smaller};
 pub use uncounted::UncountedReplicas;
 pub use widening::{
     WIDENING_RANGES_MAX, metadata_replicas_in, metadata_replicas_wanted, own_shards, shared_pool,

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::service::DEFAULT_REPLICATION_FACTOR;
+use super::survival::ClusterView;
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap, counted};
 use quorate_blob::fragment_write_quorum;
@@ -49,8 +49,8 @@ pub(super) struct UnavailableNodes<'a> {
     pub(super) abandoned: &'a BTreeSet<NodeId>,
     /// Nodes that lost their data directory earlier and are still being rebuilt.
     pub(super) rebuilding: &'a BTreeSet<NodeId>,
-    /// The number of disks whose loss all bodies of a sole server survive, or else zero.
-    pub(super) protected_disks: usize,
+    /// The cluster without all these nodes.
+    pub(super) view: Option<&'a ClusterView<'a>>,
 }
 
 impl Scheme {
@@ -133,17 +133,24 @@ impl UnavailableNodes<'_> {
         current.max(is_at_risk.then_some(Severity::RecentWrites))
     }
 
-    /// Returns whether a sole server has promised that these bodies survive the unavailable disks.
-    fn spares(&self, layout: &Layout, bucket: &BucketRecord, scheme: Scheme) -> bool {
-        let (gone, n) = (self.abandoned.union(self.rebuilding).count(), usize::from(bucket.n));
-        gone <= self.protected_disks
-            && n >= DEFAULT_REPLICATION_FACTOR
-            && bucket.level.writes(n) > 1
-            && match scheme {
-                Scheme::Erasure(code) => gone <= code.parity(),
-                // Records in ranges are assessed separately.
-                _ => shards(bucket).iter().all(|it| layout.ranges_of_shard(it).is_some()),
+    /// Returns the schemes of a bucket that may lose data. On servers, bodies have more copies than
+    /// their schemes say, and codes that were rewritten no longer count.
+    fn schemes_at_risk(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Scheme> {
+        let mut schemes = Scheme::of(bucket);
+        let Some(view) = self.view.filter(|_| layout.server_replicas().is_some()) else {
+            return schemes;
+        };
+        let mut parts = view.body_parts(bucket);
+        parts.retain(|part| part.survives.recent_writes.is_none());
+        schemes.retain(|scheme| match scheme {
+            Scheme::Erasure(code) => parts.iter().any(|part| part.code == Some(*code)),
+            // Records in ranges are assessed separately.
+            _ => {
+                parts.iter().any(|part| part.code.is_none())
+                    || shards(bucket).iter().any(|it| layout.ranges_of_shard(it).is_none())
             }
+        });
+        schemes
     }
 
     /// Returns the worst loss for this scheme, and the number of ring partitions that would suffer it.
@@ -196,9 +203,7 @@ impl UnavailableNodes<'_> {
                 buckets.push(bucket.name.as_str());
                 *ranges += count;
             }
-            for scheme in
-                Scheme::of(bucket).into_iter().filter(|it| !self.spares(layout, bucket, *it))
-            {
+            for scheme in self.schemes_at_risk(layout, bucket) {
                 by_scheme.entry(scheme).or_default().push(bucket.name.as_str());
             }
         }
@@ -306,7 +311,7 @@ mod tests {
     fn worst(nodes: u8, abandoned: &[u8], rebuilding: &[u8], scheme: Scheme) -> Option<Severity> {
         let set = |numbers: &[u8]| numbers.iter().copied().map(node).collect();
         let unavailable = UnavailableNodes {
-            protected_disks: 0,
+            view: None,
             abandoned: &set(abandoned),
             rebuilding: &set(rebuilding),
         };
@@ -363,11 +368,8 @@ mod tests {
         next.rebalance.nonce = 1;
         let moving = first.succeeded(next).unwrap();
         let abandoned = BTreeSet::from([former]);
-        let unavailable = UnavailableNodes {
-            protected_disks: 0,
-            abandoned: &abandoned,
-            rebuilding: &BTreeSet::new(),
-        };
+        let unavailable =
+            UnavailableNodes { view: None, abandoned: &abandoned, rebuilding: &BTreeSet::new() };
         let severity =
             |layout, n| unavailable.severity(layout, partition, replicas(n, Level::Strong));
 

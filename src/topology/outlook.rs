@@ -84,7 +84,7 @@ fn overhead(protection: &Protection) -> f64 {
 }
 
 impl Topology {
-    /// Returns the failures during which requests are served. Except on a sole server, small
+    /// Returns the failures during which requests are served. Except on servers, small
     /// objects need a majority of their ordinary replicas.
     #[must_use]
     pub fn requests_survive(layout: &Layout, protection: &Protection) -> FailuresSurvived {
@@ -133,6 +133,28 @@ impl Topology {
             large_objects: protection.data.into(),
             small_objects: protection.replicated.into(),
             requests: Self::requests_survive(layout, &protection).into(),
+        })
+    }
+
+    /// Returns a warning if all data would survive fewer disks, during the plan or after it.
+    pub(super) fn protection_warning(&self, layout: &Layout, target: &Layout) -> Option<String> {
+        let replicas = usize::from(layout.server_replicas()?).min(layout.storage_nodes());
+        let readable = |layout: &Layout| {
+            let protection = self.protection(layout)?;
+            Some(match protection.is_uniform && layout.is_sole_server() {
+                true => protection.data.disks,
+                false => Self::requests_survive(layout, &protection).disks,
+            })
+        };
+        let (before, after) = (readable(layout)?, readable(target)?);
+        let during = replicas - target.read_quorum(replicas);
+        let (disks, time) = match after < before {
+            true => (after, "after the plan"),
+            false => (during, "until the metadata has gained replicas"),
+        };
+        (disks < before).then(|| {
+            let disks = counted(disks as u64, "disk");
+            format!("{time}, all data stays readable without only {disks} instead of {before}")
         })
     }
 

@@ -412,6 +412,7 @@ impl Topology {
         }
         warnings.extend(self.imbalance_warnings(layout, &plan.target));
         warnings.extend(self.narrowing_warning(layout, &plan.target));
+        warnings.extend(self.protection_warning(layout, &plan.target));
         warnings.extend(doubling_advice(&plan.target).filter(|_| !plan.is_cancellation));
         warnings
     }

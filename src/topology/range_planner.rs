@@ -22,6 +22,8 @@ use quorate_base::ring::{
     CommittedPlan, Layout, LayoutDraft, LayoutVersion, Rebalance, ShardRange, Splits,
 };
 
+use quorate_cluster::membership::Feature;
+
 use super::plan::HISTORY_MAX;
 use super::proposal::TopologyError;
 use super::service::Topology;
@@ -98,7 +100,8 @@ struct WideningInputs {
     layout: LayoutVersion,
     bucket_changes: u64,
     threshold: usize,
-    server_replicas: Option<u8>,
+    /// The parity that every bucket is to survive on servers, or zero.
+    parity: usize,
 }
 
 /// Returns whether the running plan leaves a range with fewer replicas than it could have.
@@ -210,18 +213,14 @@ impl Topology {
     fn widening_inputs(&self, layout: &Layout) -> WideningInputs {
         let configured = self.state.lock().sharing_threshold;
         let threshold = configured.unwrap_or_else(|| default_sharing_threshold(layout));
-        let server_replicas = layout
-            .server_replicas_needed()
-            // A configured code may have more parity than the automatic one.
-            .map(|automatic| {
-                automatic
-                    .max(2 * self.reencoder.get().map_or(0, |it| it.promised_disks()) as u8 + 1)
-            });
+        let is_allowed =
+            layout.is_sole_server() || self.coordinator.supports(Feature::UniformProtection);
+        let reencoder = self.reencoder.get().filter(|_| is_allowed && layout.is_of_servers());
         WideningInputs {
             layout: layout.version(),
             bucket_changes: self.registry.bucket_changes(),
             threshold,
-            server_replicas,
+            parity: reencoder.map_or(0, |it| it.standard_parity()),
         }
     }
 
@@ -231,12 +230,12 @@ impl Topology {
         layout: &Layout,
         state: &mut PlannerState,
     ) -> Result<(), TopologyError> {
-        let current @ WideningInputs { threshold, server_replicas, .. } =
-            self.widening_inputs(layout);
+        let current @ WideningInputs { threshold, parity, .. } = self.widening_inputs(layout);
         let inputs = Some(current);
         if state.satisfied == inputs {
             return Ok(());
         }
+        let server_replicas = layout.server_replicas_needed(parity);
         let widening = Widening::of(layout, &self.registry.buckets(), threshold, server_replicas);
         if widening.is_empty() {
             state.satisfied = inputs;

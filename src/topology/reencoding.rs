@@ -13,35 +13,10 @@ use std::sync::Arc;
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Code, NodeId, ReencodingProgress, SortedMap};
-use quorate_cluster::membership::{PeerState, facts};
 
 use super::service::{MemberProgress, Topology};
 
-/// Returns whether a disk may not have made up for an earlier failure (I14). A disk that is being rebuilt
-/// counts as lost anyway.
-fn may_lack_extents(peer: &PeerState) -> bool {
-    let is_set = |fact| peer.facts.get(fact).is_some_and(|it: &String| !it.is_empty());
-    !is_set(facts::REBUILDING) && !is_set(facts::HAS_ALL_EXTENTS)
-}
-
 impl Topology {
-    /// Returns whether a working disk of a sole server is not known to have all its data.
-    #[must_use]
-    pub fn has_unverified_disks(&self, layout: &Layout) -> bool {
-        let peers = self.membership.gossip().peers();
-        let mut working = peers
-            .iter()
-            .filter(|it| layout.member(it.node).is_some() && !self.coordinator.has_failed(it.node));
-        working.any(may_lack_extents)
-    }
-
-    /// Returns the number of disks whose loss all bodies of a sole server survive, or else zero.
-    pub(super) fn protected_disks(&self) -> usize {
-        let Some(layout) = self.membership.holder().current() else { return 0 };
-        let reencoder = self.reencoder.get().filter(|_| !self.has_unverified_disks(&layout));
-        reencoder.map_or(0, |reencoder| reencoder.protected_disks())
-    }
-
     /// Makes plans wait for `reencoder`. Only the first call has an effect.
     pub fn rely_on_reencoder(&self, reencoder: Arc<dyn Reencoder>) {
         self.reencoder.get_or_init(|| reencoder);

@@ -25,17 +25,20 @@ impl Topology {
     /// each kind of loss.
     #[must_use]
     pub fn losses(&self, layout: &Layout, abandoned: &BTreeSet<NodeId>) -> Vec<String> {
+        self.losses_beside(layout, abandoned, &self.rebuilding_nodes())
+    }
+
+    /// Works like [`Topology::losses`] if the data of the `absent` nodes is gone too.
+    fn losses_beside(
+        &self,
+        layout: &Layout,
+        abandoned: &BTreeSet<NodeId>,
+        absent: &BTreeSet<NodeId>,
+    ) -> Vec<String> {
+        let view = self.with_gaps(self.view_without(layout, abandoned | absent, <_>::default()));
+        let unavailable = UnavailableNodes { abandoned, rebuilding: absent, view: Some(&view) };
         let buckets = self.registry.buckets();
-        let unavailable = UnavailableNodes {
-            abandoned,
-            rebuilding: &self.rebuilding_nodes(),
-            protected_disks: self.protected_disks(),
-        };
-        unavailable.losses(
-            layout,
-            buckets.iter().map(|bucket| &**bucket),
-            &self.name_list(abandoned),
-        )
+        unavailable.losses(layout, buckets.iter().map(|it| &**it), &self.name_list(abandoned))
     }
 
     /// Describes the acknowledged data that is lost if `node` is rebuilt from an empty disk and the
@@ -53,18 +56,11 @@ impl Topology {
             layout.member(**other).is_some_and(|it| it.capacity.owns())
                 || layout.has_reserved_slot(**other)
         }));
-        let (buckets, abandoned) = (self.registry.buckets(), BTreeSet::from([node]));
-        let unavailable = UnavailableNodes {
-            abandoned: &abandoned,
-            rebuilding: &absent,
-            protected_disks: self.protected_disks(),
-        };
-        let mut losses =
-            unavailable.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name(node));
-        let promised = self.reencoder.get().map_or(0, |it| it.promised_disks());
-        if !losses.is_empty() && unavailable.protected_disks < promised {
-            losses.push(format!("this is the worst case, because not all objects are known to survive the loss of {promised} \
-                 disks; after a restart or a disk's return, retry once the other disks are verified"));
+        let mut losses = self.losses_beside(layout, &BTreeSet::from([node]), &absent);
+        if !losses.is_empty() && !self.view(layout).unverified.is_empty() {
+            let reason = "this is the worst case, because some working disks are not verified since \
+                          a restart or a failure; retry once they are";
+            losses.push(reason.to_owned());
         }
         losses
     }

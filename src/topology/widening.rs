@@ -52,14 +52,17 @@ pub fn metadata_replicas_wanted(bucket: &BucketRecord) -> u8 {
     }
 }
 
-/// Works like [`metadata_replicas_wanted`], but includes the replicas that a sole server gives to every
-/// bucket with at least the default replication factor.
+/// Works like [`metadata_replicas_wanted`], but includes the replicas that servers give to every bucket
+/// with at least the default replication factor.
 #[must_use]
 pub fn metadata_replicas_in(layout: &Layout, bucket: &BucketRecord) -> u8 {
+    replicas_with(layout.server_replicas(), bucket)
+}
+
+fn replicas_with(server_replicas: Option<u8>, bucket: &BucketRecord) -> u8 {
     let is_covered = bucket.n >= SharedPool::GENERAL.factor()
         && !matches!(bucket.level, Level::All | Level::Numbers { .. });
-    metadata_replicas_wanted(bucket)
-        .max(layout.server_replicas().filter(|_| is_covered).unwrap_or(0))
+    metadata_replicas_wanted(bucket).max(server_replicas.filter(|_| is_covered).unwrap_or(0))
 }
 
 /// Returns the shards of a bucket that have their own ranges.
@@ -118,12 +121,12 @@ fn shared_width(
     layout: &Layout,
     pool: SharedPool,
     buckets: &[&BucketRecord],
-    threshold: usize,
+    (threshold, server_replicas): (usize, Option<u8>),
 ) -> Option<u8> {
     let current = layout.splits().shared_in(pool).iter().map(|shard| shard.wanted_replicas).max();
     let (mut demand, mut width) = (SortedMap::<u8, usize>::new(), pool.factor());
     for bucket in buckets.iter().filter(|bucket| can_share(bucket, pool)) {
-        let wanted = metadata_replicas_in(layout, bucket);
+        let wanted = replicas_with(server_replicas, bucket);
         *demand.entry(wanted).or_default() += usize::from(bucket.index_shards);
         if wanted > width && unsplit_shards(layout, bucket) > 0 {
             width = wanted.min(current.unwrap_or(width));
@@ -151,6 +154,8 @@ pub(super) struct Widening {
     pub(super) to_share: Vec<(Partition, SharedPool, u8)>,
     /// The number of shards that get a new range of their own.
     separated: usize,
+    /// The number of replicas that every default bucket gets.
+    server_replicas: Option<u8>,
 }
 
 impl Widening {
@@ -166,14 +171,13 @@ impl Widening {
         for bucket in buckets {
             pools.entry(SharedPool::of(bucket.id.as_bytes())).or_default().push(bucket);
         }
-        let (mut widening, mut widths) = (Self::default(), SortedMap::new());
+        let (mut widening, mut widths) =
+            (Self { server_replicas, ..Self::default() }, SortedMap::new());
         for pool in SharedPool::all() {
             let members = pools.entry(Some(pool)).or_default();
-            // A disk that is out narrows the automatic code only until it is replaced.
-            let least = server_replicas
-                .max(layout.server_replicas())
-                .filter(|_| pool == SharedPool::GENERAL);
-            if let Some(width) = shared_width(layout, pool, members, threshold).max(least)
+            let least = server_replicas.filter(|_| pool == SharedPool::GENERAL);
+            let width = shared_width(layout, pool, members, (threshold, server_replicas));
+            if let Some(width) = width.max(least)
                 && widening.share(layout, (pool, width), members)
             {
                 widths.insert(pool, width);
@@ -216,7 +220,7 @@ impl Widening {
     /// Gives a bucket the replicas that it needs. `shared` is its pool with the number of replicas,
     /// if that pool has shared ranges.
     fn serve(&mut self, layout: &Layout, bucket: &BucketRecord, shared: Option<(SharedPool, u8)>) {
-        let (n, wanted) = (bucket.n, metadata_replicas_in(layout, bucket));
+        let (n, wanted) = (bucket.n, replicas_with(self.server_replicas, bucket));
         self.resize(own_shards(layout, bucket), n, wanted);
         let is_served = match shared {
             Some((pool, width)) if can_share(bucket, pool) => wanted <= width,
@@ -262,7 +266,7 @@ impl Widening {
 
     /// Gives each shard of a bucket a range of its own.
     fn separate(&mut self, layout: &Layout, bucket: &BucketRecord) {
-        let (n, wanted) = (bucket.n, metadata_replicas_in(layout, bucket));
+        let (n, wanted) = (bucket.n, replicas_with(self.server_replicas, bucket));
         let unsplit = shards(bucket).into_iter().filter(|it| layout.splits().shard(it).is_none());
         self.shards.extend(unsplit.map(|routing| ShardChange { routing, n, wanted }));
         self.separated += unsplit_shards(layout, bucket);
@@ -365,7 +369,7 @@ mod tests {
                 layout,
                 buckets,
                 default_sharing_threshold(layout),
-                layout.server_replicas_needed(),
+                layout.server_replicas_needed(0),
             )
         };
         let next = layout.succeeded(widening(layout).apply(layout, 1).unwrap()).unwrap();
@@ -395,7 +399,34 @@ mod tests {
         assert_wanted(&widened(&upgraded, &buckets), &buckets[0], 7);
         let new = upgraded.with_server_ranges().unwrap();
         assert!(new.splits().ranges().all(|range| range.replicas == 7));
-        assert!(Widening::of(&new, &buckets, usize::MAX, new.server_replicas_needed()).is_empty());
+        assert!(Widening::of(&new, &buckets, usize::MAX, new.server_replicas_needed(0)).is_empty());
+    }
+
+    /// Returns `layout` with servers of these numbers of disks.
+    fn with_servers(layout: &Layout, sizes: &[u8]) -> Layout {
+        let disk = |server: u8, number: u8| {
+            let node = NodeId::from_bytes([server * 20 + number + 1; 16]);
+            Member { node, ..layout.members()[0].clone() }.with_server(&server.to_string())
+        };
+        let servers = (0..).zip(sizes).flat_map(|(it, size)| (0..*size).map(move |n| (it, n)));
+        layout.next(servers.map(|(server, number)| disk(server, number)).collect()).unwrap()
+    }
+
+    #[test]
+    fn servers_keep_their_width_unless_a_majority_would_depend_on_one_of_them() {
+        let nodes = first_layout();
+        let members = with_servers(&nodes, &[4, 4, 4]).members().to_vec();
+        let first = Layout::first(nodes.cluster(), nodes.partitions(), members).unwrap();
+        assert_eq!([0, 4].map(|it| first.server_replicas_needed(it)), [None, Some(9)]);
+
+        let wide = first.with_server_ranges().unwrap();
+
+        let voters = wide.voters().nodes;
+        let on =
+            |name| voters.iter().filter(|it| wide.member(**it).unwrap().server() == name).count();
+        assert_eq!([Some("0"), Some("1"), Some("2")].map(on), [3; 3]);
+        assert_eq!(wide.server_replicas_needed(0), Some(9));
+        assert_eq!(with_servers(&wide, &[12, 1, 1]).server_replicas_needed(4), None);
     }
 
     #[test]

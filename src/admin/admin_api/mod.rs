@@ -115,8 +115,8 @@ pub use settings::{
 pub use setup::{SetupAction, SetupChange, SetupExport, SetupQuery, SetupReport, SetupRequest};
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 pub use storage::{
-    BucketSurvival, PartSurvival, ServerProtection, StorageDisk, StorageReport, StorageServer,
-    StorageSummary, ToleratedFailures,
+    BucketSurvival, CurrentProtection, PartSurvival, ServerProtection, StorageDisk, StorageReport,
+    StorageServer, StorageSummary, ToleratedFailures,
 };
 pub use targets::{TargetInfo, TargetRequest, TargetTest, TargetUse};
 pub use time::{ConfirmTimeRequest, TimeReport};

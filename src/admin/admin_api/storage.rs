@@ -95,12 +95,26 @@ pub struct StorageSummary {
     pub large_objects: ToleratedFailures,
     /// The losses that small objects survive until they are packed.
     pub small_objects: ToleratedFailures,
-    /// The promise of a sole server with an erasure code; `null` in any other cluster.
+    /// The promise of servers with an erasure code; `null` in any other cluster.
     #[serde(default)]
     pub protection: Option<ServerProtection>,
+    /// The protection of all stored data at this moment. An earlier release does not report it.
+    #[serde(default)]
+    pub now: Option<CurrentProtection>,
 }
 
-/// The losses that all acknowledged data of a sole server survives, and the exceptions.
+/// The further failures after which every acknowledged write is still readable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CurrentProtection {
+    /// The failures that the weakest data survives; `null` if some data may be unreadable already.
+    pub survives: Option<ToleratedFailures>,
+    /// Descriptions of that data, if it survives less than the data of a healthy cluster.
+    pub weakest: Vec<String>,
+    /// The number of working disks that are not yet known to have all their data.
+    pub unverified_disks: u32,
+}
+
+/// The losses that all acknowledged data on servers survives, and the exceptions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerProtection {
     /// The number of disks without which everything can still be read and listed.

@@ -41,8 +41,7 @@ impl AdminBackend {
             boot: peer.map(|it| it.boot),
             is_in_progress: peer.is_some_and(|it| it.facts.contains_key(facts::REBUILDING))
                 && (waits_for.is_some() || layout.rebalance().is_out(node)),
-            is_provisional: layout.is_sole_server()
-                && self.node.topology.has_unverified_disks(&layout)
+            is_provisional: !self.node.topology.view(&layout).unverified.is_empty()
                 && !self.node.repair.progress().paused,
             dangers: self.node.topology.rebuild_losses(&layout, node, &down),
             waits_for,

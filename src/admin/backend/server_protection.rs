@@ -1,4 +1,4 @@
-//! The number of disks whose loss all data of a sole server survives, and the data that still lacks
+//! The number of disks whose loss all data on servers survives, and the data that still lacks
 //! that protection (I21).
 
 use quorate_base::consensus::majority;
@@ -21,10 +21,12 @@ fn survives(layout: &Layout, bucket: &BucketRecord, replicas: usize, disks: usiz
 }
 
 impl dyn LocalNode {
-    /// Returns the protection of a sole server with an erasure code, or `None` for any other cluster.
-    #[must_use]
-    pub fn server_protection(&self, layout: &Layout) -> Option<ServerProtection> {
+    /// Returns the promise of servers with an erasure code, or `None` for any other cluster.
+    pub(super) fn server_protection(&self, layout: &Layout) -> Option<ServerProtection> {
         let disks = Some(self.catalog.promised_disks()).filter(|disks| *disks > 0)?;
+        let replicas = usize::from(layout.server_replicas()?).max(2 * disks + 1);
+        let replicas = replicas.min(layout.target().slots());
+        let disks = disks.min(replicas - layout.target().read_quorum(replicas));
         let buckets = self.buckets_with_too_few(layout, &|bucket, replicas| {
             !survives(layout, bucket, replicas, disks)
         });

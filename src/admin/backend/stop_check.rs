@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures_util::future::{join, join3};
 
 use quorate_macros::boxed;
-use quorate_maintenance::Maintenance;
 
 use crate::admin_api::{AdminError, ErrorKind, HintsReport, StopObstacle, StopReport, StopRequest};
 use crate::backend::LocalNode;
@@ -26,7 +25,6 @@ use quorate_topology::{MemberSelector, UncountedReplicas};
 use super::control::AdminBackend;
 use super::health::availability::NodeAbility;
 use super::health::node_checks::abbreviated_list;
-use super::survival::ClusterView;
 
 /// Time for which unauthenticated callers share one result.
 const CACHE_TTL: Duration = Duration::from_secs(1);
@@ -149,18 +147,9 @@ impl dyn LocalNode {
         let mut buckets = self.registry.buckets();
         buckets.retain(|bucket| !ignored.contains(&bucket.name.to_string()));
         let (voters, mut has_majority) = (layout.voters().nodes, true);
-        let alone = ClusterView {
-            layout,
-            down: nodes.clone(),
-            uncounted: UncountedReplicas::new(),
-            protected_disks: self.catalog.reencoding().protected_disks(),
-        };
-        let now = ClusterView {
-            protected_disks: self.catalog.reencoding().protected_disks(),
-            layout,
-            down: nodes | absent,
-            uncounted: self.topology.uncounted(layout),
-        };
+        let alone = self.topology.view_without(layout, nodes.clone(), UncountedReplicas::new());
+        let now =
+            self.topology.view_without(layout, nodes | absent, self.topology.uncounted(layout));
         let wait = match absent.is_empty() {
             true => "wait until the joining and rebuilding replicas have caught up".to_owned(),
             false => format!(

@@ -17,7 +17,7 @@ use crate::admin_api::{
 use quorate_base::env::metrics::gauge;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::{NextStep, PerNode, Step, Worker, blocking, log};
-use quorate_base::ring::Layout;
+use quorate_base::ring::{FailuresSurvived, Layout};
 use quorate_base::types::{ByteCount, SortSmall, SortedMap, SortedSet};
 use quorate_cluster::membership::{DiskSize, Liveness, PeerState, facts};
 use quorate_registry::settings::StorageClass;
@@ -37,11 +37,15 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(30);
 const ACCEPT_ADVICE: &str = "to accept the risk, set node.accept_no_redundancy = true";
 
 static DISKS_SURVIVED: PerNode<prometheus::IntGauge> = PerNode::new(|| {
-    let help = "Number of disks without which every new write to a default bucket stays readable.";
+    let help = "Number of further disks without which all stored data stays readable now.";
     gauge("quorate_disk_losses_survived", help)
 });
+static SERVERS_SURVIVED: PerNode<prometheus::IntGauge> = PerNode::new(|| {
+    let help = "Number of further servers without which all stored data stays readable now.";
+    gauge("quorate_server_losses_survived", help)
+});
 static WEAKER_BUCKETS: PerNode<prometheus::IntGauge> = PerNode::new(|| {
-    let help = "Number of buckets of a sole server that survive fewer disks than its erasure code.";
+    let help = "Number of buckets on servers that survive fewer disks than the erasure code.";
     gauge("quorate_disk_underprotected_buckets", help)
 });
 static TOLERATED: PerNode<IntGaugeVec> = PerNode::new(|| {
@@ -242,15 +246,19 @@ impl dyn LocalNode {
         let protection =
             self.catalog.protection(layout, StorageClass::Standard, DEFAULT_REPLICATION_FACTOR);
         let (usable, free) = self.topology.usable_and_free(layout, &protection);
+        let requests = Topology::requests_survive(layout, &protection);
+        let promise = self.server_protection(layout);
+        let disks = promise.as_ref().map_or(requests.disks, |it| it.disks as usize);
         StorageSummary {
+            now: Some(self.current_protection(layout, FailuresSurvived { disks, ..requests })),
             code: protection.code.map(|code| code.to_string()),
             replicas: protection.replicas as u32,
             usable,
             free: Some(free),
-            requests: Topology::requests_survive(layout, &protection).into(),
+            requests: requests.into(),
             large_objects: protection.data.into(),
             small_objects: protection.replicated.into(),
-            protection: self.server_protection(layout),
+            protection: promise,
         }
     }
 
@@ -316,16 +324,11 @@ impl dyn LocalNode {
 
     fn export_redundancy(&self, risk: RedundancyRisk) -> Option<()> {
         let (layout, peers) = (self.membership.holder().current()?, self.peers());
-        let StorageSummary { usable, requests, protection, .. } = self.storage_summary(&layout);
-        // The promise describes the target layout.
-        let is_settled =
-            layout.rebalance().goal.is_none() && layout.rebalance().reassignments.is_empty();
-        let readable = match &protection {
-            Some(promise) if is_settled && !promise.is_registry_weaker => promise.disks,
-            Some(_) => requests.disks.min(1),
-            None => requests.disks,
-        };
-        DISKS_SURVIVED.set(readable.into());
+        let StorageSummary { usable, requests, protection, now, .. } =
+            self.storage_summary(&layout);
+        let survives = now.and_then(|it| it.survives);
+        DISKS_SURVIVED.set(survives.map_or(0, |it| it.disks.into()));
+        SERVERS_SURVIVED.set(survives.map_or(0, |it| it.servers.into()));
         WEAKER_BUCKETS.set(protection.map_or(0, |it| it.weaker_buckets.cast_signed()));
         set(&USABLE, &["STANDARD"], usable.0);
         set(&TOLERATED, &["disk"], requests.disks.into());

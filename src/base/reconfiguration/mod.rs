@@ -65,6 +65,7 @@
 //!   has merged all other previous replicas, even if invariant 3 requires more. Such a plan also
 //!   does not wait for rebuilding replicas, or for the join of an abandoned replica that has no
 //!   replacement (invariant 5). Members that are marked out are never abandoned.
+//! - *Extents on servers.* While members are down, a [`SourceRule`] replaces invariant 3 for them.
 //! - *Sole holders.* If the only previous replica is marked out, the joining replica counts without
 //!   it. No request with replication factor 1 is served until invariant 3 is met after all.
 //! - *Members that are written off.* Such a member is no longer recorded as a former replica
@@ -86,10 +87,11 @@ pub use assignments::{
     ProposedReplica, ReassignmentError, ReplicaAssignment, ReplicaAssignments, ReplicaProgress,
 };
 pub use protection::Protection;
-pub use reencoder::Reencoder;
+pub use reencoder::{Reencoder, StoredBodies};
 pub use replica_state::{ReplicaState, ReplicaStatus};
 pub use rules::{
-    PurgeAgreement, has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts,
+    PurgeAgreement, SourceRule, has_merged_enough, may_drop_replica, may_purge_tombstones,
+    replica_counts,
 };
 pub use splits::{SplitBuilder, SplitError};
 pub use steps::{

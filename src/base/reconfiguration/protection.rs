@@ -27,7 +27,7 @@ pub struct Protection {
     /// The failures after which the object records and the metadata voters still have majorities.
     pub metadata: FailuresSurvived,
     /// Whether replicated bodies and the metadata of every bucket are as wide as the code requires,
-    /// which is the case on a sole server.
+    /// which is the case on servers.
     pub is_uniform: bool,
 }
 
@@ -59,7 +59,7 @@ impl Protection {
         }
     }
 
-    /// Returns the protection of a sole server, which extends its code to all data.
+    /// Returns the protection of servers, which extend their code to all data.
     #[must_use]
     pub const fn made_uniform(self) -> Self {
         match self.code {

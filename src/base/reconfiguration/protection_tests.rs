@@ -42,7 +42,7 @@ fn usable(protection: Protection) -> f64 {
 #[test]
 fn common_shapes_get_the_documented_protection() {
     // The last column has the disks and servers that the data survives, and then the metadata.
-    let cases: [(&[usize], &str, f64, [usize; 4]); 16] = [
+    let cases: [(&[usize], &str, f64, [usize; 4]); 18] = [
         (&[1], "copies", 1.0, [0, 0, 0, 0]),
         (&[2], "copies", 1.0, [1, 0, 0, 0]),
         (&[3], "copies", 1.0, [2, 0, 1, 0]),
@@ -59,6 +59,8 @@ fn common_shapes_get_the_documented_protection() {
         (&[12, 12, 12], "8+4", 24.0, [4, 1, 4, 1]),
         (&[12, 12, 12, 3], "8+4", 26.0, [4, 1, 4, 1]),
         (&[12, 12, 12, 12], "12+4", 36.0, [4, 1, 4, 1]),
+        (&[12; 5], "10+4", 42.86, [4, 1, 4, 2]),
+        (&[12; 6], "12+4", 54.0, [4, 1, 4, 2]),
     ];
     let (mut grown, mut wrong) = (first(1_024, servers(&[1])), Vec::new());
     for (sizes, code, ideal, survives) in cases {

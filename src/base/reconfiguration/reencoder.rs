@@ -2,7 +2,18 @@
 
 use super::protection::Protection;
 use crate::ring::Layout;
-use crate::types::ReencodingProgress;
+use crate::types::{Code, ReencodingProgress};
+
+/// The forms in which some buckets may store their bodies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredBodies {
+    /// The number of disks whose loss new bodies survive on servers, or else zero.
+    pub disks_survived: usize,
+    /// The erasure codes.
+    pub codes: Vec<Code>,
+    /// The fewest replicas of a body from before that promise, if one may be left.
+    pub older_replicas: Option<usize>,
+}
 
 /// The planner's interface to the job that re-encodes stored objects.
 pub trait Reencoder: Send + Sync {
@@ -17,13 +28,9 @@ pub trait Reencoder: Send + Sync {
         None
     }
 
-    /// Returns the number of disks whose loss new bodies survive on a sole server, or else zero.
-    fn promised_disks(&self) -> usize {
-        0
-    }
+    /// Returns the number of parity fragments of the `STANDARD` class.
+    fn standard_parity(&self) -> usize;
 
-    /// Returns that number once all stored bodies are known to survive as many, and until then zero.
-    fn protected_disks(&self) -> usize {
-        0
-    }
+    /// Returns the forms of the buckets with replication factor `n` that have ever used `codes`.
+    fn stored_bodies(&self, n: u8, codes: &[Code]) -> StoredBodies;
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::ring::Epoch;
+use crate::ring::{Epoch, Partition};
 use crate::types::NodeId;
 
 use super::assignments::ReplicaAssignments;
@@ -19,6 +19,36 @@ pub struct PurgeAgreement {
     pub epoch: Epoch,
     /// The replicas that took part. Each of them counted toward quorums at the time.
     pub owners: BTreeSet<NodeId>,
+}
+
+/// The replication factors whose majorities a new or rebuilt replica must intersect.
+///
+/// On servers, a ring partition stores only extents, each on more than `spare` nodes. A replica that has
+/// read all but that many nodes therefore knows of every extent, whatever the majorities are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceRule {
+    /// Every replication factor and fragment count that rows may have.
+    pub factors: BTreeSet<usize>,
+    /// Those of the rows in ring partitions that may be on `spare` nodes or fewer.
+    pub narrow: BTreeSet<usize>,
+    /// The number of disks whose loss all other rows survive, or zero.
+    pub spare: usize,
+}
+
+impl SourceRule {
+    /// Returns the factors that apply if `unread` of the `nodes` of a partition are not merged.
+    #[must_use]
+    pub fn factors_for(
+        &self,
+        partition: Partition,
+        unread: usize,
+        nodes: usize,
+    ) -> &BTreeSet<usize> {
+        let is_covered = !partition.is_range()
+            && (1..=self.spare).contains(&unread)
+            && unread < crate::consensus::majority(nodes);
+        if is_covered { &self.narrow } else { &self.factors }
+    }
 }
 
 /// Returns whether a replica counts toward quorums (invariant 2).

@@ -25,7 +25,7 @@ pub struct VoterCandidates<'a> {
     storage_domains: usize,
     /// The number of voters that invariant 2 requires.
     widest: usize,
-    /// Whether these are the disks of a sole server, and each range has a replica on all of them.
+    /// Whether these are the disks of servers, and each range has a replica on all of them.
     needs_all: bool,
 }
 
@@ -139,11 +139,14 @@ impl<'a> VoterCandidates<'a> {
         others.min_by_key(|node| levels.map(|level| self.load(level, voters, *node)))
     }
 
-    /// Returns the number of voters that invariants 1 and 2 call for. It is even only on a sole server,
+    /// Returns the number of voters that invariants 1 and 2 call for. It is even only on small servers,
     /// where three acknowledgements of four survive two disks.
     fn wanted_count(&self) -> usize {
-        if self.needs_all {
-            return self.members.len();
+        let all = self.members.len();
+        if self.needs_all
+            && (self.storage_domains < DOMAINS_MIN || self.domains_survived_at_best(all) > 0)
+        {
+            return all;
         }
         let limit = self.members.len().min(METADATA_VOTERS_MAX.max(self.widest));
         let most = odd_at_most(limit);

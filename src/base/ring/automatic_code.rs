@@ -6,6 +6,8 @@
 //! 2. The code of a single server also survives the loss of one of three such servers, so that this
 //!    growth forces no re-encoding.
 //! 3. A code is not chosen if a small disk would limit its usable space.
+//! 4. From five zones or servers on, the code also survives one of them together with any disk, unless
+//!    their sizes allow no such code. With fewer, that would cost too much space.
 
 use super::fragments::FragmentPlacement;
 use super::member::{Capacity, Member};
@@ -24,6 +26,8 @@ const KEPT_PERCENT_MIN: u64 = 80;
 /// The number of largest nodes whose extra capacity is ignored. Narrow codes use such nodes better,
 /// so one large new disk would otherwise halve the number of parity fragments.
 const OUTLIERS: usize = 2;
+/// The number of failure domains from which invariant 4 applies.
+const MARGIN_DOMAINS_MIN: usize = 5;
 
 /// The properties of the members that the choice depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,15 +79,22 @@ impl FragmentPlacement {
     #[must_use]
     pub fn automatic_code(&self, replicas: usize) -> Option<Code> {
         let codes = CODES.into_iter().filter_map(|(data, parity)| Code::new(data, parity));
-        let mut codes = codes.filter(|code| {
+        let codes = codes.filter(|code| {
             (2..=code.parity() + 1).contains(&replicas)
                 && self.space.suits(*code)
                 && self.is_zone_safe(*code)
                 && self.keeps_majority(2 * code.parity() + 1)
         });
+        let needs_margin = codes.clone().any(|code| self.has_margin(code));
+        let mut codes = codes.filter(|code| !needs_margin || self.has_margin(*code));
         let usable = |code: Code| self.space.usable(Some(code), replicas);
         let best = codes.clone().map(usable).fold(self.space.usable(None, replicas), u64::max);
         codes.find(|code| usable(*code) * 100 >= best * CHOSEN_PERCENT_MIN)
+    }
+
+    /// Returns whether invariant 4 applies, and `code` meets it.
+    fn has_margin(&self, code: Code) -> bool {
+        self.domains >= MARGIN_DOMAINS_MIN && self.zone_load(code) < Some(code.parity())
     }
 
     /// Returns whether the automatic code is so much better than `stored` that a rewrite pays off.
@@ -92,6 +103,7 @@ impl FragmentPlacement {
         let chosen = self.automatic_code(replicas);
         let usable = |code| self.space.usable(code, replicas);
         stored.parity() < chosen.map_or(replicas.saturating_sub(1), Code::parity)
+            || (chosen.is_some_and(|it| self.has_margin(it)) && !self.has_margin(stored))
             || usable(Some(stored)) * 100 < usable(chosen) * KEPT_PERCENT_MIN
     }
 }

@@ -20,12 +20,15 @@ pub struct FragmentPlacement {
     /// as long as the shortest preference list.
     zone_loads: Vec<usize>,
     pub(super) space: MemberSpace,
+    /// The number of zones that store data.
+    pub(super) domains: usize,
 }
 
 impl FragmentPlacement {
     /// Returns the placement of a layout that has one server, without visiting its partitions.
     pub(super) fn of_one_domain(layout: &Layout) -> Self {
-        Self { zone_loads: vec![0; layout.slots()], space: MemberSpace::of(layout.members()) }
+        let space = MemberSpace::of(layout.members());
+        Self { zone_loads: vec![0; layout.slots()], space, domains: 1 }
     }
 
     /// Returns whether every partition has a node for each fragment of `code`.
@@ -93,6 +96,7 @@ impl Layout {
         FragmentPlacement {
             zone_loads: loads.reduce(worst).unwrap_or_default(),
             space: MemberSpace::of(self.members()),
+            domains: self.storage_domains(self.fragment_level()),
         }
     }
 

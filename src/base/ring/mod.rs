@@ -44,10 +44,10 @@ mod reserved_slots;
 mod roster;
 mod share;
 mod shared;
-mod sole_server;
 mod splits;
 mod tail;
 mod token;
+mod uniform;
 mod vnodes;
 
 #[cfg(test)]

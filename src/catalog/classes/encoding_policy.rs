@@ -48,7 +48,7 @@ pub enum Mismatch {
     UnsafeAsConfigured,
     /// The extent is safe, but its class now uses a different form or medium.
     Outdated,
-    /// The extent survives the loss of fewer disks than its sole server promises.
+    /// The extent survives the loss of fewer disks than the servers promise.
     Underprotected,
     /// The extent would not survive the loss of a zone.
     ZoneUnsafe,
@@ -79,6 +79,11 @@ impl ExtentForm {
     /// The form of a row that has no extent of its own.
     pub(crate) const NONE: Self =
         Self { code: None, chunks: 0, medium: Medium::Regular, wide_replicas: 0 };
+
+    /// Returns the number of replicas of an extent without a code, at replication factor `n`.
+    pub fn replicas(self, n: usize) -> usize {
+        n.max(self.wide_replicas.into())
+    }
 
     /// Returns the form of a small body, which is replicated in every class.
     pub fn small(extent: &ExtentRef) -> Self {
@@ -127,7 +132,7 @@ pub struct EncodingPolicy {
     /// The number of storage nodes in each zone or server once the members that are out have
     /// returned. It is empty if no member is out.
     restored_zones: Vec<usize>,
-    /// The number of disks whose loss every extent of a sole server must survive.
+    /// The number of disks whose loss every extent on servers must survive.
     disks_survived: usize,
 }
 
@@ -193,7 +198,7 @@ impl EncodingPolicy {
     /// Returns whether an extent survives too few disks, although its class does not ask for that.
     fn is_underprotected(&self, class: StorageClass, form: ExtentForm) -> bool {
         let Some(code) = form.code else {
-            return self.replicas.max(form.wide_replicas.into()) <= self.disks_survived;
+            return form.replicas(self.replicas) <= self.disks_survived;
         };
         code.parity() < self.disks_survived.min(self.code(class).map_or(usize::MAX, Code::parity))
     }
@@ -250,8 +255,7 @@ impl EncodingPolicy {
         extents: &[ExtentRef],
     ) -> Option<Mismatch> {
         let wanted = manifest_code(extents, |it| self.fits(it));
-        let replicas =
-            self.replicas.max(ExtentForm::in_body(manifest, usize::MAX).wide_replicas.into());
+        let replicas = ExtentForm::of(manifest).replicas(self.replicas);
         let survived = manifest.code.map_or(replicas.saturating_sub(1), Code::parity);
         match manifest.code {
             Some(code) if !self.fits(code) => Some(Mismatch::TooWide),
@@ -263,15 +267,25 @@ impl EncodingPolicy {
         }
     }
 
-    /// Returns whether a long extent with `code` matches `class`.
-    pub fn accepts(&self, class: StorageClass, code: Code) -> bool {
+    fn classify_long(&self, class: StorageClass, code: Code) -> Option<Mismatch> {
         let form = ExtentForm {
             code: Some(code),
             chunks: u64::from(Code::DATA_MAX),
             medium: self.media.of(class),
             wide_replicas: 0,
         };
-        self.classify(class, form).is_none()
+        self.classify(class, form)
+    }
+
+    /// Returns whether a long extent with `code` matches `class`.
+    pub fn accepts(&self, class: StorageClass, code: Code) -> bool {
+        self.classify_long(class, code).is_none()
+    }
+
+    /// Returns whether some class does not count `code` as too weak.
+    pub fn tolerates(&self, code: Code) -> bool {
+        let mut classes = StorageClass::ALL.into_iter();
+        classes.any(|it| self.classify_long(it, code) < Some(Mismatch::Underprotected))
     }
 
     /// Returns whether a safe extent in `code` is rewritten for the automatic code of `class`. The
@@ -289,6 +303,7 @@ impl EncodingPolicy {
         let is_unsafe = form.code.is_some_and(|code| !self.placement.is_zone_safe(code));
         match (form.code, scope) {
             (Some(code), _) if !self.fits(code) => Some(Mismatch::TooWide),
+            (None, _) if self.is_underprotected(class, form) => Some(Mismatch::Underprotected),
             (_, ReencodeScope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
             (Some(code), _) if is_unsafe && self.is_safe_once_restored(code) => {
                 Some(Mismatch::UnsafeAsConfigured)

@@ -92,7 +92,7 @@ impl fmt::Display for AutomaticClasses {
 
 impl AutomaticClasses {
     /// The gossip key of a node's settings.
-    pub const FACT: &'static str = "class_auto";
+    pub const FACT: &'static str = quorate_cluster::membership::facts::AUTOMATIC_CLASSES;
 
     fn from_peer(peer: &PeerState) -> Self {
         let entries = peer.facts.get(Self::FACT).map_or("", String::as_str).split_whitespace();

@@ -15,6 +15,7 @@ use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{FragmentPlacement, Layout};
 use quorate_base::types::{Code, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
+use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 use quorate_registry::settings::{SettingsChange, StorageClass};
 use quorate_registry::{BucketRecord, bucket_of};
@@ -105,15 +106,10 @@ impl Catalog {
         }
     }
 
-    /// Returns the number of disks whose loss every new body survives on a sole server, which is the
-    /// parity of the class `STANDARD`. It is zero in other clusters, and for a bucket that has
-    /// chosen fewer than three `replicas`.
+    /// Returns the number of parity fragments of the class `STANDARD` in a default bucket.
     #[must_use]
-    pub fn disks_survived(&self, replicas: usize) -> usize {
+    pub fn standard_parity(&self) -> usize {
         let Ok(layout) = self.coordinator.layout() else { return 0 };
-        if replicas < DEFAULT_REPLICATION_FACTOR || layout.server_replicas().is_none() {
-            return 0;
-        }
         let (agreement, placements) =
             (self.classes.agreement(&layout), self.classes.placements(&layout));
         let code =
@@ -121,7 +117,16 @@ impl Catalog {
         code.map_or(0, Code::parity)
     }
 
-    /// Returns the number of disks whose loss a sole server promises to survive, or zero.
+    /// Returns the number of disks whose loss every new body survives on servers. It is zero in other
+    /// clusters, and for a bucket that has chosen fewer than three `replicas`.
+    #[must_use]
+    pub fn disks_survived(&self, replicas: usize) -> usize {
+        let is_uniform = replicas >= DEFAULT_REPLICATION_FACTOR
+            && self.coordinator.layout().is_ok_and(|layout| layout.server_replicas().is_some());
+        if is_uniform { self.standard_parity() } else { 0 }
+    }
+
+    /// Returns the number of disks whose loss servers promise to survive, or zero.
     #[must_use]
     pub fn promised_disks(&self) -> usize {
         self.disks_survived(DEFAULT_REPLICATION_FACTOR)
@@ -134,7 +139,10 @@ impl Catalog {
         let code =
             self.classes.agreement_in(layout).code(class, &layout.fragment_placement(), replicas);
         let protection = Protection::of(layout, code, replicas);
-        if layout.server_replicas().is_some() { protection.made_uniform() } else { protection }
+        let is_uniform = layout.server_replicas().is_some()
+            || (layout.can_be_uniform(code.map_or(0, Code::parity))
+                && self.coordinator.supports(Feature::UniformProtection));
+        if is_uniform { protection.made_uniform() } else { protection }
     }
 
     /// Returns the medium for new extents of `class`.
@@ -182,20 +190,20 @@ impl Catalog {
         disputed.chain(unsuitable).collect()
     }
 
-    /// Returns the encoding policy of `bucket` for `placement`, using the settings of `layout`'s
-    /// members.
+    /// Returns the encoding policy of the buckets with replication factor `n` for `placement`, using the
+    /// settings of `layout`'s members.
     pub fn encoding_policy(
         &self,
         layout: &Layout,
         placement: &FragmentPlacement,
-        bucket: &BucketRecord,
+        n: u8,
     ) -> EncodingPolicy {
         let agreement = self.classes.agreement(layout);
         let is_disputed = |class| agreement.disputed.contains(&class);
-        EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.agreed, is_disputed)
+        EncodingPolicy::new(placement, n.into(), &agreement.agreed, is_disputed)
             .with_automatic(&agreement.automatic)
             .with_media(&agreement.media.agreed)
             .with_out_members(layout)
-            .with_disks_survived(self.disks_survived(bucket.n.into()))
+            .with_disks_survived(self.disks_survived(n.into()))
     }
 }

@@ -232,8 +232,17 @@ impl Membership {
             .identity()
             .cluster
             .unwrap_or_else(|| ClusterId::from_bytes(self.env.entropy.next_id()));
+        // Separate nodes may name their servers too, but replicate by default.
+        let is_automatic = self.env.gossip.peers().iter().any(|peer| {
+            let classes = peer.facts.get(facts::AUTOMATIC_CLASSES).map_or("", String::as_str);
+            classes.split_whitespace().any(|it| it == "STANDARD=auto")
+        });
+        let widen = |it: Layout| match is_automatic || it.is_sole_server() {
+            true => it.with_server_ranges(),
+            false => Ok(it),
+        };
         let layout = Layout::first(cluster, partitions, members)
-            .and_then(Layout::with_server_ranges)
+            .and_then(widen)
             .map_err(|error| BootstrapError::Placement(error.describe(|node| self.name(node))))?;
         self.activate_layout(Arc::new(layout)).await
     }

@@ -111,5 +111,9 @@ pub const GROWING_BACKLOGS: &str = "growing";
 pub const UNFETCHABLE: &str = "unfetchable";
 /// The gossip key whose value is non-empty while a node lacks more extents than it reports.
 pub const FETCH_BACKLOG: &str = "fetch_backlog";
-/// The gossip key whose value is non-empty while a disk of a sole server is known to lack no extent.
+/// The gossip key of the storage classes whose code is `auto`.
+pub const AUTOMATIC_CLASSES: &str = "class_auto";
+/// The gossip key whose value is non-empty while the node knows of extents that it has yet to fetch.
+pub const FETCHING: &str = "fetching";
+/// The gossip key whose value is non-empty while a disk of a server is known to lack no extent.
 pub const HAS_ALL_EXTENTS: &str = "has_all";

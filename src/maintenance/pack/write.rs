@@ -78,7 +78,7 @@ impl Packs<'_> {
         let policy = self.catalog.encoding_policy(
             layout,
             &self.catalog.classes().placements(layout).target,
-            bucket,
+            bucket.n,
         );
         let with_code = |class| {
             let code = self.catalog.code_of(class, bucket).ok().flatten()?;

@@ -1,9 +1,9 @@
 //! The re-encoder for which a membership change waits.
 
 use crate::handles::Maintenance;
-use quorate_base::reconfiguration::{Protection, Reencoder};
+use quorate_base::reconfiguration::{Protection, Reencoder, StoredBodies};
 use quorate_base::ring::Layout;
-use quorate_base::types::ReencodingProgress;
+use quorate_base::types::{Code, ReencodingProgress};
 use quorate_catalog::Catalog;
 use quorate_registry::settings::StorageClass;
 
@@ -15,12 +15,12 @@ impl Reencoder for PlanReencoder {
         self.0.reencoding().reencoding_progress(layout)
     }
 
-    fn promised_disks(&self) -> usize {
-        self.0.promised_disks()
+    fn standard_parity(&self) -> usize {
+        self.0.standard_parity()
     }
 
-    fn protected_disks(&self) -> usize {
-        self.0.reencoding().protected_disks()
+    fn stored_bodies(&self, n: u8, codes: &[Code]) -> StoredBodies {
+        self.0.reencoding().stored_bodies(n, codes)
     }
 
     fn standard_protection(&self, layout: &Layout, replicas: usize) -> Option<Protection> {

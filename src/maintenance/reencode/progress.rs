@@ -130,8 +130,8 @@ impl<'a> Reencoding<'a> {
         let (before, after) = (layout.fragment_placement(), target.fragment_placement());
         let mut affected: SortedMap<(Code, Option<Code>), Vec<String>> = SortedMap::new();
         for bucket in self.catalog.registry().buckets() {
-            let old = self.catalog.encoding_policy(layout, &before, &bucket);
-            let new = self.catalog.encoding_policy(layout, &after, &bucket);
+            let old = self.catalog.encoding_policy(layout, &before, bucket.n);
+            let new = self.catalog.encoding_policy(layout, &after, bucket.n);
             for &code in &bucket.settings.codes {
                 let stops_fitting = before.fits(code) && !after.fits(code);
                 let stops_being_safe = before.is_zone_safe(code) && !after.is_zone_safe(code);

@@ -1,9 +1,11 @@
-//! The count of the objects that survive fewer disks than their sole server promises (I21).
+//! The objects that survive fewer disks than the servers promise (I21): their number and their forms.
 //!
-//! Each node counts its own shards, and gossips `DISKS:OBJECTS`. A count is valid only for the number
-//! of disks that it names, and the total is zero only if every running disk has reported zero (I14).
+//! Each node examines its own shards, and gossips `DISKS:OBJECTS` and `DISKS:FORMS`. A value is valid only
+//! for the number of disks that it names, and a total needs one from every running disk (I14).
 
-use quorate_base::ring::{DEFAULT_REPLICATION_FACTOR, ScanRange};
+use quorate_base::reconfiguration::StoredBodies;
+use quorate_base::ring::{DEFAULT_REPLICATION_FACTOR, Layout, ScanRange};
+use quorate_base::types::{Code, SortedSet};
 use quorate_registry::settings::StorageClass;
 
 use crate::handles::Reencoding;
@@ -11,6 +13,26 @@ use quorate_catalog::index::{EncodingPolicy, Mismatch, RowForm, RowKind};
 
 /// The gossip key of a node's count.
 pub(super) const UNDERPROTECTED: &str = "underprotected";
+/// The gossip key of the forms that a node has yet to rewrite: codes and numbers of replicas.
+pub(super) const WEAK_FORMS: &str = "weak_forms";
+/// The entry among those forms that stands for all of them.
+const ANY_FORM: &str = "?";
+
+/// Returns the entry of [`WEAK_FORMS`] for a form that survives too little, unless `is_gone` holds for
+/// its mismatch.
+pub(super) fn weak_form(
+    (policy, n): (&EncodingPolicy, u8),
+    form: RowForm,
+    is_gone: &dyn Fn(Mismatch) -> bool,
+) -> Option<String> {
+    if form.kind == RowKind::MixedManifest {
+        return (!is_gone(Mismatch::Underprotected)).then(|| ANY_FORM.to_owned());
+    }
+    let mismatch = policy.classify(form.class, form.extent)?;
+    let replicas = || form.extent.replicas(n.into()).to_string();
+    (mismatch >= Mismatch::Underprotected && !is_gone(mismatch))
+        .then(|| form.extent.code.map_or_else(replicas, |code| code.to_string()))
+}
 
 /// Adds up counts, some of which may be unknown. A sum above zero is still a lower bound.
 pub(super) fn sum_counts(counts: &[Option<u64>]) -> Option<u64> {
@@ -52,10 +74,37 @@ impl Reencoding<'_> {
         sum_counts(&counts.collect::<Vec<_>>())
     }
 
-    /// Returns the promised number of disks once every object has that protection, and else zero.
-    #[must_use]
-    pub fn protected_disks(self) -> usize {
-        if self.underprotected_objects() == Some(0) { self.catalog.promised_disks() } else { 0 }
+    /// Returns the weak forms that any node has left. A node that is down may have led a shard that no
+    /// other node has examined yet, so its last report counts until it is out.
+    fn weak_forms(self, layout: &Layout, disks: usize) -> SortedSet<String> {
+        let (mut forms, prefix) = (SortedSet::new(), format!("{disks}:"));
+        for peer in self.catalog.classes().peers() {
+            if layout.member(peer.node).is_none() || layout.rebalance().is_out(peer.node) {
+                continue;
+            }
+            let listed = peer.facts.get(WEAK_FORMS).and_then(|it| it.strip_prefix(&prefix));
+            let unknown = if self.catalog.coordinator().is_live(peer.node) { ANY_FORM } else { "" };
+            forms.extend(listed.unwrap_or(unknown).split_whitespace().map(str::to_owned));
+        }
+        forms
+    }
+
+    /// Returns the forms of the buckets with replication factor `n` that have ever used `codes`.
+    pub(super) fn stored_bodies(self, n: u8, codes: &[Code]) -> StoredBodies {
+        let (disks_survived, mut codes) = (self.catalog.disks_survived(n.into()), codes.to_vec());
+        let Some(layout) = self.catalog.coordinator().layout().ok().filter(|_| disks_survived > 0)
+        else {
+            return StoredBodies { codes, ..StoredBodies::default() };
+        };
+        let (weak, placements) =
+            (self.weak_forms(&layout, disks_survived), self.catalog.classes().placements(&layout));
+        let (policy, n) = (self.catalog.encoding_policy(&layout, &placements.target, n), n.into());
+        let is_unknown = weak.contains(ANY_FORM);
+        codes.retain(|it| is_unknown || policy.tolerates(*it) || weak.contains(&it.to_string()));
+        let replicas = weak.iter().filter_map(|it| it.parse::<usize>().ok());
+        let fewest = replicas.chain(is_unknown.then_some(n)).min().map(|it| it.max(n));
+        let older_replicas = fewest.filter(|it| *it <= disks_survived);
+        StoredBodies { disks_survived, codes, older_replicas }
     }
 
     /// Returns the storage classes whose codes survive fewer than `disks`.

@@ -73,6 +73,14 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
+    /// Returns whether a count has shown that no body has `mismatch`.
+    pub(super) fn has_none(&self, mismatch: Mismatch) -> bool {
+        match mismatch {
+            Mismatch::Underprotected => self.underprotected == Some(0),
+            _ => self.status.census.as_ref().is_some_and(|it| it.of(mismatch).objects == 0),
+        }
+    }
+
     pub(super) fn new(plan: Option<LayoutVersion>, now: Monotonic, settle: Duration) -> Self {
         Self {
             plan,

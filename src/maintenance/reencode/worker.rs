@@ -13,7 +13,7 @@ use crate::handles::{Maintenance, Reencoding};
 use quorate_base::env::{Monotonic, NextStep, PerNode, Step, Worker, log, metrics};
 use quorate_base::ring::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ScanRange};
-use quorate_base::types::{NodeId, SortSmall, SortedMap};
+use quorate_base::types::{NodeId, SortSmall, SortedMap, SortedSet};
 use quorate_catalog::index::{
     EncodingPolicy, Follower, FormWatch, Mismatch, RowForm, ShardWork, WatchChanges,
 };
@@ -26,7 +26,7 @@ use quorate_registry::settings::StorageAmount;
 use quorate_store::NEVER;
 
 use super::progress::{may_be_too_wide, shrinking_plan};
-use super::protection::{UNDERPROTECTED, sum_counts};
+use super::protection::{UNDERPROTECTED, WEAK_FORMS, sum_counts, weak_form};
 use super::rewrite::RewritePermit;
 use super::scan::{BodyRecord, Cursor, ScannedBody, Shard};
 use super::schedule::{Pass, PassKind, Schedule};
@@ -237,7 +237,7 @@ impl Reencoder {
         let placements = catalog.classes().placements(layout);
         let promised_disks = catalog.disks_survived(DEFAULT_REPLICATION_FACTOR);
         self.watch.configure(catalog, assignment, |it| {
-            catalog.encoding_policy(layout, &placements.target, it)
+            catalog.encoding_policy(layout, &placements.target, it.n)
         });
         let changes = self.watch.refresh(catalog).await?;
         let now = self.now();
@@ -391,13 +391,16 @@ impl Reencoder {
         self.publish(facts::REENCODING, self.state_for_plan().to_owned());
     }
 
-    /// Publishes the number of objects that survive fewer than `disks`.
+    /// Publishes the number and the forms of the objects that survive fewer than `disks`.
     async fn report_protection(&mut self, disks: usize) {
         if disks == 0 && !self.published.contains_key(&UNDERPROTECTED) {
             return;
         }
-        let mut counts = vec![self.catalog.job_index().is_complete().then_some(0)];
-        for (range, ShardTask { policy, forms, schedule, .. }) in &self.tasks {
+        let is_complete = self.catalog.job_index().is_complete();
+        let (mut counts, mut weak) = (vec![is_complete.then_some(0)], SortedSet::new());
+        for (range, ShardTask { bucket, policy, forms, schedule, .. }) in &self.tasks {
+            let is_gone = |mismatch| schedule.has_none(mismatch);
+            weak.extend(forms.iter().filter_map(|it| weak_form((policy, bucket.n), *it, &is_gone)));
             counts.push(match schedule.underprotected {
                 None => {
                     self.catalog.reencoding().estimate_underprotected(range, policy, forms).await
@@ -407,6 +410,8 @@ impl Reencoder {
         }
         let value = sum_counts(&counts).map(|objects| format!("{disks}:{objects}"));
         self.publish(UNDERPROTECTED, value.unwrap_or_default());
+        let forms = is_complete.then(|| format!("{disks}:{}", Vec::from_iter(weak).join(" ")));
+        self.publish(WEAK_FORMS, forms.unwrap_or_default());
     }
 
     fn publish(&mut self, fact: &'static str, value: String) {

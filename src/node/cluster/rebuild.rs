@@ -14,7 +14,7 @@ use futures_util::future::try_join_all;
 
 use quorate_base::consensus::{VoterConfigNumber, tolerated_failures};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log};
-use quorate_base::reconfiguration::ReplicaAssignments;
+use quorate_base::reconfiguration::{ReplicaAssignments, SourceRule};
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Liveness, facts};
@@ -79,6 +79,20 @@ fn has_enough_sources(
         let has_all_sources = others().all(|replica| exchanged.contains_key(replica));
         !replicas.contains(&node) || counted >= sources_needed(replicas.len()) || has_all_sources
     })
+}
+
+/// Returns the replication factors for which a rebuilding node needs enough sources, after it has had
+/// these exchanges.
+fn factors_to_read(
+    rule: &SourceRule,
+    (layout, partition): (&Layout, Partition),
+    exchanged: &BTreeMap<NodeId, QuorumStatus>,
+) -> BTreeSet<usize> {
+    let replica_set = ReplicaSet::of(layout, partition);
+    let all = replica_set.owners(rule.factors.last().copied().unwrap_or_default());
+    let unread = all.iter().filter(|it| exchanged.get(*it) != Some(&QuorumStatus::Counted));
+    let factors = rule.factors_for(partition, unread.count(), all.len());
+    factors.iter().map(|n| replica_set.owners(*n).len()).collect()
 }
 
 /// Returns whether the rebuild of a partition must wait for a previous replica that is marked out.
@@ -215,14 +229,12 @@ impl Node {
         // The buckets come first, because their replication factors determine which partitions this
         // node replicates.
         self.sync_buckets_with_voters(&layout).await?;
-        let replication_factors = self.replication_factors();
-        let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
+        let rule = self.topology.source_rule(&layout);
+        let replicated_partitions = self.replicated_partitions(&layout, &rule.factors);
         // This node's fences must be at least as recent as those of the other replicas.
         self.repair.fence_own(&replicated_partitions, self.repair.present()).await?;
         for batch in replicated_partitions.chunks(EXCHANGE_CONCURRENCY) {
-            let exchanges = batch.iter().map(|partition| {
-                self.exchange_partition(&layout, &replication_factors, *partition)
-            });
+            let exchanges = batch.iter().map(|it| self.exchange_partition(&layout, &rule, *it));
             try_join_all(exchanges).await?;
         }
         let voter_configs = self.coordinator.replica().voter_state();
@@ -255,14 +267,13 @@ impl Node {
     async fn exchange_partition(
         &self,
         layout: &Layout,
-        replication_factors: &BTreeSet<usize>,
+        rule: &SourceRule,
         partition: Partition,
     ) -> Result<(), ReplicationError> {
         let node = self.coordinator.context().node;
         let deadline = deadline_in(&*self.environment().clock, EXCHANGE_TIMEOUT);
         let replica_set = ReplicaSet::of(layout, partition);
-        let largest_factor =
-            replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+        let largest_factor = rule.factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
         let mut missing = replica_set.owners(largest_factor).to_vec();
         missing.retain(|replica| *replica != node);
         let mut exchanged = BTreeMap::new();
@@ -275,8 +286,9 @@ impl Node {
                     }
                 }
             }
-            if has_enough_sources(replica_set.all(), node, replication_factors, &exchanged)
-                && self.read_previous_voters(partition, replication_factors, &exchanged).await?
+            let factors = factors_to_read(rule, (layout, partition), &exchanged);
+            if has_enough_sources(replica_set.all(), node, &factors, &exchanged)
+                && self.read_previous_voters(partition, &factors, &exchanged).await?
             {
                 return Ok(());
             }
@@ -462,8 +474,8 @@ impl Node {
         }
         let synced = self.sync_buckets_with_sources(&layout).await;
         self.record_lost_sole_copies(&layout).await?;
-        let replication_factors = self.replication_factors();
-        let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
+        let rule = self.topology.source_rule(&layout);
+        let replicated_partitions = self.replicated_partitions(&layout, &rule.factors);
         let rebuild_state = &self.coordinator.replica().local_status().rebuilt;
         let done = replicated_partitions.iter().filter(|it| rebuild_state.has(**it)).count();
         let checks = if done == stall.done { stall.checks.saturating_add(1) } else { 0 };
@@ -475,10 +487,9 @@ impl Node {
             let replica_set = ReplicaSet::of(&layout, partition);
             let exchanged = self.repair.exchanged(partition);
             let node = self.coordinator.context().node;
-            let factors = replication_factors.iter().map(|n| replica_set.owners(*n).len());
-            let factors: BTreeSet<usize> = factors.collect();
+            let factors = factors_to_read(&rule, (&layout, partition), &exchanged);
             if !has_enough_sources(replica_set.all(), node, &factors, &exchanged) {
-                let replicas = replica_set.owners(factors.last().copied().unwrap_or_default());
+                let replicas = replica_set.owners(rule.factors.last().copied().unwrap_or_default());
                 let is_moving =
                     layout.reassignment(partition).is_some_and(|it| !it.before.is_empty());
                 // The first exchange transfers the rows, and is left to the paced repair rounds.

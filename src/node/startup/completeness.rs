@@ -142,6 +142,6 @@ pub(crate) fn check_segments(
 /// Returns whether `complete` disks of a sole server hold all its data. The server starts a rejected
 /// node again, by when the other disks have been counted.
 fn can_restore(layout: &Layout, complete: usize) -> bool {
-    let tolerated = layout.server_replicas_needed().map_or(1, |replicas| usize::from(replicas / 2));
+    let tolerated = layout.automatic_parity().unwrap_or(1);
     complete > 0 && complete + tolerated >= layout.storage_nodes()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::service::DEFAULT_REPLICATION_FACTOR;
 use quorate_base::consensus::tolerated_failures;
-use quorate_base::reconfiguration::ReplicaAssignments;
+use quorate_base::reconfiguration::{ReplicaAssignments, SourceRule};
 use quorate_base::ring::{DomainLevel, FailureDomain, Layout, Member, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap, SortedSet, Zone};
 use quorate_cluster::tables::ReplicaSet;
@@ -22,9 +22,8 @@ const USED_PERCENT_MAX: u128 = 85;
 /// The redundancy schemes of the stored data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Schemes {
-    /// Every replication factor and fragment count for which a reassignment must follow the rules.
-    /// Deleted buckets are included, because their tombstones remain.
-    pub(super) factors: BTreeSet<usize>,
+    /// The sources that a joining replica needs.
+    pub(super) sources: SourceRule,
     /// The highest replication factor of an existing bucket.
     pub(super) replicas_max: usize,
     /// The codes of existing buckets, without the codes that the cluster is already too small for.
@@ -116,7 +115,9 @@ pub(super) fn lacks_sources(
     };
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
-        let factor = schemes.factors.iter().find(|n| {
+        let all = replica_set.owners(schemes.sources.factors.last().copied().unwrap_or(0));
+        let factors = schemes.sources.factors_for(partition, all.len() - live(all), all.len());
+        let factor = factors.iter().find(|n| {
             is_short(replica_set.owners(**n))
                 || is_short(&previous_replicas(layout, partition, **n))
         });
@@ -124,6 +125,7 @@ pub(super) fn lacks_sources(
             let holders = replica_set.owners(code.fragments());
             // A range stores no fragments.
             layout.range(partition).is_none()
+                && (factors == &schemes.sources.factors || factors.contains(&code.fragments()))
                 && holders.contains(&node)
                 && live(holders) < code.data()
         });

@@ -78,14 +78,14 @@ fn situation<'a>(layout: &'a Layout, down: &[u8]) -> Situation<'a> {
         rebuilding: BTreeSet::new(),
         views: voters.map(|it| (it, view.clone())).collect(),
         disks: up.map(|it| (it, DiskUsage { used: 100, free: 900, is_healthy: true })).collect(),
-        schemes: Schemes { factors: [3].into(), replicas_max: 3, ..Schemes::default() },
+        schemes: Schemes { sources: sources(&[3]), replicas_max: 3, ..Schemes::default() },
         is_repair_paused: false,
         down,
     }
 }
 
 fn with_code(mut situation: Situation<'_>, code: Code) -> Situation<'_> {
-    situation.schemes.factors.insert(code.fragments());
+    situation.schemes.sources.factors.insert(code.fragments());
     situation.schemes.codes.insert(code);
     situation
 }
@@ -102,6 +102,11 @@ fn hold(situation: &Situation<'_>) -> Option<Hold> {
     let Decision { mark_out, take_in, mut holds } = decision(situation);
     assert_ne!((&mark_out | &take_in).contains(&node(1)), holds.contains_key(&node(1)));
     holds.remove(&node(1))
+}
+
+fn sources(factors: &[usize]) -> quorate_base::reconfiguration::SourceRule {
+    let factors = factors.iter().copied().collect();
+    quorate_base::reconfiguration::SourceRule { factors, ..<_>::default() }
 }
 
 #[test]
@@ -162,7 +167,7 @@ fn partitions_must_have_enough_replicas_to_copy_from() {
     let layout = cluster("aaaaa");
     let with_factor = |n| {
         let mut situation = situation(&layout, &[1]);
-        situation.schemes.factors.insert(n);
+        situation.schemes.sources.factors.insert(n);
         hold(&situation)
     };
     let rebuilding = Situation { rebuilding: nodes(&[2]), ..situation(&layout, &[1]) };
@@ -176,7 +181,8 @@ fn partitions_must_have_enough_replicas_to_copy_from() {
 fn no_replication_factor_prevents_healing() {
     let layout = cluster("aaaa");
     for n in 1..=9 {
-        let schemes = Schemes { factors: [3, n].into(), replicas_max: n, codes: BTreeSet::new() };
+        let schemes =
+            Schemes { sources: sources(&[3, n]), replicas_max: n, codes: BTreeSet::new() };
         assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");
     }
 }

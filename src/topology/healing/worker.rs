@@ -237,7 +237,7 @@ impl Topology {
         let (buckets, nodes) = (self.registry.buckets(), layout.slots());
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
-            factors: self.replication_factors(),
+            sources: self.source_rule(layout),
             replicas_max: buckets.iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0),
             codes: codes.filter(|code| code.fragments() <= nodes).collect(),
         }

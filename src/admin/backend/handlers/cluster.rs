@@ -71,6 +71,7 @@ fn operation_routes() -> Routes {
         })
         .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
         .serve(endpoints::STORAGE, async |call| {
+            call.control.node.survey_replicas().await;
             Ok(call.control.node.storage_report(call.control.redundancy_risk))
         })
         .serve(endpoints::BACKLOGS, async |call| Ok(call.control.node.backlogs_report()))

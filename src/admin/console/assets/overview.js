@@ -96,14 +96,18 @@ function soleFigures({ nodes, without_quorum: shortfall }, { servers, summary },
   const members = nodes.filter(isMember);
   const down = members.filter((node) => node.liveness !== 'up').length;
   const isFull = members.some((node) => ['nearfull', 'full'].includes(node.disk));
-  const tolerated = summary?.protection?.disks ?? summary?.requests.disks;
-  const protection = down ? ['reduced', 'until all disks are up again'] : !tolerated ? ['none', 'a failed disk can lose data']
-    : [summary.code ? `erasure code ${summary.code}` : counted(summary.replicas, 'replica'), `survives the loss of ${counted(tolerated, 'disk')}`];
+  const tolerated = summary?.now?.survives?.disks;
+  const isReduced = summary?.now?.weakest.length > 0;
+  const scheme = summary?.code ? `erasure code ${summary.code}` : counted(summary?.replicas, 'replica');
+  const protection = tolerated ? [isReduced ? 'reduced' : scheme, `survives the loss of ${counted(tolerated, isReduced ? 'more disk' : 'disk')}`]
+    : ['none', 'a failed disk can lose data'];
+  const unready = servers.flatMap((it) => it.disks).filter((it) => it.is_member && !['ok', 'nearfull', 'full', 'leaving'].includes(it.state)).length;
+  const diskState = down ? `${counted(down, 'disk')} down` : unready ? `${counted(unready, 'disk')} not ready` : 'all disks are working';
   return h('div.figures', null,
     figure('Free space', bytes(summary?.free ?? sum(members, (node) => node.free)), summary ? `of ${bytes(summary.usable)} usable` : 'on all disks', to('disks'), isFull && 'warn'),
-    servers.length ? figure('Disks up', `${members.length - down} of ${members.length}`, down ? `${counted(down, 'disk')} down` : 'all disks are working', to('disks'),
-      shortfall.all.partitions.length ? 'bad' : down > 0 && 'warn') : figure('Used', bytes(sum(members, (node) => node.used)), 'by objects and metadata', to('disks')),
-    figure('Protection', ...protection, to('disks'), down > 0 && 'warn'),
+    servers.length ? figure('Disks up', `${members.length - down} of ${members.length}`, diskState, to('disks'),
+      shortfall.all.partitions.length ? 'bad' : down + unready > 0 && 'warn') : figure('Used', bytes(sum(members, (node) => node.used)), 'by objects and metadata', to('disks')),
+    figure('Protection', ...protection, to('disks'), isReduced && 'warn'),
     figure('Buckets', count(buckets?.length), 'browse and upload objects', to('buckets')));
 }
 

@@ -11,7 +11,8 @@ import { actions, advice, badge, bar, button, card, facts, note, problem, senten
  * @typedef {{ path: ?string, node: string, is_up: boolean, state: string, reason: ?string, next: ?string, total: ?number,
  *   used: ?number, free: ?number }} Disk
  * @typedef {{ disks: number, servers: number, zones: number }} Failures
- * @typedef {{ code: ?string, replicas: number, usable: number, free: ?number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection }} Summary
+ * @typedef {{ code: ?string, replicas: number, usable: number, free: ?number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection, now?: ?Current }} Summary
+ * @typedef {{ survives: ?Failures, weakest: string[] }} Current
  * @typedef {{ server: ?string, servers: { name: string, disks: Disk[] }[], summary: ?Summary,
  *   notices: { code: string, summary: string, next: string }[] }} Storage
  */
@@ -28,6 +29,12 @@ export const diskOf = ({ servers }, { name }) => servers.flatMap((it) => it.disk
 /** @param {Failures} failures */
 export const survived = ({ disks, servers, zones }) => [disks && counted(disks, 'disk'), servers && counted(servers, 'server'), zones && counted(zones, 'zone')]
   .filter(Boolean).join(' or ') || 'no failure';
+
+/** @param {Summary} summary */
+const current = ({ now }) => now && {
+  'All data now survives': now.survives ? survived(now.survives) : 'no failure, and some may be unreadable',
+  ...(now.weakest.length > 0 && { 'Weakest data': now.weakest.join('; ') }),
+};
 
 /** @param {Storage} storage */
 export const notices = (storage) => storage.notices.map((it) => h('div.notice.info', null, h('p', null, badge(it.code, 'info'), ' ', sentence(it.summary)), advice(it.next)));
@@ -50,22 +57,22 @@ const protectionCard = (summary, protection) => card('Redundancy', {}, facts({
   'Usable space': bytes(summary.usable),
   'Free space': bytes(summary.free),
   Protection: `erasure code ${summary.code}`,
-  'Everything stays readable without': counted(protection.disks, 'disk'),
+  ...current(summary),
+  'Everything stays readable without': survived({ ...summary.requests, disks: protection.disks }),
   'Writes continue without': survived(summary.requests),
   'Less protected': lessProtected(protection),
-}), note('The figures apply from the acknowledgement of a write. Disks that have already failed count toward them.'));
+}), note('The figures apply from the acknowledgement of a write. All but the first describe a healthy cluster.'));
 
 /** @param {Summary} summary */
 const summaryCard = (summary) => card('Redundancy', {}, facts({
   'Usable space': bytes(summary.usable),
   'Free space': bytes(summary.free),
   Protection: summary.code ? `erasure code ${summary.code}` : counted(summary.replicas, 'replica'),
+  ...current(summary),
   'Requests and new writes survive': survived(summary.requests),
   'Data of large objects survives': survived(summary.large_objects),
   'Unpacked small objects survive': survived(summary.small_objects),
-}), note('The figures apply to the class STANDARD in a default bucket, while the cluster is healthy. Data reaches its figure once it is completely written.',
-  summary.requests.disks === 1 && summary.large_objects.disks > 3
-    && ' The 3 replicas of small objects and of the metadata of a new bucket limit requests. A bucket with replication factor 5 survives 2 disks.'));
+}), note('The figures apply to the class STANDARD in a default bucket, while the cluster is healthy. Data reaches its figure once it is completely written.'));
 
 /** @type {{ title?: string, kind?: string, cell: (disk: Disk) => unknown }[]} */
 const COLUMNS = [

@@ -204,6 +204,18 @@ impl<C: Payload> Fanout<C> {
         }
     }
 
+    /// Waits until the nodes that have stored the payload are enough. Returns false if they never are.
+    pub async fn until(&mut self, is_enough: &(dyn Fn(&[NodeId]) -> bool + Sync)) -> bool {
+        loop {
+            let stored = self.responses.iter().filter(|it| it.answer == WriteAnswer::Durable);
+            if is_enough(&stored.map(|it| it.node).collect::<Vec<_>>()) {
+                return true;
+            } else if !self.step().await {
+                return false;
+            }
+        }
+    }
+
     /// Handles one response, or assigns fallback nodes when the timeout expires. Returns false when
     /// no response is outstanding.
     async fn step(&mut self) -> bool {

@@ -15,7 +15,9 @@ use crate::tables::replica::message::QuorumStatus;
 use crate::tables::replica::votes::promise_transfer::PromiseUse;
 use quorate_base::env::deadline_in;
 use quorate_base::env::probe;
-use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
+use quorate_base::reconfiguration::{
+    ReplicaAssignment, ReplicaAssignments, SourceRule, has_merged_enough,
+};
 use quorate_base::ring::{Layout, LayoutAssignment, Partition};
 use quorate_base::types::NodeId;
 
@@ -25,7 +27,7 @@ use super::sources::HEDGE_DELAY;
 
 impl Repair {
     /// Merges the data of a partition's previous replicas. Returns true once enough replicas are
-    /// merged for every factor in `replication_factors`. If the result is false, the caller should
+    /// merged for `rule`. If the result is false, the caller should
     /// retry: a replica may be down, or a row may need a Paxos round first.
     ///
     /// # Errors
@@ -35,15 +37,16 @@ impl Repair {
         &self,
         layout: &Layout,
         partition: Partition,
-        replication_factors: &BTreeSet<usize>,
+        rule: &SourceRule,
     ) -> Result<bool, ReplicationError> {
         let me = self.me();
-        let assignments =
-            replication_factors.iter().map(|n| ReplicaAssignments::of(layout, partition, *n));
         // The rows of a sole holder are not served until a second join has merged them.
         let is_deferred = |it: &ReplicaAssignments| matches!(it.before[..], [only] if layout.absences().is_sole_holder(partition, only.node));
-        let assignments: Vec<ReplicaAssignments> =
-            assignments.filter(|it| it.assignment(me).is_some() && !is_deferred(it)).collect();
+        let assignments_at = |factors: &BTreeSet<usize>| -> Vec<ReplicaAssignments> {
+            let all = factors.iter().map(|n| ReplicaAssignments::of(layout, partition, *n));
+            all.filter(|it| it.assignment(me).is_some() && !is_deferred(it)).collect()
+        };
+        let assignments = assignments_at(&rule.factors);
         let before = layout
             .reassignment(partition)
             .map(|reassignment| &reassignment.before[..])
@@ -77,7 +80,10 @@ impl Repair {
             assignment.node == me || merged.contains(&assignment.node) || is_lost
         };
         let has_all_available = !abandoned.is_empty() && before.iter().all(is_merged_or_lost);
-        let is_complete = is_enough(&merged) || has_all_available;
+        let unread =
+            before.iter().filter(|it| !merged.contains(&it.node) && Some(it.node) != local);
+        let needed = assignments_at(rule.factors_for(partition, unread.count(), before.len()));
+        let is_complete = has_enough_sources(&needed, &merged, local) || has_all_available;
         if !is_complete {
             self.coordinator.unblock_join(partition).await;
         }

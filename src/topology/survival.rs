@@ -1,0 +1,408 @@
+//! The one assessment of protection: how many more disks, servers or zones each kind of stored data
+//! survives now. The status, `bucket info`, `ok-to-stop`, the loss check of plans, the metrics and the
+//! console all use it.
+//!
+//! Every figure is the worst case over all partitions and over all choices of failing nodes. A node
+//! that is down, and a replica that does not count toward quorums, has already failed. Whatever is not
+//! known lowers a figure, and never raises it (I14).
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_base::consensus::majority;
+use quorate_base::reconfiguration::{Reencoder, StoredBodies};
+use quorate_base::ring::{FailuresSurvived, Layout, Partition};
+use quorate_base::types::{Code, NodeId, SortedMap};
+use quorate_blob::{fragment_write_quorum, protective_copies};
+use quorate_cluster::membership::facts;
+use quorate_cluster::tables::{Level, METADATA_PARTITION, ReplicaSet};
+use quorate_registry::settings::KvMode;
+use quorate_registry::{BucketRecord, shards};
+
+use super::service::Topology;
+use super::uncounted::UncountedReplicas;
+
+/// The name of the part that a bucket lists only if it is limited by it.
+pub const VOTERS_PART: &str = "metadata voters";
+
+/// The further failures that some data survives, or `None` if it may have had too many.
+pub type Margin = Option<FailuresSurvived>;
+
+/// The further failures that leave some data in each of four states.
+#[derive(Clone, Copy)]
+pub struct Margins {
+    /// Metadata stays readable and writable, and bodies stay readable.
+    pub available: Margin,
+    /// Data that has reached all its nodes is not lost.
+    pub durable: Margin,
+    /// No acknowledged write is lost.
+    pub recent_writes: Margin,
+    /// Every acknowledged write stays readable.
+    pub readable: Margin,
+}
+
+/// One way in which a bucket stores data.
+#[derive(Clone)]
+pub struct Part {
+    /// The name, such as `metadata` or `8+4 bodies`.
+    pub name: String,
+    /// The erasure code of coded bodies.
+    pub code: Option<Code>,
+    /// The failures that it survives.
+    pub survives: Margins,
+}
+
+/// The settings on which the protection of bodies depends.
+type BodyKind = (u8, Level, Vec<Code>);
+
+/// A layout with the failures that have already happened.
+pub struct ClusterView<'a> {
+    layout: &'a Layout,
+    reencoder: Option<&'a dyn Reencoder>,
+    /// The nodes that have failed.
+    pub down: BTreeSet<NodeId>,
+    uncounted: UncountedReplicas,
+    /// The other nodes that know of extents which they lack.
+    fetching: BTreeSet<NodeId>,
+    /// The other disks of servers that may not have made up for an earlier failure.
+    pub unverified: BTreeSet<NodeId>,
+    /// Most buckets have the same settings, so the ring is visited only a few times.
+    bodies: RefCell<SortedMap<BodyKind, Vec<Part>>>,
+    records: RefCell<std::collections::BTreeMap<(Partition, u8, Level), Margins>>,
+}
+
+/// Returns the failures that both margins survive.
+#[must_use]
+pub fn smaller(one: Margin, other: Margin) -> Margin {
+    Some(one?.weaker(other?))
+}
+
+impl Margins {
+    /// Returns the margins of data that any one copy can serve.
+    fn of_copies(durable: Margin, recent_writes: Margin) -> Self {
+        let recent_writes = smaller(durable, recent_writes);
+        Self { available: durable, durable, recent_writes, readable: recent_writes }
+    }
+
+    /// Returns the failures that both `self` and `other` survive.
+    #[must_use]
+    pub fn weaker(self, other: Self) -> Self {
+        Self {
+            available: smaller(self.available, other.available),
+            durable: smaller(self.durable, other.durable),
+            recent_writes: smaller(self.recent_writes, other.recent_writes),
+            readable: smaller(self.readable, other.readable),
+        }
+    }
+}
+
+impl Topology {
+    /// Returns `layout` without the nodes in `down`, as if all others had their data.
+    #[must_use]
+    pub fn view_without<'a>(
+        &'a self,
+        layout: &'a Layout,
+        down: BTreeSet<NodeId>,
+        uncounted: UncountedReplicas,
+    ) -> ClusterView<'a> {
+        ClusterView {
+            layout,
+            reencoder: self.reencoder.get().map(|it| &**it),
+            down,
+            uncounted,
+            fetching: BTreeSet::new(),
+            unverified: BTreeSet::new(),
+            bodies: RefCell::default(),
+            records: RefCell::default(),
+        }
+    }
+
+    /// Adds the extents that the other nodes lack, or may lack.
+    pub(super) fn with_gaps<'a>(&self, mut view: ClusterView<'a>) -> ClusterView<'a> {
+        let (layout, peers) = (view.layout, self.membership.gossip().peers());
+        let stores = |node: NodeId| layout.member(node).is_some_and(|it| it.capacity.owns());
+        for peer in peers.iter().filter(|it| stores(it.node) && !view.down.contains(&it.node)) {
+            let is_set = |fact: &str| peer.facts.get(fact).is_some_and(|it| !it.is_empty());
+            // A rebuild shows as uncounted replicas.
+            if is_set(facts::REBUILDING) {
+                continue;
+            }
+            view.fetching.extend(is_set(facts::FETCHING).then_some(peer.node));
+            let is_verified = is_set(facts::HAS_ALL_EXTENTS) && self.is_up(peer.node);
+            view.unverified.extend((layout.is_of_servers() && !is_verified).then_some(peer.node));
+        }
+        view
+    }
+
+    /// Returns the cluster as it is now. Joining and rebuilding replicas are those of the last survey.
+    #[must_use]
+    pub fn view<'a>(&'a self, layout: &'a Layout) -> ClusterView<'a> {
+        let mut full = self.membership.gossip().peers();
+        full.retain(|peer| peer.facts.get(facts::DISK).is_some_and(|it| it == "full"));
+        // A server keeps the nodes of failed disks running once half of them have failed.
+        let has_failed = |node: &NodeId| {
+            !self.is_up(*node)
+                || (layout.has_servers()
+                    && self.coordinator.has_failed(*node)
+                    && !full.iter().any(|peer| peer.node == *node))
+        };
+        let down = layout.members().iter().map(|member| member.node).filter(has_failed).collect();
+        self.with_gaps(self.view_without(layout, down, self.uncounted(layout)))
+    }
+}
+
+impl ClusterView<'_> {
+    /// Returns the failures after which `needed` of `nodes` remain.
+    fn tolerance(&self, partition: Partition, nodes: &[NodeId], needed: usize) -> Margin {
+        let is_live = |node: &&NodeId| {
+            !self.down.contains(node)
+                && self.uncounted.get(node).is_none_or(|it| !it.contains(&partition))
+        };
+        let live = nodes.iter().filter(is_live).filter_map(|node| self.layout.member(*node));
+        FailuresSurvived::of(&live.collect::<Vec<_>>(), needed)
+    }
+
+    /// Returns the first `count` replicas of the previous epoch, until a join has ended.
+    fn previous(&self, partition: Partition, count: usize) -> Vec<NodeId> {
+        let before = self.layout.reassignment(partition).into_iter().flat_map(|it| &it.before);
+        before.take(count).map(|it| it.node).collect()
+    }
+
+    /// Returns the failures after which `needed` pieces of every extent remain, if each extent was
+    /// written to all but `unwritten` of `nodes`. A piece that is moving is on its new or its former node.
+    fn pieces(
+        &self,
+        partition: Partition,
+        nodes: &[NodeId],
+        (needed, unwritten): (usize, usize),
+    ) -> Margin {
+        let leaving = self.layout.reassignment(partition).into_iter().flat_map(|it| &it.leaving);
+        let mut former: BTreeSet<NodeId> = leaving.copied().collect();
+        let previous = self.previous(partition, nodes.len());
+        former.extend(&previous);
+        former.retain(|node| !nodes.contains(node));
+        let (lost, former): (Vec<_>, Vec<_>) = former.iter().partition(|it| self.down.contains(it));
+        let mut lacking = nodes.iter().filter(|it| self.fetching.contains(it)).count();
+        // During a plan, nodes fetch what their former holders still have.
+        let rebalance = self.layout.rebalance();
+        if rebalance.goal.is_some() || !rebalance.healing.out.is_empty() {
+            lacking = lacking.min(lost.len());
+        }
+        let added = if previous.len() >= needed { nodes.len() - previous.len() } else { 0 };
+        let needed = needed + former.len() + lacking.max(unwritten).max(added);
+        self.tolerance(partition, &[nodes, &former[..]].concat(), needed)
+    }
+
+    /// Returns one if a write to `nodes` may have left out a disk that has returned since, and else zero.
+    fn left_out(&self, nodes: &[NodeId]) -> usize {
+        nodes.iter().any(|it| self.unverified.contains(it)).into()
+    }
+
+    /// Evaluates data that `level` writes to `n` replicas, and that any one of them can serve.
+    fn replicas(&self, partition: Partition, n: usize, level: Level) -> Margins {
+        if n == 1 && self.layout.absences().sole_holders_of(partition).next().is_some() {
+            return Margins::of_copies(None, None);
+        }
+        let set = ReplicaSet::of(self.layout, partition);
+        let replicas = set.owners(n);
+        let writers = if level.is_sloppy() { set.all() } else { replicas };
+        let unwritten = writers.len().saturating_sub(level.writes(replicas.len()));
+        let durable = self.tolerance(partition, replicas, 1);
+        Margins::of_copies(durable, self.tolerance(partition, writers, unwritten + 1))
+    }
+
+    /// Evaluates new replicated bodies, for which servers promise `disks`.
+    fn bodies(&self, partition: Partition, (n, level): (usize, Level), disks: usize) -> Margins {
+        let set = ReplicaSet::of(self.layout, partition);
+        let replicas = set.owners(n.max(disks + 1));
+        let durable = self.pieces(partition, replicas, (1, 0));
+        if disks == 0 || level.writes(n) == 1 {
+            let plain = self.replicas(partition, n.max(disks + 1), level);
+            return plain.weaker(Margins::of_copies(durable, durable));
+        }
+        let copies = protective_copies(disks, set.all().len()).max(level.writes(replicas.len()));
+        let recent = self.pieces(partition, replicas, (1, replicas.len().saturating_sub(copies)));
+        // Copies on fallback nodes span only two domains, or one at a sloppy level.
+        let domains = match level {
+            Level::All => usize::MAX,
+            _ => usize::from(!level.is_sloppy()),
+        };
+        let spread = FailuresSurvived { disks: usize::MAX, servers: domains, zones: domains };
+        Margins::of_copies(durable, smaller(recent, Some(spread)))
+    }
+
+    /// Evaluates the bodies that have only `n` replicas, although servers promise more.
+    fn older_bodies(&self, partition: Partition, n: usize) -> Margins {
+        let set = ReplicaSet::of(self.layout, partition);
+        let pieces = |unwritten| self.pieces(partition, set.owners(n), (1, unwritten));
+        Margins::of_copies(pieces(0), pieces(self.left_out(set.owners(n))))
+    }
+
+    /// Evaluates records, which also need their read and write quorums.
+    fn records(&self, partition: Partition, n: usize, level: Level) -> Margins {
+        let set = ReplicaSet::of(self.layout, partition);
+        let count = set.owners(n).len();
+        let level = level.widened(n, count);
+        let serving = if level.is_sloppy() { set.all() } else { set.owners(n) };
+        let quorum =
+            self.tolerance(partition, serving, level.reads(count).max(level.writes(count)));
+        let mut reads = self.tolerance(partition, serving, level.reads_in(self.layout, count));
+        // A join needs a majority of the previous replicas.
+        let previous = self.previous(partition, if partition.is_range() { usize::MAX } else { n });
+        if previous.len() > 1 && !level.is_sloppy() {
+            reads = smaller(reads, self.tolerance(partition, &previous, majority(previous.len())));
+        }
+        let stored = self.replicas(partition, n, level);
+        let (available, readable) =
+            (smaller(stored.available, quorum), smaller(stored.readable, reads));
+        Margins { available, readable, ..stored }
+    }
+
+    /// Evaluates the bodies in `code`. Returns `None` if the partition has too few nodes for it.
+    fn fragments(
+        &self,
+        (partition, code): (Partition, Code),
+        (n, level): (usize, Level),
+        disks: usize,
+    ) -> Option<Margins> {
+        let set = ReplicaSet::of(self.layout, partition);
+        let nodes = set.all().get(..code.fragments())?;
+        let spare = nodes.len() - fragment_write_quorum(code, level);
+        let unwritten = if level.writes(n) == 1 {
+            spare
+        } else if self.layout.zone_load(partition, code) == code.parity() {
+            // A write waits for all fragments if the loss of a zone would leave none to spare.
+            0
+        } else if code.parity() <= disks {
+            spare.min(self.left_out(nodes))
+        } else {
+            spare
+        };
+        let pieces = |unwritten| self.pieces(partition, nodes, (code.data(), unwritten));
+        Some(Margins::of_copies(pieces(0), pieces(unwritten)))
+    }
+
+    /// Evaluates the object records and the key-value entries of a bucket.
+    fn metadata(&self, bucket: &BucketRecord) -> Option<Margins> {
+        let (n, level, mut known) = (bucket.n, bucket.level, self.records.borrow_mut());
+        let kv_level = if bucket.settings.kv == KvMode::Strong { Level::Strong } else { level };
+        let mut evaluate = |partition, level| {
+            let records = || self.records(partition, n.into(), level);
+            *known.entry((partition, n, level)).or_insert_with(records)
+        };
+        let index = shards(bucket).into_iter().flat_map(|it| self.layout.partitions_of_shard(&it));
+        index
+            .flat_map(|it| [level, kv_level].map(|level| evaluate(it, level)))
+            .reduce(Margins::weaker)
+    }
+
+    /// Returns the forms in which a bucket may store bodies.
+    pub(super) fn stored_bodies(&self, bucket: &BucketRecord) -> StoredBodies {
+        let codes: Vec<Code> = bucket.settings.codes.iter().copied().collect();
+        match self.reencoder {
+            Some(reencoder) => reencoder.stored_bodies(bucket.n, &codes),
+            None => StoredBodies { codes, ..StoredBodies::default() },
+        }
+    }
+
+    /// Evaluates each form of a bucket's bodies.
+    pub(super) fn body_parts(&self, bucket: &BucketRecord) -> Vec<Part> {
+        let evaluate = || {
+            let StoredBodies { disks_survived, codes, older_replicas } = self.stored_bodies(bucket);
+            let writes = (usize::from(bucket.n), bucket.level);
+            let part = |name: &str, code, of: &dyn Fn(Partition) -> Option<Margins>| {
+                let all = self.layout.ring_partitions().filter_map(of);
+                let survives = all.reduce(Margins::weaker)?;
+                Some(Part { name: format!("{name} bodies"), code, survives })
+            };
+            let replicated =
+                part("replicated", None, &|it| Some(self.bodies(it, writes, disks_survived)));
+            let older =
+                part("older replicated", None, &|it| Some(self.older_bodies(it, older_replicas?)));
+            let coded = codes.into_iter().filter_map(|code| {
+                part(&code.to_string(), Some(code), &|it| {
+                    self.fragments((it, code), writes, disks_survived)
+                })
+            });
+            replicated.into_iter().chain(older).chain(coded).collect()
+        };
+        let kind = (bucket.n, bucket.level, bucket.settings.codes.iter().copied().collect());
+        self.bodies.borrow_mut().entry(kind).or_insert_with(evaluate).clone()
+    }
+
+    /// Returns whether a bucket's bodies can be read, and replicated ones can be written. A write falls
+    /// back to replicas if too few nodes are up for its code.
+    fn serves_bodies(&self, bucket: &BucketRecord) -> bool {
+        let (n, level, stored) = (usize::from(bucket.n), bucket.level, self.stored_bodies(bucket));
+        let (disks, needs_quorum) = (stored.disks_survived, level.writes(n) > 1);
+        self.layout.ring_partitions().all(|partition| {
+            let replicated = match disks > 0 && needs_quorum && level != Level::All {
+                true => self.bodies(partition, (n, level), disks).recent_writes,
+                false => self.records(partition, n, level).available,
+            };
+            let older = stored.older_replicas.map(|it| self.older_bodies(partition, it).durable);
+            let coded = stored.codes.iter().map(|&code| {
+                match self.fragments((partition, code), (n, level), disks) {
+                    Some(margins) if needs_quorum => margins.recent_writes,
+                    Some(margins) => margins.available,
+                    None => {
+                        let set = ReplicaSet::of(self.layout, partition);
+                        self.tolerance(partition, set.all(), code.data())
+                    }
+                }
+            });
+            coded.chain(older).chain([replicated]).all(|it| it.is_some())
+        })
+    }
+
+    /// Removes the buckets in which some requests fail, and returns their names.
+    pub fn take_unavailable(&self, buckets: &mut Vec<Arc<BucketRecord>>) -> Vec<String> {
+        let mut served = SortedMap::<BodyKind, bool>::new();
+        let unavailable = buckets.extract_if(.., |bucket| {
+            let kind = (bucket.n, bucket.level, bucket.settings.codes.iter().copied().collect());
+            self.metadata(bucket).is_none_or(|it| it.available.is_none())
+                || !*served.entry(kind).or_insert_with(|| self.serves_bodies(bucket))
+        });
+        unavailable.map(|bucket| bucket.name.to_string()).collect()
+    }
+
+    /// Evaluates the registry, without which nodes serve requests only for `cluster.auth_stale_max`.
+    #[must_use]
+    pub fn voters(&self) -> Margins {
+        let voters = self.layout.voters();
+        let previous: Vec<NodeId> = voters.shift.before.iter().map(|it| it.node).collect();
+        let of = |nodes: &[NodeId]| {
+            let keeping = |needed| self.tolerance(METADATA_PARTITION, nodes, needed);
+            let (all, written) = (nodes.len(), majority(nodes.len()));
+            let stored = Margins::of_copies(keeping(1), keeping(all + 1 - written));
+            let readable = smaller(stored.readable, keeping(self.layout.read_quorum(all)));
+            Margins { available: keeping(written), readable, ..stored }
+        };
+        let current = of(&voters.nodes);
+        if previous.is_empty() { current } else { current.weaker(of(&previous)) }
+    }
+
+    /// Evaluates the metadata of a bucket, and each form of its bodies.
+    #[must_use]
+    pub fn stored_parts(&self, bucket: &BucketRecord) -> Vec<Part> {
+        let name = "metadata".to_owned();
+        let metadata = self.metadata(bucket).map(|survives| Part { name, code: None, survives });
+        metadata.into_iter().chain(self.body_parts(bucket)).collect()
+    }
+
+    /// Works like [`ClusterView::stored_parts`], but adds the voters if the bucket needs more of them.
+    #[must_use]
+    pub fn parts(&self, bucket: &BucketRecord) -> Vec<Part> {
+        let mut parts = self.stored_parts(bucket);
+        // Requests still succeed for a while after the majority is lost.
+        let available = Some(self.voters().available.unwrap_or_default());
+        if let Some(data) = parts.iter().map(|part| part.survives).reduce(Margins::weaker)
+            && smaller(data.available, available) != data.available
+        {
+            let survives = Margins { available, ..data };
+            parts.push(Part { name: VOTERS_PART.to_owned(), code: None, survives });
+        }
+        parts
+    }
+}
