@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use http::Method;
-use quorate_admin::admin_api::ServerDiskState;
+use quorate_admin::admin_api::{ServerDiskState, StorageReport};
 use quorate_base::ring::Partition;
 use quorate_base::types::{Key, NodeId};
-use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
+use quorate_blob::{BlobWriteParams, ObjectName};
+use quorate_cluster::tables::{Level, OperatorCommand, ReplicaSet};
 use quorate_network::client::s3::S3Request;
 use quorate_node::Node;
 use quorate_registry::routing_of;
@@ -21,7 +22,7 @@ use quorate_simulation::world::{World, WorldOptions, simulate};
 
 const SOLE: ServerOptions =
     ServerOptions { servers: 1, disks: 4, blocking_max: Duration::from_millis(3) };
-/// Four disks whose buckets start with three metadata replicas, unlike those of a sole server.
+/// Four disks whose buckets start with three metadata replicas, unlike those of other servers.
 const PAIR: ServerOptions = ServerOptions { servers: 2, disks: 2, ..SOLE };
 /// The time after which a request counts as stalled. It is half the time in which a node declares its
 /// disk hung, so no request may wait for that.
@@ -364,6 +365,107 @@ fn one_of_three_servers_restarts_under_load() {
     });
 }
 
+async fn disks_survived(servers: &Servers) -> Option<u32> {
+    let response = servers.all[0].client().admin((Method::GET, "/v1/storage"), "").await.unwrap();
+    let report: StorageReport = serde_json::from_slice(&response.body).unwrap();
+    report.summary.unwrap().now.unwrap().survives.map(|it| it.disks)
+}
+
+async fn await_disks_survived(servers: &Servers, disks: u32, seconds: u64) {
+    for _ in 0..seconds / 5 {
+        if disks_survived(servers).await == Some(disks) {
+            return;
+        }
+        sleep(servers, 5_000).await;
+    }
+    let status = servers.all[0].client().admin((Method::GET, "/v1/status"), "").await.unwrap();
+    panic!("{:?} instead of {disks}: {:?}", disks_survived(servers).await, status.body);
+}
+
+/// Some partitions have their first three replicas on the failed disks.
+#[test]
+fn servers_heal_three_failed_disks_at_once() {
+    run(ServerOptions { servers: 3, disks: 5, ..SOLE }, async |servers, workload| {
+        workload.during(sleep(servers, 3_000)).await;
+        await_disks_survived(servers, 4, 60).await;
+
+        servers.all.iter().for_each(|server| server.set_mount(2, Mount::Unplugged));
+
+        await_disks_survived(servers, 1, 20).await;
+        await_disks_survived(servers, 4, 3_600).await;
+        for (server, disk) in [(0, 3), (1, 3), (2, 3), (2, 4)] {
+            servers.all[server].set_mount(disk, Mount::Unplugged);
+        }
+        sleep(servers, 15_000).await;
+    });
+}
+
+#[test]
+fn disk_is_rebuilt_although_two_others_stay_failed() {
+    run(ServerOptions { servers: 3, disks: 4, ..SOLE }, async |servers, workload| {
+        workload.during(sleep(servers, 3_000)).await;
+        await_disks_survived(servers, 4, 60).await;
+        servers.all[1..].iter().for_each(|server| server.set_mount(2, Mount::Unplugged));
+        servers.all[0].erase(2).unwrap();
+        await_disks_survived(servers, 1, 20).await;
+        let node = servers.all[0].gateway_nodes().remove(0);
+        let down = [1, 2].map(|it| servers.all[it].node_of(2)).into();
+        let (layout, erased) = (node.topology.layout().unwrap(), servers.all[0].node_of(2));
+        assert_eq!(node.topology.rebuild_losses(&layout, erased, &down), [""; 0]);
+        drop(node);
+
+        servers.all[0].replace(2).await.unwrap();
+
+        await_disks_survived(servers, 2, 240).await;
+    });
+}
+
+/// The gateway finds enough fallback nodes on its own server.
+#[test]
+fn server_that_is_cut_off_does_not_keep_all_copies_of_a_body() {
+    simulate(Box::pin(async {
+        let world = World::new(Seed(1), WorldOptions::default());
+        let options = ServerOptions { servers: 3, disks: 6, ..SOLE };
+        let servers = Servers::start(&world, options).await.unwrap();
+        let (node, nodes) = (servers.all[0].gateway_nodes().remove(0), world.nodes());
+        for (own, other) in
+            nodes[..6].iter().flat_map(|it| nodes[6..].iter().map(move |o| (*it, *o)))
+        {
+            world.network().cut(own, other);
+            world.network().cut(other, own);
+        }
+        sleep(&servers, 15_000).await;
+        let store = async |level| {
+            let object = ObjectName { routing: [1; 17].to_vec().into(), sort: "key".into() };
+            let (begun, medium) = (node.coordinator.context().now(), <_>::default());
+            let params = BlobWriteParams {
+                object,
+                begun,
+                n: 3,
+                level,
+                code: None,
+                medium,
+                disks_survived: 4,
+            };
+            let small = node.blobs.put_small(params.clone(), vec![7; 20_000].into()).await;
+            let mut writer = node.blobs.writer(params);
+            let streamed = async {
+                writer.push(vec![7; 1 << 20].into()).await?;
+                writer.finish().await
+            };
+            [small.is_ok(), streamed.await.is_ok()]
+        };
+
+        assert_eq!(
+            [store(Level::Strong).await, store(Level::Quorum).await],
+            [[false; 2], [true; 2]]
+        );
+        drop(node);
+        assert_eq!(servers.shut_down(), [""; 0]);
+    }))
+    .unwrap();
+}
+
 #[test]
 fn same_seed_gives_the_same_trace() {
     let options = RunOptions { span: Duration::from_secs(20), text: TextLog::Off };
@@ -388,7 +490,7 @@ fn assert_promises_hold(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn each_code_survives_the_disks_that_the_status_promises() {
-    assert_promises_hold(0..8);
+    assert_promises_hold(0..10);
 }
 
 #[test]

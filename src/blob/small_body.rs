@@ -113,7 +113,8 @@ pub(super) async fn put_small_body(
     let mut write = Fanout::begin(&context.coordinator, &plan, body, delay);
     let is_spread =
         |stored: &[NodeId]| !needs_two_domains || !is_in_one_domain(context, &plan, stored);
-    if !has_bug("head-before-bytes") && !(write.reached().await && write.until(&is_spread).await) {
+    let skips_wait = has_bug("head-before-bytes");
+    if !(skips_wait || write.reached().await && write.until(&is_spread).await) {
         let failure = write.refused();
         let errors = failure
             .answers

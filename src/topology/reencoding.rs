@@ -13,6 +13,7 @@ use std::sync::Arc;
 use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Code, NodeId, ReencodingProgress, SortedMap};
+use quorate_cluster::membership::facts;
 
 use super::service::{MemberProgress, Topology};
 

@@ -342,16 +342,6 @@ impl Node {
         Err(ReplicationError::Unavailable { answered, needed, outcome, reason })
     }
 
-    /// Returns every replication factor and fragment count that rows may have.
-    fn replication_factors(&self) -> BTreeSet<usize> {
-        self.registry()
-            .copies_ever()
-            .into_iter()
-            .map(usize::from)
-            .chain([DEFAULT_REPLICATION_FACTOR])
-            .collect()
-    }
-
     /// Fetches the buckets from the nodes that this node is being rebuilt from (the sources).
     /// Returns the sources that need no further fetch.
     ///

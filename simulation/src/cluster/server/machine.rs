@@ -97,7 +97,7 @@ impl Server {
             // Real gossip stays dormant until it hears of another server.
             sim.gossip.withdraw();
         }
-        launch.configure(&mut config, sim.address.ip().to_string(), u32::try_from(members)?)?;
+        launch.configure(&mut config, sim.address.ip().to_string(), self.expect)?;
         let opened = Box::pin(self.open(&launch, sim)).await?;
         let root = Some(RootCredential {
             access_key_id: ACCESS_KEY.to_owned(),

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use parking_lot::Mutex;
+use serde_json::json;
 
 use quorate_admin::admin_api::{ServerDiskChange, ServerReport};
 use quorate_base::types::{ByteCount, NodeId};
@@ -65,6 +66,8 @@ pub struct Server {
     nodes: Vec<NodeId>,
     /// The number of disks that the earlier servers have.
     disks_before: u16,
+    /// The number of disks that found the cluster, or zero if this server joins it later.
+    expect: u32,
     /// The maximum duration of a blocking operation.
     blocking_max: Duration,
     directories: Mutex<BTreeMap<PathBuf, Directory>>,
@@ -98,6 +101,18 @@ impl Servers {
     /// # Errors
     /// Returns an error if a disk does not enter service.
     pub async fn start(world: &Arc<World>, options: ServerOptions) -> anyhow::Result<Self> {
+        Self::start_first(world, options, options.servers).await
+    }
+
+    /// Works like [`Servers::start`] for the first `founders`. [`Servers::grow`] adds the others.
+    ///
+    /// # Errors
+    /// Returns an error if a disk does not enter service.
+    pub async fn start_first(
+        world: &Arc<World>,
+        options: ServerOptions,
+        founders: u8,
+    ) -> anyhow::Result<Self> {
         let disks = ClusterOptions { nodes: options.servers * options.disks, ..<_>::default() };
         let cluster = Cluster::new(world, disks, Box::new(|_, _| {}))?;
         let mut all = Vec::new();
@@ -113,17 +128,42 @@ impl Servers {
                 name,
                 nodes: nodes.to_vec(),
                 disks_before: u16::try_from(index * nodes.len())?,
+                expect: if index < founders.into() {
+                    u32::from(founders * options.disks)
+                } else {
+                    0
+                },
                 blocking_max: options.blocking_max,
                 directories: Mutex::new(directories.collect()),
                 process: Mutex::default(),
                 supervisor: Mutex::default(),
             });
-            server.start()?;
             all.push(server);
         }
-        let servers = Self { cluster, all };
-        servers.recover().await?;
-        Ok(servers)
+        all[..founders.into()].iter().try_for_each(Server::start)?;
+        for server in &all[..founders.into()] {
+            server.await_gateways(server.nodes.len(), RECOVERY_TIME_MAX).await?;
+        }
+        Ok(Self { cluster, all })
+    }
+
+    /// Starts the servers that did not found the cluster, and commits the plan that adds them.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster rejects the plan.
+    pub async fn grow(&self) -> anyhow::Result<()> {
+        let mut wishes = Vec::new();
+        for server in self.all.iter().filter(|it| it.expect == 0) {
+            server.start()?;
+            wishes.extend(server.nodes.iter().map(|it| json!({"add": {"node": it.to_string()}})));
+        }
+        self.cluster.world().time().sleep(Duration::from_secs(10)).await;
+        for (path, body) in [("stage", json!({"wishes": wishes})), ("commit", json!({}))] {
+            let (client, path) = (self.all[0].client(), format!("/v1/layout/{path}"));
+            let response = client.admin((http::Method::POST, &path), &body.to_string()).await?;
+            ensure!(response.status.is_success(), "{path}: {:?}", response.body);
+        }
+        Ok(())
     }
 
     /// Waits until all disks of all servers are in service.

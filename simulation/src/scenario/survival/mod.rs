@@ -3,11 +3,13 @@
 //! A surviving disk may lag until then, and the power may fail at the same moment. Every acknowledged
 //! write must be readable and listed afterwards, and again after a restart. Writes must continue if the
 //! status says so. Some runs start with bodies that were written during a held upgrade, and some
-//! with packs and a manifest. Three servers also lose a whole server, or as many disks as their large objects survive.
+//! with packs and a manifest. Three servers or more may lose a whole server instead.
 
+mod changes;
 mod ledger;
 
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -17,9 +19,10 @@ use quorate_admin::admin_api::{StorageReport, StorageSummary};
 use quorate_catalog::AutomaticClasses;
 use quorate_cluster::membership::facts;
 use quorate_maintenance::Maintenance;
+use quorate_node::Node;
 
 use super::{Plan, Report, RunOptions};
-use crate::cluster::server::{BUCKET, Mount, ServerOptions, Servers};
+use crate::cluster::server::{BUCKET, Mount, Server, ServerOptions, Servers};
 use crate::entropy::Seed;
 use crate::faults::pick;
 use crate::sites::Client;
@@ -32,30 +35,38 @@ pub struct Shape {
     servers: u8,
     disks: u8,
     promised: u32,
+    /// The number of servers that the cluster starts with.
+    founders: u8,
 }
 
 const fn shape(servers: u8, disks: u8, promised: u32) -> Shape {
-    Shape { servers, disks, promised }
+    Shape { servers, disks, promised, founders: servers }
 }
 
 /// The shapes, of which a seed selects one by its remainder. The first ones have one of each code.
-pub const SHAPES: [Shape; 16] = [
+pub const SHAPES: [Shape; 22] = [
     shape(1, 3, 1),
     shape(1, 4, 2),
     shape(1, 12, 4),
     shape(1, 5, 2),
     shape(1, 6, 2),
     shape(1, 9, 3),
-    shape(3, 2, 1),
-    shape(2, 4, 1),
+    shape(3, 2, 2),
+    shape(2, 4, 2),
+    shape(3, 4, 4),
+    Shape { founders: 1, ..shape(3, 4, 2) },
     shape(1, 7, 2),
     shape(1, 8, 2),
     shape(1, 10, 3),
     shape(1, 11, 3),
     shape(1, 16, 4),
-    shape(3, 4, 1),
-    shape(2, 12, 1),
-    shape(3, 12, 1),
+    shape(2, 12, 4),
+    shape(3, 3, 3),
+    shape(3, 12, 4),
+    shape(4, 1, 1),
+    shape(4, 4, 4),
+    shape(5, 3, 4),
+    shape(6, 12, 4),
 ];
 
 /// The time within which a server must notice a disk that is gone.
@@ -76,17 +87,11 @@ pub(super) fn generate_plan(seed: Seed, _span: Duration) -> Plan {
 pub(super) fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(async {
         let world = World::new(seed, WorldOptions { text: options.text, ..<_>::default() });
-        let shape @ Shape { servers, disks, .. } = shape_of(seed);
+        let shape @ Shape { servers, disks, founders, .. } = shape_of(seed);
         let blocking_max = Duration::from_millis(plan.blocking_millis);
-        let servers =
-            Servers::start(&world, ServerOptions { servers, disks, blocking_max }).await?;
-        let run = Run {
-            seed,
-            shape,
-            client: servers.all[0].client(),
-            servers,
-            ledger: Ledger::default(),
-        };
+        let options = ServerOptions { servers, disks, blocking_max };
+        let servers = Servers::start_first(&world, options, founders).await?;
+        let run = Run { seed, shape, servers, ledger: Ledger::default() };
         let failure =
             Box::pin(run.play()).await.err().map(|error| format!("I21: {shape:?}: {error:#}"));
         let violations = failure.into_iter().chain(run.servers.shut_down()).collect();
@@ -107,7 +112,6 @@ struct Run {
     seed: Seed,
     shape: Shape,
     servers: Servers,
-    client: Client,
     ledger: Ledger,
 }
 
@@ -116,7 +120,7 @@ impl Run {
         let summary = self.summary().await?;
         let promised = summary.protection.as_ref().map_or(summary.requests.disks, |it| it.disks);
         ensure!(promised == self.shape.promised, "the status promises {promised} disks");
-        Ledger::prepare(&self.client).await?;
+        Ledger::prepare(&self.client()).await?;
         if summary.protection.is_some() && self.seed.of("upgrade").happens(500) {
             self.write_replicated_bodies().await?;
         }
@@ -127,23 +131,23 @@ impl Run {
         let mut disks: Vec<usize> =
             (0..usize::from(self.shape.servers * self.shape.disks)).collect();
         disks.sort_by_key(|disk| self.seed.of("order").with(*disk as u64).between(0, 1 << 32));
+        if self.shape.founders < self.shape.servers {
+            return Box::pin(self.grow(&disks)).await;
+        }
         let mut lost = promised as usize;
         match self.seed.of("loss").between(0, 3) {
             0 if summary.requests.servers > 0 => {
-                // The client's server is the first one.
-                lost = usize::from(self.shape.disks);
-                disks.sort_by_key(|disk| disk / lost != 1);
+                // From five servers on, a further disk fails too.
+                let (size, extra) = (usize::from(self.shape.disks), self.shape.servers >= 5);
+                disks.sort_by_key(|disk| disk / size != 1);
+                lost = size + usize::from(extra && size > 1);
             }
-            1 if self.shape.servers > 2 => {
-                return self
-                    .lose_disks_of_large_objects(&disks[..summary.large_objects.disks as usize])
-                    .await;
-            }
+            1 if summary.requests.disks > 1 => return Box::pin(self.rebuild(&disks, lost)).await,
             _ => {}
         }
         let (victims, survivors) = disks.split_at(lost);
 
-        self.ledger.write_each_kind(&self.client).await?;
+        self.ledger.write_each_kind(&self.client()).await?;
         self.fail_after_acknowledgement(victims, survivors[0]).await?;
         for restarts in [self.loses_power(), true] {
             if restarts {
@@ -151,10 +155,10 @@ impl Run {
             }
             self.sleep(DETECTION_MILLIS).await;
             let moment = if restarts { "after a restart" } else { "after the failure" };
-            self.ledger.audit(&self.client).await.context(moment)?;
+            self.ledger.audit(&self.client()).await.context(moment)?;
             if promised <= summary.requests.disks {
-                self.ledger.complete_uploads(&self.client).await.context(moment)?;
-                self.ledger.write_each_kind(&self.client).await.context(moment)?;
+                self.ledger.complete_uploads(&self.client()).await.context(moment)?;
+                self.ledger.write_each_kind(&self.client()).await.context(moment)?;
             }
         }
         if summary.protection.is_some() {
@@ -163,22 +167,11 @@ impl Run {
         Ok(())
     }
 
-    /// Unplugs `victims` once large objects are completely written, and their bucket is widened.
-    async fn lose_disks_of_large_objects(&self, victims: &[usize]) -> anyhow::Result<()> {
-        for _ in 0..6 {
-            self.ledger.write(&self.client, Kind::Object(2_200_000)).await?;
-        }
-        self.sleep(120_000).await;
-        victims.iter().for_each(|disk| self.set_mount(*disk, Mount::Unplugged));
-        self.sleep(DETECTION_MILLIS).await;
-        self.ledger.audit(&self.client).await
-    }
-
     /// Checks that the status counts the degraded objects, and calls nothing unreadable (I11).
     async fn check_health(&self) -> anyhow::Result<()> {
         for _ in 0..120 {
             self.sleep(1_000).await;
-            let response = self.client.admin((Method::GET, "/v1/status"), "").await?;
+            let response = self.client().admin((Method::GET, "/v1/status"), "").await?;
             let status = String::from_utf8_lossy(&response.body);
             let alarm = ["OBJECTS_UNREADABLE", "OBJECTS_LOST", "PARTITION_UNAVAILABLE"]
                 .into_iter()
@@ -204,7 +197,7 @@ impl Run {
         let is_over = &Cell::new(false);
         let writer = |kind| async move {
             // The failure interrupts some of these writes, and only the acknowledged ones count.
-            while !is_over.get() && self.ledger.write(&self.client, kind).await.is_ok() {
+            while !is_over.get() && self.ledger.write(&self.client(), kind).await.is_ok() {
                 self.sleep(500).await;
             }
         };
@@ -213,7 +206,8 @@ impl Run {
                 self.set_mount(survivor, Mount::Frozen);
             }
             self.sleep(self.seed.of("moment").between(0, 1_500)).await;
-            let written = self.ledger.write(&self.client, pick(self.seed.of("last"), &KINDS)).await;
+            let written =
+                self.ledger.write(&self.client(), pick(self.seed.of("last"), &KINDS)).await;
             for disk in victims {
                 self.set_mount(*disk, Mount::Unplugged);
             }
@@ -227,7 +221,7 @@ impl Run {
         join(failure, join_all(KINDS.map(writer))).await.0
     }
 
-    /// Writes bodies without a code, and waits until the status counts none of them.
+    /// Writes bodies without a code, and waits until the status says that all data is protected.
     async fn write_replicated_bodies(&self) -> anyhow::Result<()> {
         let node = self.servers.all[0].gateway_nodes().pop().context("the server has no node")?;
         let gossip = node.membership.gossip();
@@ -239,21 +233,16 @@ impl Run {
         self.sleep(10_000).await;
         ensure!(self.summary().await?.protection.is_none(), "replicated bodies make the promise");
         for _ in 0..3 {
-            self.ledger.write_each_kind(&self.client).await?;
+            self.ledger.write_each_kind(&self.client()).await?;
         }
         for _ in 0..OLD_BODIES {
-            self.ledger.write(&self.client, Kind::Object(20_000)).await?;
+            self.ledger.write(&self.client(), Kind::Object(20_000)).await?;
         }
         for fact in [facts::CLASSES, AutomaticClasses::FACT] {
             gossip.publish(fact, own.facts.get(fact).cloned().unwrap_or_default());
         }
-        for _ in 0..300 {
-            self.sleep(1_000).await;
-            if self.summary().await?.protection.is_some_and(|it| it.weaker_objects == Some(0)) {
-                return Ok(());
-            }
-        }
-        bail!("older objects stay unprotected: {:?}", self.summary().await?)
+        self.sleep(5_000).await;
+        self.await_margin(self.shape.promised, 0).await
     }
 
     /// Writes small objects and waits until some are packed, and then writes an object with a manifest.
@@ -264,11 +253,11 @@ impl Run {
             // A pack needs a stripe of bodies in one scan range, which the first ones may not fill.
             let bodies = if round % 10 == 0 { 40 } else { 0 };
             for _ in 0..bodies {
-                self.ledger.write(&self.client, Kind::Object(200_000)).await?;
+                self.ledger.write(&self.client(), Kind::Object(200_000)).await?;
             }
             self.sleep(600_000).await;
             if node.catalog.packs().packing_status(&bucket).await.packed != <_>::default() {
-                return self.ledger.write(&self.client, Kind::Manifest).await;
+                return self.ledger.write(&self.client(), Kind::Manifest).await;
             }
         }
         bail!("nothing is packed: {:?}", node.catalog.packs().packing_status(&bucket).await)
@@ -289,15 +278,31 @@ impl Run {
     }
 
     async fn summary(&self) -> anyhow::Result<StorageSummary> {
-        let response = self.client.admin((Method::GET, "/v1/storage"), "").await?;
+        let response = self.client().admin((Method::GET, "/v1/storage"), "").await?;
         let report: StorageReport = serde_json::from_slice(&response.body)?;
         report.summary.context("the status has no summary")
     }
 
-    /// Changes a disk, which is numbered from 0 across all servers.
-    fn set_mount(&self, disk: usize, mount: Mount) {
+    /// Returns a client of the first server that has the most working disks.
+    fn client(&self) -> Client {
+        let servers = self.servers.all[..].iter().rev();
+        let working = |server: &&Arc<Server>| {
+            let nodes = server.gateway_nodes();
+            let has_power = |it: &&Arc<Node>| it.coordinator.replica().rows().stopped().is_none();
+            nodes.iter().filter(has_power).count()
+        };
+        servers.max_by_key(working).unwrap_or(&self.servers.all[0]).client()
+    }
+
+    /// Returns the server and the number of a disk, which is numbered from 0 across all servers.
+    fn locate(&self, disk: usize) -> (&Arc<Server>, usize) {
         let disks = usize::from(self.shape.disks);
-        self.servers.all[disk / disks].set_mount(disk % disks + 1, mount);
+        (&self.servers.all[disk / disks], disk % disks + 1)
+    }
+
+    fn set_mount(&self, disk: usize, mount: Mount) {
+        let (server, number) = self.locate(disk);
+        server.set_mount(number, mount);
     }
 
     async fn sleep(&self, millis: u64) {
