@@ -38,7 +38,12 @@ pub(super) fn restrictions(state: &State) -> Vec<Digest> {
             "document" => statements(value, &mut |_| false) != *value,
             _ => of(entity.kind, field, value).iter().any(|it| !found.contains(it)),
         };
-        if !fields.iter().any(allows) {
+        // A group without policies may get some later, so its members must not stay.
+        let denies = |(field, value): (&&str, &Value)| match *field {
+            "document" | "policies" | "inline_policies" => !value.is_null(),
+            _ => false,
+        };
+        if fields.iter().any(denies) && !fields.iter().any(allows) {
             let list = if entity.kind == Kind::Policy { "policies" } else { "groups" };
             found.push(Digest::of(list, &entity.name.as_str().into()));
         }

@@ -205,7 +205,7 @@ def test_clusters_with_their_own_files_become_sites_and_share_revocations(tmp_pa
             assert error_of(pair.west.s3(APP_KEY).list_buckets) == "InvalidAccessKeyId"
 
             def is_public(bucket: str) -> bool:
-                return error_of(pair.west.s3().get_bucket_policy, Bucket=bucket) is None
+                return error_of(pair.west.s3(ROOT_KEY).get_bucket_policy, Bucket=bucket) is None
 
             def shows(text: str) -> bool:
                 return text in pair.west.cli("apply", str(tmp_path / "shop.toml"), check=False).stdout

@@ -80,6 +80,12 @@ def test_an_omission_leaves_the_policies_and_groups_that_only_deny(node: NewNode
     assert can_list(it, APP_KEY)
 
 
+def test_an_omission_ends_the_membership_of_a_group_that_has_no_policy_yet(node: NewNode) -> None:
+    it = started(node(f"{PRIVATE}groups = 'staff'\n[groups.staff]"))
+
+    assert "~ users.app.groups" in apply(it, write(it.said["QUORATE_SETUP"], f"{PRIVATE}[groups.staff]"))
+
+
 def test_a_blank_file_withdraws_nothing_and_is_reported(node: NewNode) -> None:
     it = started(node(PRIVATE))
     assert "declares nothing" in apply(it, write(it.said["QUORATE_SETUP"], ""), code=1)
