@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import urllib.request
+from collections.abc import Iterator
 from typing import Any, Self
 
 import boto3
@@ -210,6 +211,23 @@ class Server:
 
     def tail(self) -> str:
         return f"the log of {self.name} ends with:\n" + "\n".join(self.log().splitlines()[-40:])
+
+
+@contextlib.contextmanager
+def founded(servers: list[Server]) -> Iterator[None]:
+    """Starts servers with the same number of disks as one new cluster, and kills them on exit."""
+    if len(servers) > 1:
+        env = {"QUORATE_CLUSTER__SECRET": secrets.token_hex(32), "QUORATE_CLUSTER__EXPECT": str(len(servers))}
+        env["QUORATE_CLUSTER__PEERS"] = ",".join(f"{it.host}:{PEER_PORT}" for it in servers)
+        for server in servers:
+            server.env |= env
+    with contextlib.ExitStack() as stack:
+        for server in servers:
+            stack.push(server)
+            server.launch()
+        for server in servers:
+            server.start()
+        yield
 
 
 def is_running(pid: int) -> bool:

@@ -109,7 +109,7 @@ def test_a_server_that_is_down_is_one_finding(tmp_path: pathlib.Path) -> None:
 
         down = screen(first, "1/2 servers up")
         assert down.count("_DOWN") == 1 and "SERVER_DOWN: server s2 is down, with its 2 disks" in down
-        assert "PARTITION_UNAVAILABLE" in down and "requests survive the failure of 1 disk," in down
+        assert "PARTITION_UNAVAILABLE" in down and "Now: some data may be unreadable" in down
         assert down.count("start server s2") == 1
 
 
@@ -121,7 +121,7 @@ def test_a_new_server_is_healthy_before_its_first_verification(tmp_path: pathlib
 
 def test_five_replicas_keep_the_code_and_serve_all_requests_without_two_disks(tmp_path: pathlib.Path) -> None:
     with Server(tmp_path, disks=12) as server:
-        assert "--n 5" not in screen(server, "stays readable after the loss of 4 disks")
+        assert "Now: all data survives the further loss of 4 disks" in screen(server, "after the loss of 4 disks")
         server.cli("bucket", "create", "wide", "--n", "5", "--owner", server.exports["AWS_ACCESS_KEY_ID"])
         bodies = {str(number): data(number, size) for number, size in enumerate([KIB, 64 * KIB] * 16 + [4 * MIB])}
         s3 = server.s3(attempts=3)
@@ -137,6 +137,7 @@ def test_five_replicas_keep_the_code_and_serve_all_requests_without_two_disks(tm
             server.erase(disk)
 
         assert "HEALTH_WARN" in screen(server, "10/12 disks up")
+        assert "Weakest: " in screen(server, "Now: all data survives the further loss of 2 disks")
         s3 = server.s3()
         for key, body in bodies.items():
             assert s3.get_object(Bucket="wide", Key=key)["Body"].read() == body

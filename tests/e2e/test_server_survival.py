@@ -1,4 +1,4 @@
-"""A sole server that loses as many disks as its code has parity fragments, compared with MinIO on the same disks."""
+"""Servers that lose as many disks as their code has parity fragments, compared with MinIO on the same disks."""
 
 import contextlib
 import dataclasses
@@ -11,7 +11,7 @@ import secrets
 import struct
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -23,7 +23,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from cluster import PATIENCE_SECONDS, REGION, free_port, until
 from content import GIB, KIB, MIB, data, digest
 from minio_clients import SDKS
-from servers import KV_PORT, Server
+from servers import KV_PORT, Server, founded
 from storage_servers import running
 from test_hung_disk import mounted
 from test_hung_disk import run as shell
@@ -47,11 +47,12 @@ Requests = dict[str, Callable[[], None]]
 
 
 class Disks(contextlib.ExitStack):
-    """An ext4 file system for each disk of a server. Those with the numbers in `failing` can fail."""
+    """An ext4 file system for each disk of some servers. Those with the numbers in `failing` can fail."""
 
-    def __init__(self, directory: pathlib.Path, count: int, failing: tuple[int, ...]) -> None:
+    def __init__(self, directory: pathlib.Path, servers: int, count: int, failing: tuple[int, ...]) -> None:
         super().__init__()
-        self.paths = [directory / f"d{number}" for number in range(1, count + 1)]
+        self.servers = [directory / f"s{number}" for number in range(1, servers + 1)]
+        self.paths = [server / f"d{number}" for server in self.servers for number in range(1, count + 1)]
         self.failing = [self.paths[number - 1] for number in failing]
 
     def mount(self) -> None:
@@ -260,28 +261,55 @@ def create_key(server: Server) -> Requests:
     return {"use the new access key": s3.list_buckets}
 
 
-def minio_outcomes(directory: pathlib.Path, disks: Disks) -> dict[str, Outcome]:
-    address, key = f"127.0.0.1:{free_port()}", ("minio-root", secrets.token_hex(8))
-    command = [SDKS / "minio-server/bin/minio", "server", "--address", address, f"d{{1...{len(disks.paths)}}}"]
+@contextlib.contextmanager
+def minio(disks: Disks, addresses: list[str], key: Key, check: Callable[[], object]) -> Iterator[None]:
+    """Runs one process for each server."""
+    host = dict(zip(disks.servers, addresses, strict=True))
+    drives = [f"http://{host[it.parent]}{it}" if len(addresses) > 1 else str(it) for it in disks.paths]
     variables = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
     variables |= {"MINIO_ROOT_USER": key[0], "MINIO_ROOT_PASSWORD": key[1]}
-    ledger = Ledger(client(f"http://{address}", key))
-    with running(command, directory, ledger.s3.list_buckets, **variables):
+    with contextlib.ExitStack() as stack:
+        for directory, address in host.items():
+            command = [SDKS / "minio-server/bin/minio", "server", "--address", address, *drives]
+            is_last = address == addresses[-1]
+            stack.enter_context(running(command, directory, check if is_last else lambda: None, **variables))
+        yield
+
+
+def minio_outcomes(disks: Disks) -> dict[str, Outcome]:
+    addresses, key = [f"127.0.0.1:{free_port()}" for _ in disks.servers], ("minio-root", secrets.token_hex(8))
+    ledger = Ledger(client(f"http://{addresses[0]}", key))
+    with minio(disks, addresses, key, ledger.s3.list_buckets):
         ledger.fill()
         ledger.write_last()
         disks.fail()
         failed = ledger.probe("failed")
     disks.remove()
     # MinIO may never become ready without these disks, which is an outcome and not an error.
-    with running(command, directory, lambda: None, **variables):
+    with minio(disks, addresses, key, lambda: None):
         unserved({"start": ledger.s3.list_buckets})
         return {"failed": failed, "restarted": ledger.probe("restarted")}
 
 
-def quorate_outcomes(directory: pathlib.Path, disks: Disks) -> dict[str, Outcome]:
-    server = Server(directory.parent, directory.name, len(disks.paths))
-    del server.env["QUORATE_CLUSTER__PARTITIONS"]
-    with server:
+def replace_failed(servers: list[Server], disks: Disks) -> str:
+    """Returns the output of the commands that fail. No write exists only on the failed disks, so none needs --force."""
+    disks.replace()
+    failed = {it: own for it in servers if (own := [disk for disk in it.disks if disk in disks.failing])}
+    for server, own in failed.items():
+        for disk in own:
+            server.wait_state(disk, "empty")
+    runs = [server.cli("disk", "replace", *own, check=False) for server, own in list(failed.items())[:-1]]
+    server, own = failed.popitem()
+    runs.append(server.cli("disk", "replace", *own, "--wait", "--timeout", "480s", check=False))
+    return "".join(run.stderr + run.stdout for run in runs if run.returncode)
+
+
+def quorate_outcomes(disks: Disks) -> dict[str, Outcome]:
+    servers = [Server(it.parent, it.name, len(disks.paths) // len(disks.servers)) for it in disks.servers]
+    for server in servers:
+        del server.env["QUORATE_CLUSTER__PARTITIONS"]
+    server = servers[0]
+    with founded(servers):
         key = (server.exports["AWS_ACCESS_KEY_ID"], server.exports["AWS_SECRET_ACCESS_KEY"])
         ledger = Ledger(client(server.s3_url, key))
         ledger.fill()
@@ -290,50 +318,46 @@ def quorate_outcomes(directory: pathlib.Path, disks: Disks) -> dict[str, Outcome
         disks.fail()
         failed = ledger.probe("failed")
 
-        server.kill()
+        for it in servers:
+            it.kill()
         disks.remove()
-        server.launch()
+        for it in servers:
+            it.launch()
         # A server that cannot write need not report that it is ready.
         until(lambda: server.responds("/metrics"), PATIENCE_SECONDS, server.tail, server.must_be_alive)
         unserved({"start": ledger.s3.list_buckets})
         restarted = ledger.probe("restarted")
 
-        disks.replace()
-        for disk in disks.failing:
-            server.wait_state(disk, "empty")
-        # No acknowledged write exists only on the failed disks, so the command must not require --force.
-        command = ["disk", "replace", *disks.failing, "--wait", "--timeout", "480s"]
-        unforced = server.cli(*command, check=False)
-        print(unforced.stderr, unforced.stdout)
-        if unforced.returncode == 1:
-            print(server.cli(*command, "--force").stdout)
+        errors = replace_failed(servers, disks)
         replaced = ledger.probe("replaced")
-        if unforced.returncode:
-            replaced.writes["disk replace"] = unforced.stderr + unforced.stdout
+        if errors:
+            replaced.writes["disk replace"] = errors
         return {"failed": failed, "restarted": restarted, "replaced": replaced}
 
 
 @pytest.mark.parametrize(
-    ("count", "failing"), [(4, (1, 3)), (6, (2, 6)), (12, (1, 2, 7, 12))], ids=["1x4", "1x6", "1x12"]
+    ("servers", "count", "failing"),
+    [(1, 4, (1, 3)), (1, 6, (2, 6)), (1, 12, (1, 2, 7, 12)), (3, 4, (1, 6, 7, 12))],
+    ids=["1x4", "1x6", "1x12", "3x4"],
 )
 def test_a_server_with_failed_disks_serves_everything_and_no_less_than_minio(
-    tmp_path: pathlib.Path, count: int, failing: tuple[int, ...]
+    tmp_path: pathlib.Path, servers: int, count: int, failing: tuple[int, ...]
 ) -> None:
     print("MinIO")
-    with Disks(tmp_path / "minio", count, failing) as disks:
+    with Disks(tmp_path / "minio", servers, count, failing) as disks:
         disks.mount()
-        minio = minio_outcomes(tmp_path / "minio", disks)
-    has_majority = 2 * len(failing) < count
+        rival = minio_outcomes(disks)
+    has_majority = 2 * len(failing) < servers * count
     # The comparison would be void if the fault had no effect, or if the setup had broken MinIO.
-    assert ("put 0" not in minio["failed"].writes) == has_majority
-    assert "get large/multipart" not in minio["failed"].reads
+    assert ("put 0" not in rival["failed"].writes) == has_majority
+    assert "get large/multipart" not in rival["failed"].reads
 
     print("Quorate")
-    with Disks(tmp_path / "quorate", count, failing) as disks:
+    with Disks(tmp_path / "quorate", servers, count, failing) as disks:
         disks.mount()
-        quorate = quorate_outcomes(tmp_path / "quorate", disks)
+        quorate = quorate_outcomes(disks)
 
     for phase, outcome in quorate.items():
         assert not outcome.reads, phase
-        excused = minio[phase].writes if phase in minio and not has_majority else {}
+        excused = rival[phase].writes if phase in rival and not has_majority else {}
         assert not outcome.writes.keys() - excused.keys(), phase

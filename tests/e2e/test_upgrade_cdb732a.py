@@ -1,6 +1,7 @@
 """Clusters, sites and servers of commit cdb732a (version 0.4.0) are upgraded and rolled back under load."""
 
 import hashlib
+import json
 import pathlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +20,7 @@ from load import Load, wait_for_requests
 from membership import destroy, kill_and_wait, wait_until_healthy, wait_until_moved
 from prerequisites import former_binary
 from receivers import Webhook, subscribe
+from servers import Server, founded
 from site_pair import Writers, contents, copy_states, eventually, read, report
 from test_members import Race, members, must_be_rare
 from test_sloppy import create_buckets, increment, non_replica
@@ -285,3 +287,35 @@ def test_a_webhook_that_is_switched_off_during_a_hold_stops_with_the_hold(new_cl
     node.cli("upgrade", "finalize")
 
     until(lambda: report(node, "target", "info", "PRIMARY")["disabled"], 60, node.tail)
+
+
+def test_old_data_on_three_servers_gains_the_protection_of_its_code(tmp_path: pathlib.Path) -> None:
+    servers = [Server(tmp_path, name) for name in ("s1", "s2", "s3")]
+    for server in servers:
+        server.binary = OLD_BINARY
+    bodies = {str(number): data(number, size) for number, size in enumerate([KIB, 64 * KIB] * 100 + [MIB + 1] * 5)}
+
+    def now() -> Any:
+        return json.loads(servers[0].admin("/v1/storage"))["summary"]["now"]
+
+    with founded(servers):
+        s3 = servers[0].s3(attempts=5)
+        for bucket in ("old", "load"):
+            s3.create_bucket(Bucket=bucket)
+        for key, body in bodies.items():
+            s3.put_object(Bucket="old", Key=key, Body=body)
+        with Load([it.s3() for it in servers], "load", threads=3) as load:
+            for server in servers:
+                wait_for_requests(load, 40)
+                assert server.stop() == 0
+                server.binary = BINARY
+                server.start()
+                assert server is servers[-1] or (now()["survives"] or {"disks": 0})["disks"] < 2
+            until(lambda: now()["survives"] == {"disks": 4, "servers": 1, "zones": 0}, 480, now)
+        for server, number in ((0, 0), (1, 1), (2, 2), (2, 3)):
+            servers[server].erase(servers[server].disks[number])
+        until(lambda: now()["survives"] == {"disks": 0, "servers": 0, "zones": 0}, 60, now)
+
+        assert [key for key, body in bodies.items() if read(s3, "old", key) != body] == []
+        assert s3.list_objects_v2(Bucket="old")["KeyCount"] == len(bodies)
+        assert load.wrong + load.audit([s3]) == []
