@@ -29,7 +29,7 @@ pub struct RebuildState {
     /// The acknowledged data that may be lost if the member's disk is given up now. Other members
     /// that are down count as lost.
     pub dangers: Vec<String>,
-    /// Whether the dangers may end once repair has verified the other disks of a sole server.
+    /// Whether the dangers may end once repair has verified the other disks of the servers.
     pub is_provisional: bool,
     /// The work that is still in progress.
     pub waits_for: Option<String>,

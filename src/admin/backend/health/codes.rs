@@ -337,7 +337,7 @@ health_codes! {
             returns. GET requests for them return 503.",
         action: "Run `quorate object list --lost`, then upload each object again or delete it.";
     ObjectsUnderprotected = "OBJECTS_UNDERPROTECTED", Warning,
-        meaning: "Some objects of a sole server survive the loss of fewer disks than its erasure code, \
+        meaning: "Some objects on servers survive the loss of fewer disks than the erasure code, \
             usually after an upgrade or after disks were added.",
         action: "Keep all disks running, and leave free space. The objects are rewritten automatically; \
             `quorate transfers` shows the progress.";
