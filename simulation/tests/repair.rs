@@ -1,6 +1,8 @@
 //! Anti-entropy tests: replicas converge quickly, repair traffic is proportional to their
 //! differences, and purged data never reappears.
 
+mod missed_writes;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,7 +7,8 @@ use serde_bytes::{ByteArray, ByteBuf};
 
 use super::diff::{RowDigest, RowPage};
 use super::message::{
-    ExchangeReport, OperatorCommand, RepairOperation, RepairReply, RepairRequest, TreeId, TreeRoot,
+    DigestQuery, ExchangeReport, OperatorCommand, RepairOperation, RepairReply, RepairRequest,
+    TreeId, TreeRoot,
 };
 use super::verification::{Verification, VerificationState};
 use crate::tables::replica::message::QuorumStatus;
@@ -61,6 +62,10 @@ fn requests() {
         RepairOperation::Fence { fence: TIME },
         RepairOperation::Purge { purge: TIME.into() },
         RepairOperation::Inventory,
+        RepairOperation::Digests {
+            cutoff: 1 << 30,
+            queries: vec![DigestQuery { partition: Partition(3), epoch: 1, min_factor: 3 }],
+        },
         RepairOperation::Control {
             command: OperatorCommand::Start { partition: Some(Partition(1)), since: TIME },
         },
@@ -100,6 +105,7 @@ fn responses() {
             RepairReply::ExchangeSummary { report },
             RepairReply::Fenced { oldest: Some(TIME) },
             RepairReply::StaleLayout { version: 3 },
+            RepairReply::Digests { sums: vec![Some(ByteArray::new([1; 16])), None] },
             RepairReply::Sample { remainders: ByteBuf::from(vec![1; 18]) },
         ],
     );

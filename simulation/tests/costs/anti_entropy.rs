@@ -13,12 +13,14 @@ use quorate_catalog::{CatalogError, ObjectSettingsChange};
 use quorate_cluster::tables::{Level, OperatorCommand, RepairSettings, RowKey, TableId};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::ClusterOptions;
-use quorate_simulation::costs::Costs;
+use quorate_simulation::costs::{Cost, Costs};
 use quorate_store::{Batch, Family};
 use quorate_topology::DangerPolicy;
 
 use super::{TestCluster, assert_flat, cost_of, options, run};
 
+/// The task that compares digests.
+const COMPARISON: &str = "replica comparison";
 const JOURNAL: &[u8] = b"journal|";
 /// The prefix of the tombstone index for the table of objects.
 const TOMBSTONES: &[u8] = b"tombstone|\x01";
@@ -35,6 +37,7 @@ async fn repair_cost_of(work: impl Future) -> Costs {
     let tasks = [
         "repair",
         "repair round",
+        COMPARISON,
         "count of leaves",
         "hints",
         "peer request",
@@ -238,7 +241,7 @@ fn purging_and_idling_read_no_live_rows_or_votes() {
             harness.put(&bucket, 0..size, 2).await;
             harness.sleep(100).await;
             let idling = repair_cost_of(harness.sleep(60)).await;
-            for task in ["repair round", "count of leaves", "hints"] {
+            for task in ["repair round", COMPARISON, "count of leaves", "hints"] {
                 assert_eq!(idling.of(task).rows_read, 0, "{task} reads rows while idle");
                 assert_eq!(idling.of(task).leaves_read, 0, "{task} reads leaves while idle");
             }
@@ -452,5 +455,64 @@ fn journal_expires_while_a_replica_is_down() {
         harness.start(2).await;
         verify(harness).await;
         assert_replicas_hold(harness, 60, "the returned replica is behind");
+    });
+}
+
+/// Returns a bucket whose objects share one partition, once no round is due for several minutes.
+async fn verified_bucket(harness: &TestCluster, level: Level) -> BucketRecord {
+    let bucket = harness.bucket("loaded", level).await;
+    harness.sleep(20).await;
+    verify(harness).await;
+    verify(harness).await;
+    harness.sleep(10).await;
+    BucketRecord { index_shards: 1, ..BucketRecord::clone(&bucket) }
+}
+
+/// Writes new objects with small extents for `seconds`. The pauses are shorter than the delay of the
+/// registrar, so the replicas are hardly ever equal.
+async fn write_steadily(harness: &TestCluster, bucket: &BucketRecord, seconds: u64) {
+    let time = harness.cluster.world().time();
+    let until = time.elapsed() + Duration::from_secs(seconds);
+    for first in (1..).step_by(4).take_while(|_| time.elapsed() < until) {
+        harness.put(bucket, first..first + 4, 600).await;
+        time.sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[test]
+fn healthy_load_causes_no_round_and_an_idle_cluster_compares_nothing() {
+    const SECONDS: u64 = 70;
+    run(manual_rounds(), async |harness| {
+        let bucket = verified_bucket(harness, Level::Strong).await;
+
+        let loaded = cost_of(write_steadily(harness, &bucket, SECONDS)).await;
+        let settling = cost_of(harness.sleep(10)).await;
+        let idle = cost_of(harness.sleep(300)).await;
+
+        let comparing = loaded.of(COMPARISON);
+        // Each of three nodes calls each of two peers at most every 2 s.
+        assert!((1..=6 * (SECONDS / 2 + 1)).contains(&comparing.calls), "{comparing:?}");
+        assert_eq!((comparing.index_seeks, comparing.leaves_read), (0, 0), "{comparing:?}");
+        assert_eq!([&loaded, &settling, &idle].map(|it| it.of("repair round").calls), [0; 3]);
+        assert_eq!(idle.of(COMPARISON), Cost::default());
+    });
+}
+
+#[test]
+fn lost_row_of_a_busy_partition_is_repaired_within_seconds() {
+    run(manual_rounds(), async |harness| {
+        let bucket = verified_bucket(harness, Level::Strict).await;
+        harness.put(&bucket, 0..1, 1).await;
+        harness.sleep(10).await;
+        let (key, value) = objects(harness, 2).pop_first().unwrap();
+        let node = harness.node(2);
+        let row = RowKey::parse(TableId::Objects, &key.slice(4..)).unwrap();
+        let partition = row.partition(&node.coordinator.layout().unwrap());
+        let digest = Some(murmur128(&value[1..]).to_le_bytes());
+        assert!(node.coordinator.replica().erase(&row, partition, digest).await.unwrap());
+
+        write_steadily(harness, &bucket, 15).await;
+
+        assert_eq!(objects(harness, 2).get(&key), Some(&value));
     });
 }

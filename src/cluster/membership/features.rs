@@ -38,4 +38,6 @@ features! {
     UniformProtection = 16,
     /// Requests to one server that share an attachment. The previous release would close the connection.
     SharedAttachments = 16,
+    /// The request for the digests of partitions. The previous release would reject it.
+    DigestComparison = 16,
 }

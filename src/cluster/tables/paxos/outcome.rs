@@ -1,4 +1,4 @@
-//! The end of a Paxos operation: its result or error, and the repair of the replicas that missed it.
+//! The end of a Paxos operation: its result or error, and the wait for the remaining replicas.
 
 use std::sync::Arc;
 
@@ -99,7 +99,6 @@ impl ProposerDriver {
         }
         let acquire = || Arc::clone(&self.coordinator.background_permits).try_acquire_owned();
         let Some(Ok(permit)) = (!self.responses.is_empty()).then(acquire) else {
-            self.record_missed_replicas();
             return;
         };
         let tasks = Arc::clone(&self.coordinator.context.tasks);
@@ -107,18 +106,8 @@ impl ProposerDriver {
             while let Some(response) = self.responses.next().await {
                 drop(self.handle_response(response));
             }
-            self.record_missed_replicas();
             drop(permit);
         };
         tasks.spawn("late votes", late.boxed()).detach();
-    }
-
-    fn record_missed_replicas(&self) {
-        let has_not_accepted = |replica: &&NodeId| !self.accepted.contains(replica);
-        let missed: Vec<NodeId> =
-            self.plan.owners.iter().filter(has_not_accepted).copied().collect();
-        if !missed.is_empty() {
-            self.coordinator.record_missed(self.plan.partition, &missed);
-        }
     }
 }

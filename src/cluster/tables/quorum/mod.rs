@@ -60,7 +60,6 @@ use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_network::net::{HandlerError, Message, PeerError, Transport, call_in_bulk, call_large};
 
-use crate::tables::replica::diverged::DivergedPartitions;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hint_ledger::{HintLedger, HintStats};
 use crate::tables::replica::local::Replica;
@@ -153,8 +152,6 @@ pub struct CoordinatorState {
     pub(in crate::tables) repair_permits: Arc<Semaphore>,
     /// The ledger of hints stored on this node.
     pub(in crate::tables) hint_ledger: Arc<HintLedger>,
-    /// The partitions whose replicas may have diverged.
-    pub(in crate::tables) diverged: Arc<DivergedPartitions>,
     response_times: ResponseTimes,
     epoch_mismatches: Arc<EpochMismatchCounter>,
 }
@@ -183,7 +180,6 @@ impl QuorumCoordinator {
         let CoordinatorParts { replica, hint_ledger, layout, transport, peers, timeouts } = parts;
         let context = Arc::clone(&replica.context);
         let state = CoordinatorState {
-            diverged: DivergedPartitions::new(Arc::clone(&context.clock)),
             context,
             replica,
             layout,
@@ -197,18 +193,6 @@ impl QuorumCoordinator {
             epoch_mismatches: Arc::default(),
         };
         Self { shared: Arc::new(state) }
-    }
-
-    /// Records that these replicas may have missed a write for which no hint exists. Live replicas
-    /// are repaired soon, and the others are repaired when they return.
-    pub fn record_missed(&self, partition: Partition, replicas: &[NodeId]) {
-        let me = self.context.node;
-        let is_up = |replica_id: &NodeId| {
-            *replica_id == me || self.peers.liveness(*replica_id) == Liveness::Up
-        };
-        if replicas.iter().any(is_up) {
-            self.diverged.mark(partition);
-        }
     }
 
     /// Returns the ledger with approximate totals of the hints stored on this node.

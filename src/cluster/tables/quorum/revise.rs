@@ -73,10 +73,6 @@ impl QuorumCoordinator {
         let lost = &layout.rebalance().lost;
         let others = plan.owners.iter().filter(|node| **node != me && !lost.contains(node));
         let sent = others.map(|node| self.replicate(*node, row, plan.n, record.clone()));
-        let sent: Result<(), ReplicationError> = join_all(sent).await.into_iter().collect();
-        if sent.is_err() {
-            self.record_missed(plan.partition, &plan.owners);
-        }
-        sent
+        join_all(sent).await.into_iter().collect()
     }
 }

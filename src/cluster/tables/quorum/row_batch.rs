@@ -17,7 +17,6 @@ use crate::tables::replica::message::{
 };
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::consensus::majority;
-use quorate_base::ring::Partition;
 use quorate_base::types::{NodeId, SortedMap};
 
 use super::QuorumCoordinator;
@@ -65,23 +64,17 @@ impl QuorumCoordinator {
         self,
         node: NodeId,
         action: BatchAction,
-        rows: Vec<((usize, Partition), BatchRow)>,
+        rows: Vec<(usize, BatchRow)>,
     ) -> NodeResults {
-        let (places, rows): (Vec<(usize, Partition)>, Vec<BatchRow>) = rows.into_iter().unzip();
+        let (positions, rows): (Vec<usize>, Vec<BatchRow>) = rows.into_iter().unzip();
         let request = ReplicaRequest::Batch { rows, action };
-        let mut results = match self.call_replica(node, &request, Bytes::new()).await {
-            Ok((ReplicaReply::Batch { results }, _)) => results.into_iter(),
-            _ => Vec::new().into_iter(),
-        };
-        let mut successes = Vec::with_capacity(places.len());
-        for (position, partition) in places {
-            match (results.next().flatten(), action) {
-                (Some(result), _) => successes.push((position, result)),
-                (None, BatchAction::Read | BatchAction::ProbePrefixes) => {}
-                (None, _) => self.record_missed(partition, &[node]),
+        match self.call_replica(node, &request, Bytes::new()).await {
+            Ok((ReplicaReply::Batch { results }, _)) => {
+                let results = positions.into_iter().zip(results);
+                results.filter_map(|(position, result)| Some((position, result?))).collect()
             }
+            _ => Vec::new(),
         }
-        successes
     }
 }
 
@@ -90,9 +83,9 @@ impl RowBatch<'_> {
     fn send(&self, action: BatchAction) -> FuturesUnordered<BoxFuture<'static, NodeResults>> {
         let mut by_node = SortedMap::<NodeId, Vec<_>>::new();
         for (position, row) in self.rows.iter().enumerate() {
-            let Some(PlannedRow { plan, item, targets }) = row else { continue };
+            let Some(PlannedRow { item, targets, .. }) = row else { continue };
             for node in targets {
-                by_node.entry(*node).or_default().push(((position, plan.partition), item.clone()));
+                by_node.entry(*node).or_default().push((position, item.clone()));
             }
         }
         let calls = FuturesUnordered::new();

@@ -232,7 +232,6 @@ impl PageScan<'_> {
         responses.from_replicas.remove(index);
         let outlier = responses.replicas.remove(index);
         self.coordinator.record_lag(outlier, RequestKind::Scan);
-        self.coordinator.record_missed(plan.partition, &[outlier]);
     }
 
     async fn send(

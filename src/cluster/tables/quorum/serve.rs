@@ -15,7 +15,6 @@ use crate::tables::replica::digest::optional_digest;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{RowWrite, WritePurpose};
 use crate::tables::replica::key_intervals::end_of_scan_range;
-use crate::tables::replica::local::WriteResult;
 use crate::tables::replica::message::{
     HandoffRow, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
 };
@@ -183,13 +182,6 @@ impl QuorumCoordinator {
     async fn handle_write(&self, write: RowWrite<'_>) -> Result<ReplicaReply, HandlerError> {
         let (table, partition) = (write.row.table, write.partition);
         let written = self.replica.write(write).await;
-        // If this replica held data that the write lacked, schedule a repair to spread it. A newer
-        // version needs no repair, because the coordinator learns of that version and assigns a
-        // higher version.
-        let has_unshared_data = |result: &WriteResult| result.knew_more && result.newer.is_none();
-        if written.as_ref().is_ok_and(has_unshared_data) {
-            self.diverged.mark(partition);
-        }
         if matches!(written, Err(ReplicationError::Moved)) {
             return Ok(self.stale_layout_reply(table, partition));
         }
@@ -224,8 +216,6 @@ impl QuorumCoordinator {
                 Err(reply) => return reply,
                 Ok(location) => location,
             };
-            // A write that reaches this replica late may have reached no other replica.
-            self.diverged.mark(partition);
             let counted = !self.is_rebuilding(partition);
             durable.push(async move {
                 let (record, inline, purpose) = (&record, &inline, WritePurpose::Repair);

@@ -456,11 +456,8 @@ impl QuorumCoordinator {
                     reason: "this node's disk did not respond in time".into(),
                 })
             });
-            if result_sender.send(result).is_err() {
-                // The request that would have replicated the write was dropped, so schedule a
-                // repair.
-                coordinator.diverged.mark(partition);
-            }
+            // If the request was dropped, anti-entropy replicates the write.
+            drop(result_sender.send(result));
         };
         self.context.tasks.spawn("minting", task.boxed()).detach();
         result_receiver

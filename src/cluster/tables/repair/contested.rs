@@ -79,8 +79,6 @@ impl Coordinator {
         if matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_)) {
             self.rewrite_among(voters, row, usize::from(details.n), details.tombstone).await?;
         }
-        // The next exchange delivers the rewritten value to the remaining replicas.
-        self.diverged.mark(details.partition);
         Ok(())
     }
 }

@@ -269,7 +269,6 @@ impl Coordinator {
         if !self.replica.erase(row, plan.partition, Some(digest_of(&record))).await? {
             return Ok(RepairOutcome::Deferred);
         }
-        self.diverged.mark(plan.partition);
         Ok(RepairOutcome::Lost)
     }
 

@@ -7,6 +7,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows};
 
+use super::activity::ChangeCause;
 use super::digest::{Digest, digest_of};
 use super::error::ReplicationError;
 use super::local::{Replica, row_hash};
@@ -154,7 +155,7 @@ impl Replica {
             self.retire_votes(row.table, &key, stored, purged, batch)?;
         }
         self.context.retire_row_actor((row.table, row_hash(&key)));
-        self.index_change(batch, row, partition, (Some(value), None));
+        self.index_change(batch, row, partition, (Some(value), None), ChangeCause::Removal);
         if let Some(hook) = self.write_hooks.get(&row.table) {
             hook.discard(row, record_in(value), batch);
         }

@@ -21,7 +21,7 @@ use quorate_base::ring::Partition;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Family, RowUpdate, Rows, StoreError};
 
-use super::activity::Activity;
+use super::activity::{Activity, ChangeCause};
 use super::damage::RowDamage;
 use super::digest::digest_of;
 use super::error::ReplicationError;
@@ -309,8 +309,8 @@ impl Replica {
                     }
                 };
                 let merge_outcome = schema.merge_or_replace(local, &incoming)?;
-                let prepared =
-                    self.prepare_change(&write, &key, value, &incoming, merge_outcome.merged)?;
+                let (timed, merged) = ((&incoming, info.written_at()), merge_outcome.merged);
+                let prepared = self.prepare_change(&write, &key, value, timed, merged)?;
                 if reservations.has_any(row) {
                     arrived = schema.version_of(&incoming).map(|version| version.seen);
                     arrived.iter().for_each(|seen| reservations.pass_turn_if_seen(row, seen));
@@ -368,11 +368,14 @@ impl Replica {
                 let (assigned, clock) =
                     self.assign_under_lock(&write, &info, (&key, value), above)?;
                 let VersionedRecord { record, merged } = assigned;
-                let mut prepared = self.prepare_change(&write, &key, value, &record, merged)?;
+                let mut prepared =
+                    self.prepare_change(&write, &key, value, (&record, clock), merged)?;
                 let time = clock.0.to_le_bytes().to_vec();
                 prepared.batch.put(Family::Local, HYBRID_TIME_KEY, time);
                 dot_guard.is_exposed.store(true, Ordering::Release);
                 if on_versioned(record) == CallerWaiting::No {
+                    let partition = self.local_status.partition_now(write.row, write.partition);
+                    self.activity.record_abandoned_change(partition);
                     let reason = "the caller stopped waiting for the write";
                     return Err(ReplicationError::Busy(reason.to_owned()));
                 }
@@ -421,7 +424,7 @@ impl Replica {
         write: &RowWrite<'_>,
         key: &Bytes,
         value: Option<&[u8]>,
-        incoming: &Bytes,
+        (incoming, written_at): (&Bytes, HybridTime),
         merged: MergeEffect,
     ) -> Result<PreparedChange, ReplicationError> {
         let mut batch = Batch::new();
@@ -451,7 +454,8 @@ impl Replica {
         let missing = self.run_write_hook(&change, &mut batch)? == DataPresence::Missing;
         let stored = stored_value(RowFlags { presence, missing, n: write.n }, &record);
         let partition = self.local_status.partition_now(write.row, write.partition);
-        self.index_change(&mut batch, write.row, partition, (value, Some(&stored)));
+        let cause = ChangeCause::Write(written_at);
+        self.index_change(&mut batch, write.row, partition, (value, Some(&stored)), cause);
         batch.put(write.row.table.family(), key.clone(), stored);
         if value.is_some() {
             batch.note_replacement();
@@ -521,7 +525,14 @@ impl Replica {
                 if missing != flags.missing {
                     let stored = stored_value(RowFlags { missing, ..flags }, record);
                     let partition = self.local_status.partition_now(row, partition);
-                    self.index_change(&mut batch, row, partition, (Some(value), Some(&stored)));
+                    let values = (Some(value), Some(&stored[..]));
+                    self.index_change(
+                        &mut batch,
+                        row,
+                        partition,
+                        values,
+                        ChangeCause::DataPresence,
+                    );
                     batch.put(row.table.family(), key.clone(), stored);
                 }
                 Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })

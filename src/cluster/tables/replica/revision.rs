@@ -159,7 +159,8 @@ impl Replica {
                 epoch: None,
             };
             let merged = schema.merge(Some(record_in(local)), record)?.merged;
-            let prepared = self.prepare_change(&write, &key, value, record, merged)?;
+            let incoming = (record, schema.record_info(record)?.written_at());
+            let prepared = self.prepare_change(&write, &key, value, incoming, merged)?;
             let outcome = prepared.changed.is_some();
             Ok::<_, ReplicationError>(RowUpdate { batch: prepared.batch, outcome })
         });

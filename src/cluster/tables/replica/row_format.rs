@@ -11,6 +11,7 @@ use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family};
 
 use super::row_key::RowKey;
+use super::running_sums::LeafDeltas;
 use super::table::{Presence, TableId};
 
 const DELETED: u8 = 1;
@@ -178,15 +179,16 @@ pub(crate) fn contributions(row: RowHash, value: &[u8]) -> impl Iterator<Item = 
     std::iter::once((TreeEntry::Leaf(row.leaf()), element_of(row, value))).chain(counts)
 }
 
-/// Adds the Merkle tree updates for a row change to `batch`.
-pub(crate) fn update_merkle_tree(
+/// Adds the Merkle tree updates for a row change to `batch`, and returns those of the leaves.
+pub(super) fn update_merkle_tree(
     batch: &mut Batch,
     (row, hash): (&RowKey, RowHash),
     partition: Partition,
     (before, after): (Option<&[u8]>, Option<&[u8]>),
-) {
+) -> LeafDeltas {
+    let mut deltas = LeafDeltas::default();
     if row.table.is_full_copy() || has_bug("leaf-left-behind") {
-        return;
+        return deltas;
     }
     let mut sums: BTreeMap<(u8, TreeEntry), u128> = BTreeMap::new();
     let mut add = |value: &[u8], sign: fn(u128) -> u128| {
@@ -201,9 +203,16 @@ pub(crate) fn update_merkle_tree(
     if let Some(after) = after {
         add(after, |amount| amount);
     }
+    let mut unused = deltas.iter_mut();
     for ((n, sum), amount) in sums {
         batch.add(Family::Leaves, sum_key(row.table, n, partition, sum), amount);
+        if matches!(sum, TreeEntry::Leaf(_))
+            && let Some(delta) = unused.next()
+        {
+            *delta = (n, amount);
+        }
     }
+    deltas
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use quorate_base::merkle::RowHash;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, StoreError};
 
+use super::activity::ChangeCause;
 use super::error::ReplicationError;
 use super::journal::{self, JournalEntry};
 use super::local::Replica;
@@ -28,27 +29,34 @@ impl Replica {
         self.activity.request_purge(partition);
     }
 
+    /// Makes the digests forget the changes whose commits have failed.
+    pub(in crate::tables) fn observe_failed_commits(&self) {
+        self.activity.observe_failures(self.rows.failures());
+    }
+
     /// Waits until scans see all changes that were counted so far. An idle node does not write.
     pub(in crate::tables) async fn await_counted_changes(&self) -> Result<(), StoreError> {
         if self.rows.waiting() == 0 { Ok(()) } else { self.rows.barrier().await }
     }
 
     /// Adds the derived writes for a change between two stored values to `batch`. Every change of
-    /// a row must call this under the row lock.
+    /// a row must call this under the row lock. The digests include the change at once, so a caller
+    /// that then drops the batch must report that.
     pub(super) fn index_change(
         &self,
         batch: &mut Batch,
         row: &RowKey,
         partition: Partition,
         (before, after): (Option<&[u8]>, Option<&[u8]>),
+        cause: ChangeCause,
     ) {
         if row.table.is_full_copy() {
             return;
         }
         let now = self.context.clock.wall();
-        self.activity.record_change(partition);
         let hash = RowHash::of(&row.routing, &row.sort);
-        update_merkle_tree(batch, (row, hash), partition, (before, after));
+        let deltas = update_merkle_tree(batch, (row, hash), partition, (before, after));
+        self.activity.record_change(partition, deltas, cause, now);
 
         let before = before.map(RowFlags::of);
         let was_tombstone = before.is_some_and(|flags| flags.presence == Presence::Deleted);

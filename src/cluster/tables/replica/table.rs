@@ -437,6 +437,13 @@ pub struct RecordInfo {
     pub(crate) lineage: Option<Lineage>,
 }
 
+impl RecordInfo {
+    /// Returns the time of the write or rewrite, on which all replicas agree.
+    pub(super) fn written_at(&self) -> HybridTime {
+        self.stamp.time.max(self.ballot.time)
+    }
+}
+
 /// The [`Schema`] implementation for the record type `R`.
 pub(crate) struct SchemaOf<R>(std::marker::PhantomData<fn() -> R>);
 

@@ -1,7 +1,7 @@
-//! The notice that this node has restarted and may have missed writes.
+//! The notice that this node has restarted, which voids the verifications of its partitions.
 //!
-//! Gossip does not notice a quick restart. If the notice were lost too, the node would stay behind
-//! until the routine repair of each partition.
+//! Gossip does not notice a quick restart, and equal digests cause no round. If the notice were lost
+//! too, each partition would stay unverified until its routine round.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -29,8 +29,8 @@ use super::inventory::NodeReport;
 use super::message::{OperatorCommand, RepairOperation};
 use super::service::{PartitionScope, Repair};
 
-/// The maximum number of rounds that one check requests.
-const ROUND_REQUESTS_MAX: usize = 64;
+/// The maximum number of rounds that one check or comparison requests.
+pub(super) const ROUND_REQUESTS_MAX: usize = 64;
 
 const ROUND_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -115,22 +115,23 @@ impl Repair {
         }
         unscheduled.retain(|partition| affected.contains(partition));
         unscheduled.truncate(ROUND_REQUESTS_MAX);
+        // The next check repeats a failed request.
         join_all(unscheduled.into_iter().map(|it| self.request_round(&layout, it))).await;
         backlog.unverified = unverified.intersection(&affected).count() as u64;
         Ok(backlog)
     }
 
-    /// Asks the driver of a partition for an early round. The next check repeats a failed request.
-    async fn request_round(&self, layout: &Arc<Layout>, partition: Partition) {
+    /// Asks the driver of a partition for an early round. Returns whether the driver has agreed.
+    pub(super) async fn request_round(&self, layout: &Arc<Layout>, partition: Partition) -> bool {
         let replicas = ReplicaSet::of(layout, partition);
         let Some(driver) =
             self.coordinator.first_live(replicas.owners(self.max_replication_factor()))
         else {
-            return;
+            return false;
         };
         if driver == self.me() {
             self.expedite_partition(partition);
-            return;
+            return true;
         }
         let scope = PartitionScope { layout: Arc::clone(layout), partition };
         let request = self.call_with_timeout(
@@ -140,7 +141,7 @@ impl Repair {
             Bytes::new(),
             ROUND_REQUEST_TIMEOUT,
         );
-        drop(request.await);
+        request.await.is_ok()
     }
 
     fn uncertain_members(

@@ -126,7 +126,8 @@ impl Repair {
         })?;
         let exchange = self.context().now();
         let local_watermark = self.purge_watermarks(scope.partition);
-        let partition = scope.partition;
+        let (partition, state) =
+            (scope.partition, self.replica_state(scope.partition, scope.epoch()));
         let trees = self.read_trees(scope).await?;
         let shared = trees.roots.iter().filter(|(tree, _)| tree.n >= min_factor);
         let roots = shared.map(|(&tree, &root)| TreeRoot { tree, root }).collect();
@@ -173,7 +174,7 @@ impl Repair {
             session.finish().await?;
         }
         if session.report.complete {
-            self.record_exchange(partition, peer, quorum_status);
+            self.record_exchange(partition, peer, quorum_status, Some(state));
         }
         Ok((session.report, quorum_status))
     }

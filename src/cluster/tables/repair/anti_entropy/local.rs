@@ -12,6 +12,7 @@ use crate::tables::replica::purge_index::SelectedRows;
 use crate::tables::replica::row_format::{
     RowCounter, RowFlags, TreeEntry, contributions, parse_sum_key, record_in, sum_key, sums_prefix,
 };
+use crate::tables::replica::running_sums::LeafTotals;
 use crate::tables::replica::table::TableId;
 use quorate_base::merkle::{LeafSet, LeafSums, RowHash};
 use quorate_base::ring::Partition;
@@ -33,6 +34,8 @@ const REPLICATION_FACTOR_MAX: u8 = 31;
 pub(super) struct Trees {
     /// The leaves of each non-empty tree.
     pub(super) sums: BTreeMap<TreeId, LeafSums>,
+    /// The sum of those leaves for each replication factor.
+    pub(super) totals: LeafTotals,
     /// The number of rows whose data is missing on this node.
     pub(super) missing: u64,
     /// The number of tombstones in each table that has any.
@@ -63,6 +66,8 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
                 match sum {
                     TreeEntry::Leaf(leaf) => {
                         trees.sums.entry(TreeId { table, n }).or_default().add(leaf, amount);
+                        let total = trees.totals.entry(n).or_default();
+                        *total = total.wrapping_add(amount);
                     }
                     TreeEntry::RowCounter(RowCounter::Missing) => trees.missing += to_count(amount),
                     TreeEntry::RowCounter(RowCounter::Tombstones) => {

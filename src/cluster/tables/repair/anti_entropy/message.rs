@@ -38,6 +38,19 @@ pub(crate) struct TreeRoot {
     pub(crate) root: Root,
 }
 
+/// A partition whose digest the sender wants to compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DigestQuery {
+    #[serde(rename = "p")]
+    pub(crate) partition: Partition,
+    /// The partition's epoch in the sender's layout.
+    #[serde(rename = "e")]
+    pub(crate) epoch: u64,
+    /// The lowest replication factor of the rows that both nodes replicate.
+    #[serde(rename = "n")]
+    pub(crate) min_factor: u8,
+}
+
 /// An anti-entropy request. It always refers to one partition in the sender's layout.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RepairRequest {
@@ -113,6 +126,8 @@ pub(crate) enum RepairOperation {
     /// Returns the Paxos promises in the partition, starting at the key `from`. The sender is a
     /// joining replica.
     Promises { from: Bytes },
+    /// Returns the digests of these partitions, without the writes from the Unix second `cutoff` on.
+    Digests { cutoff: u64, queries: Vec<DigestQuery> },
 }
 
 /// An operator command for a node's anti-entropy.
@@ -232,6 +247,8 @@ pub(crate) enum RepairReply {
         #[serde(rename = "standing")]
         quorum_status: QuorumStatus,
     },
+    /// The digest for each query. If one is absent, the responder will start that comparison itself.
+    Digests { sums: Vec<Option<ByteArray<16>>> },
     /// The responder is rebuilding the partition.
     Rebuilding,
     /// The responder uses a different layout.

@@ -29,6 +29,15 @@ pub(super) static EXCHANGES: PerNode<IntCounterVec> = PerNode::new(|| {
     )
 });
 
+pub(super) static COMPARISONS: PerNode<IntCounterVec> = PerNode::new(|| {
+    metrics::counters(
+        "quorate_repair_comparisons_total",
+        "Number of times that this node compared the digest of a changed partition with another \
+         replica. The outcome label is equal, different or unknown (a digest was unavailable).",
+        &["outcome"],
+    )
+});
+
 pub(super) static ROUNDS: PerNode<IntCounterVec> = PerNode::new(|| {
     metrics::counters(
         "quorate_repair_rounds_total",

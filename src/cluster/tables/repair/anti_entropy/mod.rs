@@ -1,6 +1,7 @@
 //! Anti-entropy with Merkle trees (Dynamo §4.7). Replicas compare their data, transfer the
 //! differences, and verify that they are in sync. An *exchange* synchronizes two replicas of a
 //! partition. In a *repair round*, one replica is the [`hub`] and runs exchanges with all others.
+//! A [`comparison`] of digests finds the partitions that need a round before their routine one.
 //!
 //! # Invariants
 //! 1. A partition is verified as of time T only if every pair of its replicas was synchronized by
@@ -51,6 +52,8 @@ mod announcement;
 mod backlog;
 mod bucket_view;
 mod catch_up;
+mod comparison;
+mod debts;
 mod diff;
 mod fence;
 mod handoff;

@@ -123,6 +123,7 @@ impl Repair {
         let concerns_rows = !matches!(
             request.operation,
             RepairOperation::Restarted
+                | RepairOperation::Digests { .. }
                 | RepairOperation::Inventory
                 | RepairOperation::Control { .. }
         );
@@ -181,8 +182,7 @@ impl Repair {
         }
     }
 
-    /// Handles a request from the driver of a repair round or from a node that relays an operator
-    /// command.
+    /// Handles a request that is not part of an exchange.
     async fn handle_driver_request(
         self: &Arc<Self>,
         scope: &PartitionScope,
@@ -219,6 +219,9 @@ impl Repair {
                 let rows = self.purge(scope.partition, purge).await?;
                 without_attachment(RepairReply::Erased { rows })
             }
+            RepairOperation::Digests { cutoff, queries } => {
+                without_attachment(self.report_digests(&scope.layout, cutoff, &queries))
+            }
             RepairOperation::Expedite => {
                 self.expedite_partition(scope.partition);
                 without_attachment(RepairReply::Done)
@@ -253,13 +256,14 @@ impl Repair {
             });
         };
         let partition = scope.partition;
+        let state = self.replica_state(partition, scope.epoch());
         let is_settled = self.is_settled(scope).await?.then_some(true);
         let missing = self.missing_rows(partition).await?;
         let trees = self.read_trees(scope).await?;
         let local_watermark = self.purge_watermarks(partition);
         let differing = differing_trees(&trees.roots, roots, min_factor);
         if differing.is_empty() && local_watermark == watermark {
-            self.record_exchange(partition, peer, quorum_status);
+            self.record_exchange(partition, peer, quorum_status, Some(state));
         } else {
             self.open_exchanges.lock().start((partition, peer), exchange, watermark);
         }
@@ -443,7 +447,7 @@ impl Repair {
         }
         let missing = self.missing_rows(partition).await?;
         if let (Completion::Yes, Some(_)) = (complete, start_watermark) {
-            self.record_exchange(partition, peer, quorum_status);
+            self.record_exchange(partition, peer, quorum_status, None);
         }
         without_attachment(RepairReply::Finished { missing })
     }

@@ -63,6 +63,7 @@ impl Repair {
         let requested_at = self.requested_at.lock().unwrap_or_default();
         // The verification must not predate the operator's request, regardless of clock skew.
         let at = self.present().max(requested_at);
+        let changes = self.coordinator.replica().change_count(partition);
         let exchanges = self.sync_replicas(&scope, &live).await?;
         let in_sync = in_sync_replicas(&live, &exchanges.complete, &exchanges.missing);
         let verification = Verification {
@@ -72,7 +73,7 @@ impl Repair {
             missing: exchanges.missing.values().sum(),
         };
         let (full, agreed) = (verification.is_full(), verification.copies.len() == live.len());
-        self.publish_verification(&scope, verification).await?;
+        self.publish_verification(&scope, verification, changes).await?;
         probe::crash_point("partition verified, tombstones not purged yet");
         // A purge requires equal rows but not complete object data. Some data may be permanently
         // lost, and orphaned extents are freed only when the watermark rises.
@@ -128,11 +129,13 @@ impl Repair {
     }
 
     /// Stores a verification locally and on the other live replicas. Remote failures are ignored,
-    /// because a later round sends a new verification.
+    /// because a later round sends a new verification. `changes` is the partition's change count before
+    /// the exchanges.
     async fn publish_verification(
         &self,
         scope: &PartitionScope,
         verification: Verification,
+        changes: u64,
     ) -> Result<(), ReplicationError> {
         let others = verification.owners.iter().copied().filter(|replica| *replica != self.me());
         let others: Vec<NodeId> = others.filter(|replica| self.is_up(*replica)).collect();
@@ -145,7 +148,6 @@ impl Repair {
             )
         });
         let responses = futures_util::future::join_all(requests);
-        let changes = self.coordinator.replica().change_count(scope.partition);
         let (stored, _) = futures_util::future::join(
             self.verifications.record(scope.partition, verification.clone(), changes),
             responses,

@@ -46,9 +46,6 @@ const PARTITIONS_PER_POLL: usize = 512;
 /// The maximum pause between two routine repair rounds.
 const ROUND_SPACING_MAX: Duration = Duration::from_secs(2);
 
-/// The time that must pass after a partition was last marked as diverged before it is repaired.
-const QUIET_PERIOD: Duration = Duration::from_secs(2);
-
 /// The time for which a partial verification is accepted while all replicas are up.
 const PARTIAL_VERIFICATION_MAX_AGE: Duration = Duration::from_secs(10);
 
@@ -56,9 +53,9 @@ const PARTIAL_VERIFICATION_MAX_AGE: Duration = Duration::from_secs(10);
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Repair {
-    /// Returns two workers. One schedules repair rounds, and the other builds or checks the Merkle
-    /// leaves. Both stop when this service is dropped.
-    pub fn workers(self: &Arc<Self>) -> [Worker; 2] {
+    /// Returns the workers that schedule repair rounds, compare digests, and build or check the
+    /// Merkle leaves. They stop when this service is dropped.
+    pub fn workers(self: &Arc<Self>) -> [Worker; 3] {
         let rounds: Step<(Weak<Self>, ObservedState)> = |(repair, observed)| {
             async move { Some(repair.upgrade()?.start_due_rounds(observed)) }.boxed()
         };
@@ -66,6 +63,7 @@ impl Repair {
         [
             Worker::new("repair", NextStep::now(), state, rounds)
                 .counting("rounds", || metrics::ROUNDS.with_label_values(&["proven"]).get()),
+            self.comparison_worker(),
             self.maintenance_worker(),
         ]
     }
@@ -186,36 +184,6 @@ impl Repair {
     pub(super) fn expedite_partition(&self, partition: Partition) {
         self.schedule.lock().expedite(partition);
         self.wake.notify_one();
-    }
-
-    /// Schedules an early repair of the partitions that are marked as diverged.
-    fn expedite_diverged(self: &Arc<Self>, layout: &Arc<Layout>) {
-        for partition in self.coordinator.diverged.take_quiet(QUIET_PERIOD) {
-            let replica_set = ReplicaSet::of(layout, partition);
-            let replicas = replica_set.owners(self.max_replication_factor());
-            let Some(driver) = self.coordinator.first_live(replicas) else {
-                continue;
-            };
-            if driver == self.me() {
-                self.expedite_partition(partition);
-                continue;
-            }
-            let (repair, layout) = (Arc::downgrade(self), Arc::clone(layout));
-            let notify = async move {
-                let Some(repair) = repair.upgrade() else { return };
-                let scope = PartitionScope { layout, partition };
-                if repair
-                    .call(&scope, driver, RepairOperation::Expedite, Bytes::new())
-                    .await
-                    .is_err()
-                {
-                    // Mark the partition again, because another node may be the driver at the next
-                    // attempt.
-                    repair.coordinator.diverged.mark(partition);
-                }
-            };
-            self.context().tasks.spawn("repair hurry", notify.boxed()).detach();
-        }
     }
 
     /// Schedules an early repair of one partition, or of all partitions if `partition` is `None`.
@@ -383,15 +351,14 @@ struct ObservedState {
 }
 
 impl Repair {
-    /// Reacts to cluster events. Announces this node's start once, and schedules early repairs for
-    /// diverged or reassigned partitions and for peers that have returned.
+    /// Reacts to the events that void a verification, even if the replicas are equal. Announces this
+    /// node's start once, and schedules rounds for reassigned partitions and for returned peers.
     fn observe_cluster(self: &Arc<Self>, observed: &mut ObservedState) {
         let Ok(layout) = self.coordinator.layout() else { return };
         let has_returned = layout.is_sole_server() && self.take_own_return();
         if !std::mem::replace(&mut observed.announced, true) || has_returned {
             self.announce_restart(&layout);
         }
-        self.expedite_diverged(&layout);
         self.expedite_reassigned(&layout, observed);
         for node in layout.members().iter().map(|member| member.node) {
             let now = self.is_up(node);

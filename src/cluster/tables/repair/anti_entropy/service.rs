@@ -30,6 +30,7 @@ use quorate_network::net::{Message, PeerError, call_large};
 use quorate_store::{Batch, Family, Rows};
 
 use super::bucket_view::BucketView;
+use super::debts::{Debts, ReplicaState};
 use super::fence::FenceState;
 use super::inventory::NodeRepairStatus;
 use super::message::{REPAIR_SERVICE, RepairOperation, RepairReply, RepairRequest};
@@ -114,6 +115,7 @@ pub struct Repair {
     pub(super) all_flagged_at: Mutex<Option<u64>>,
     pub(super) journal_cutoffs: Mutex<Option<Arc<JournalCutoffs>>>,
     pub(super) schedule: Mutex<RepairSchedule>,
+    pub(super) debts: Mutex<Debts>,
     pub(super) wake: Arc<Notify>,
     pub(super) scans: Semaphore,
     pub(super) paused: AtomicBool,
@@ -207,6 +209,7 @@ impl Repair {
             all_flagged_at: Mutex::default(),
             journal_cutoffs: Mutex::default(),
             schedule: Mutex::default(),
+            debts: Mutex::default(),
             wake: Arc::default(),
             scans: Semaphore::new(SCANS_MAX),
             paused: AtomicBool::new(paused),
@@ -258,12 +261,15 @@ impl Repair {
         of.map(|((_, peer), quorum_status)| (*peer, *quorum_status)).collect()
     }
 
+    /// Records a complete exchange. `state` is the local state before it, if that is known.
     pub(super) fn record_exchange(
         &self,
         partition: Partition,
         peer: NodeId,
         quorum_status: QuorumStatus,
+        state: Option<ReplicaState>,
     ) {
+        self.debts.lock().record_exchange((partition, peer), state);
         self.exchanged.lock().insert((partition, peer), quorum_status);
     }
 

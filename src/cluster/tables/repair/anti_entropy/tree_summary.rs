@@ -38,7 +38,8 @@ impl Repair {
         cached.filter(|summary| self.is_current(partition, summary))
     }
 
-    /// Returns a summary that includes every change that was durable before this call.
+    /// Returns a summary that includes every change that was durable before this call. If no
+    /// change overlaps the read, it also seeds the partition's digest.
     pub(super) async fn tree_summary(
         &self,
         partition: Partition,
@@ -52,7 +53,10 @@ impl Repair {
         // A node that cannot write can still be a source of rows, but cannot cache the result.
         let changes = replica.await_counted_changes().await.is_ok().then_some(changes);
         let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition));
-        let Trees { sums, missing, tombstones } = trees.await?;
+        let Trees { sums, totals, missing, tombstones } = trees.await?;
+        if let Some(changes) = changes {
+            replica.activity.seed_sums(partition, changes, totals);
+        }
         let (watermarks, now) = (self.purge_watermarks(partition), self.context().clock.wall());
         replica.tombstones.correct(partition, &counts, &tombstones, watermarks, now);
         let tables_with_tombstones = tombstones.into_keys().collect();

@@ -329,7 +329,8 @@ impl Replica {
             };
             MergeEffect::Changed { record: write.record.clone(), bytes, presence: info.presence }
         };
-        let prepared = self.prepare_change(&write, locked.key, locked.row, write.record, merged)?;
+        let incoming = (write.record, info.written_at());
+        let prepared = self.prepare_change(&write, locked.key, locked.row, incoming, merged)?;
         let held = || locked.held().map(Bytes::copy_from_slice);
         Ok((prepared.batch, prepared.changed.or_else(held)))
     }
