@@ -142,6 +142,26 @@ impl TestCluster {
     }
 }
 
+/// Regression test for the seed 2555847836 of the scenario `available`.
+#[test]
+fn broken_link_to_the_first_peer_does_not_delay_the_fetch_of_a_layout() {
+    run(3, 3, async |harness| {
+        let next = doubled(&harness.layout(1)).unwrap();
+        for (from, to) in [(1, 2), (2, 1)] {
+            harness.cluster.world().network().cut(World::node_id(from), World::node_id(to));
+        }
+
+        let fetch = async {
+            harness.sleep(200).await;
+            // A rejected request reports the version in this way.
+            harness.node(2).membership.holder().hear(next.version());
+            harness.sleep(1_000).await;
+            assert!(harness.layout(2).version() >= next.version());
+        };
+        futures_util::future::join(Box::pin(harness.install(1, &next)), fetch).await;
+    });
+}
+
 #[test]
 fn new_partitions_inherit_the_watermarks_even_if_a_node_skips_layouts() {
     run(3, 3, async |harness| {

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, join, join_all, select};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use prometheus::IntCounterVec;
 
 use quorate_base::codec::{EncodeError, decode_format, encode_format, encode_message};
@@ -34,6 +36,12 @@ use super::layout_delta::{LayoutDelta, LayoutId};
 /// The time for which requests wait for the disk to store a layout, before they use it anyway. It is
 /// a tenth of the time for which they retry.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// The time without a fetched layout after which one more peer is asked.
+const HEDGE_DELAY: Duration = Duration::from_millis(250);
+
+/// The maximum number of concurrent fetches, each of which may transfer a whole layout.
+const CONCURRENT_FETCHES_MAX: usize = 4;
 
 // The node that starts a transfer counts it. The node that serves a fetch cannot, because it
 // handles the request twice if the response does not fit in one frame.
@@ -144,14 +152,11 @@ impl Membership {
         loop {
             let version = |layout: Arc<Layout>| layout.version().0;
             let own = self.holder.current().map_or(0, version);
-            for (node, peer_version) in self.peer_layout_versions() {
-                if peer_version > self.holder.current().map_or(0, version) {
-                    self.fetch_from(node).await;
-                }
+            self.fetch_after(own).await;
+            if self.holder.current().map_or(0, version) > own {
+                continue;
             }
-            let is_later =
-                *reported_versions.borrow_and_update() > self.holder.current().map_or(0, version);
-            if is_later && self.holder.current().map_or(0, version) == own {
+            if *reported_versions.borrow_and_update() > own {
                 // No live peer supplied that version. Forget it until it is reported again.
                 self.holder.reset_highest_known();
                 self.env.clock.sleep(POLL_INTERVAL).await;
@@ -177,9 +182,27 @@ impl Membership {
         versions.collect()
     }
 
-    /// Fetches and installs the layout of `node`, if that layout is later than the active one.
-    async fn fetch_from(&self, node: NodeId) {
-        let Some(layout) = self.fetch_layout(node).await else { return };
+    /// Asks the peers in turn until a layout after version `own` is active. A peer that does not
+    /// respond, for example behind a broken link, delays the next one only briefly (I17).
+    async fn fetch_after(&self, own: u64) {
+        let mut untried = self.peer_layout_versions().into_iter().filter(|it| it.1 > own);
+        let (clock, mut fetches) = (&*self.env.clock, FuturesUnordered::new());
+        while self.holder.current().is_none_or(|active| active.version().0 <= own) {
+            if fetches.len() < CONCURRENT_FETCHES_MAX
+                && let Some((node, _)) = untried.next()
+            {
+                fetches.push(async move { (node, self.fetch_layout(node).await) }.boxed());
+            }
+            match timeout_at(clock, deadline_in(clock, HEDGE_DELAY), fetches.next()).await {
+                Some(Some((node, Some(layout)))) => self.install_fetched(node, layout).await,
+                Some(None) => return,
+                Some(Some((_, None))) | None => {}
+            }
+        }
+    }
+
+    /// Installs the layout of `node`, if that layout is later than the active one.
+    async fn install_fetched(&self, node: NodeId, layout: Layout) {
         if layout.member(self.identity().node).is_none() && self.holder.current().is_none() {
             return log::debug!(%node, "ignored a peer's layout that does not include this node");
         }
