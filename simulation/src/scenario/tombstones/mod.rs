@@ -163,8 +163,25 @@ async fn run_phases(
     cluster.put_back(node, rows);
     cluster.start(node);
     cluster.all_up(Duration::from_secs(30)).await?;
+    rebuild_if_stuck(cluster, node).await?;
     check_expected_state(cluster, state, plan, &expected_keys).await?;
     wait_for_purge(cluster, plan).await
+}
+
+/// Rebuilds a restored node that can never catch up. A real node exits when it detects its rollback,
+/// whereas this one keeps running. It then registers no hinted extent, which blocks reassignments.
+async fn rebuild_if_stuck(cluster: &Arc<Cluster>, id: NodeId) -> anyhow::Result<()> {
+    // The old rows first get their chance to spread.
+    cluster.world().time().sleep(Duration::from_secs(10)).await;
+    let node = cluster.node(id).context("the restored node is down")?;
+    let has_stopped = node.membership.verdict().borrow().is_some();
+    if has_stopped && node.blobs.registrar().register_pending().await.is_err() {
+        drop(node);
+        cluster.wipe(id)?;
+        cluster.start(id);
+        cluster.all_up(Duration::from_secs(30)).await?;
+    }
+    Ok(())
 }
 
 /// A node and an earlier snapshot of its rows.
