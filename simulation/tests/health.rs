@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::TryStreamExt;
 use quorate_admin::admin_api::{ClusterStatus, HealthLevel};
 use quorate_admin::object_health::{Evidence, ListCursor, ListQuery};
@@ -13,18 +14,21 @@ use quorate_catalog::{CatalogError, NewObject, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_maintenance::GcSettings;
 use quorate_node::Node;
+use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_topology::{DangerPolicy, StageRequest, StagedChange};
+use quorate_values::{KvBase, Values};
 
 const BUCKET: &str = "health";
 
 /// The number of small objects, which is enough to populate all 16 index shards.
 const SMALL_OBJECTS: usize = 160;
 const LARGE_OBJECTS: usize = 8;
+const ENTRIES: u64 = 60;
 
 /// The health codes about quorums. They are critical even if the only requests that would fail are
 /// writes or reads of nonexistent keys.
@@ -60,6 +64,11 @@ struct TestCluster {
 
 fn key(name: &str) -> Key {
     Key::new(name.to_owned()).unwrap()
+}
+
+fn summary_of<'a>(status: &'a ClusterStatus, code: &str) -> &'a str {
+    let finding = status.health.findings.iter().find(|finding| finding.code == code);
+    finding.map_or("", |finding| &finding.summary)
 }
 
 fn codes(status: &ClusterStatus) -> BTreeSet<&str> {
@@ -126,6 +135,34 @@ impl TestCluster {
     async fn get(&self, name: &str) -> Result<(), CatalogError> {
         let reader = self.node(1).catalog.get_object(&self.bucket(), &key(name), None).await?;
         reader.read(0..u64::MAX).try_for_each(|_| async { Ok(()) }).await
+    }
+
+    /// Creates a bucket that has only [`ENTRIES`] key-value entries.
+    async fn fill_with_entries(&self, name: &str, n: u8, mode: KvMode) {
+        let mut request =
+            CreateBucket::new(name.parse().unwrap(), OwnerId("o".into()), Level::Strong);
+        (request.n, Arc::make_mut(&mut request.settings).kv) = (Some(n), mode);
+        let node = self.node(1);
+        let bucket = node.registry().create_bucket(request).await.unwrap();
+        for number in 0..ENTRIES {
+            let (key, value) = (key(&number.to_string()), Bytes::from_static(b"value"));
+            let write = (mode.default_level(bucket.level), KvBase::Anything);
+            Box::pin(node.catalog.kv().put(&bucket, &key, write, value)).await.unwrap();
+        }
+        self.sleep(30).await;
+    }
+
+    /// Returns the number of a bucket's entries whose read fails.
+    async fn failing_entries(&self, name: &str) -> u64 {
+        let (node, mut failing) = (self.node(1), 0);
+        let bucket = node.registry().bucket(name).unwrap();
+        let level = bucket.settings.kv.default_level(bucket.level);
+        for number in 0..ENTRIES {
+            let key = key(&number.to_string());
+            let read = Box::pin(node.catalog.kv().get(&bucket, &key, level)).await;
+            failing += u64::from(read.is_err());
+        }
+        failing
     }
 
     async fn failures(&self) -> Failures {
@@ -418,6 +455,57 @@ fn new_cluster_has_time_for_its_first_verification_although_a_report_is_late() {
         harness.sleep(120).await;
         let overdue = harness.status().await;
         assert!(codes(&overdue).contains("NOT_PROVEN"), "{:#?}", overdue.health);
+        harness.shut_down();
+    }))
+    .unwrap();
+}
+
+#[test]
+fn unreadable_entries_are_counted_and_their_buckets_are_named() {
+    simulate(Box::pin(async {
+        // With five replicas, the bucket of the objects survives the outage.
+        let setup = Setup { nodes: 5, n: 5, level: Level::Strong, code: None };
+        let harness = TestCluster::new(1, setup).await;
+        harness.fill_with_entries("leases", 3, KvMode::Strong).await;
+        harness.fill_with_entries("carts", 3, KvMode::Siblings).await;
+
+        harness.stop(&[2, 3]).await;
+
+        let (status, failing) = (harness.status().await, harness.failing_entries("leases").await);
+        assert!((2..ENTRIES).contains(&failing), "{failing} reads fail");
+        assert_eq!(harness.failing_entries("carts").await, 0, "fallback nodes complete the quorum");
+        assert_eq!(status.objects.unwrap().unreadable_entries, failing);
+        let unreadable = summary_of(&status, "OBJECTS_UNREADABLE");
+        let expected = format!("{failing} key-value entries in leases cannot be read");
+        assert!(unreadable.contains(&expected), "{:#?}", status.health);
+        let (_, buckets) =
+            summary_of(&status, "PARTITION_UNAVAILABLE").split_once("affected buckets: ").unwrap();
+        assert!(buckets.contains("leases") && !buckets.contains(BUCKET), "{buckets}");
+
+        for number in [2, 3] {
+            harness.cluster.start(World::node_id(number));
+        }
+        harness.sleep(60).await;
+        assert_eq!(harness.status().await.objects.unwrap().unreadable_entries, 0);
+        harness.shut_down();
+    }))
+    .unwrap();
+}
+
+#[test]
+fn entries_without_any_running_replica_have_an_unknown_number() {
+    simulate(Box::pin(async {
+        let setup = Setup { nodes: 3, n: 3, level: Level::Strong, code: None };
+        let harness = TestCluster::new(1, setup).await;
+        harness.fill_with_entries("leases", 1, KvMode::Strong).await;
+
+        harness.stop(&[3]).await;
+
+        let status = harness.status().await;
+        assert!(harness.failing_entries("leases").await > 0);
+        let unreadable = summary_of(&status, "OBJECTS_UNREADABLE");
+        assert!(unreadable.starts_with("an unknown number of keys"), "{:#?}", status.health);
+        assert!(summary_of(&status, "PARTITION_UNAVAILABLE").ends_with("affected buckets: leases"));
         harness.shut_down();
     }))
     .unwrap();

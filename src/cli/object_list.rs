@@ -65,6 +65,7 @@ pub(super) async fn run(
         all.objects.extend(page.objects);
         all.examined += page.examined;
         all.unreadable_omitted += page.unreadable_omitted;
+        all.unreadable_entries = page.unreadable_entries;
         all.skipped.extend(page.skipped);
         all.next = page.next;
     }
@@ -90,6 +91,9 @@ fn render(list: &ObjectList, state: &str) -> String {
              quorate object list --unreadable\n",
             counted(list.unreadable_omitted, "unreadable object")
         ));
+    }
+    for (bucket, entries) in &list.unreadable_entries {
+        text.push_str(&format!("Unreadable key-value entries in {bucket}: {entries}\n"));
     }
     for skipped in &list.skipped {
         let (shard, bucket, reason) = (skipped.shard, &skipped.bucket, &skipped.reason);
@@ -127,6 +131,16 @@ fn row(object: &ListedObject) -> [String; 6] {
 #[cfg(test)]
 mod tests {
     use super::{Availability, ListedObject, ObjectList, ObjectPart, render};
+
+    #[test]
+    fn buckets_with_unreadable_entries_are_named() {
+        let unreadable_entries = [("leases".to_owned(), 7)].into();
+
+        let output =
+            render(&ObjectList { unreadable_entries, ..ObjectList::default() }, "unreadable");
+
+        assert!(output.ends_with("Unreadable key-value entries in leases: 7\n"), "{output}");
+    }
 
     #[test]
     fn a_key_cannot_add_lines_or_escape_sequences_to_the_table() {

@@ -83,7 +83,7 @@ def test_unreadable_fragments_are_critical_although_every_quorum_is_up(small_clu
     cluster.wait_until_connected()
     wait_for(first, lambda: report(first, "status")["objects"]["complete"])
     assert report(first, "status")["objects"] == {
-        "examined": 3, "degraded": 0, "unreadable": 0, "lost": 0, "complete": True,
+        "examined": 3, "degraded": 0, "unreadable": 0, "lost": 0, "unreadable_entries": 0, "complete": True,
     }  # fmt: skip
 
 

@@ -1,5 +1,7 @@
 //! API types for objects below full redundancy and recorded data loss.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use quorate_blob::Availability;
@@ -17,6 +19,9 @@ pub struct ObjectCounts {
     pub unreadable: u64,
     /// The number of versions whose data is lost.
     pub lost: u64,
+    /// The number of key-value entries that cannot be read until nodes or disks return.
+    #[serde(default)]
+    pub unreadable_entries: u64,
     /// Whether every object was examined. If not, the counts are lower bounds.
     pub complete: bool,
 }
@@ -89,6 +94,10 @@ pub struct ObjectList {
     pub examined: u64,
     /// The number of unreadable objects that were omitted because only lost objects were requested.
     pub unreadable_omitted: u64,
+    /// The known number of unreadable key-value entries in each bucket that has any. It is empty
+    /// before the last page, and if only lost objects were requested.
+    #[serde(default)]
+    pub unreadable_entries: BTreeMap<String, u64>,
     /// The index shards that could not be examined.
     pub skipped: Vec<SkippedShard>,
     /// The cursor of the next page; `null` after the last page.

@@ -1,5 +1,6 @@
 //! The backend of `quorate object list`, `quorate loss` and the cluster health probe.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::admin_api::{
@@ -7,6 +8,7 @@ use crate::admin_api::{
     ObjectPart, SkippedShard,
 };
 use crate::object_health::{Evidence, ListQuery};
+use quorate_blob::Availability;
 use quorate_catalog::{ObjectAtRisk, WeakestPart};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -56,9 +58,15 @@ impl AdminBackend {
             Some(name) => vec![self.bucket_record(name)?],
             None => self.node.registry.buckets(),
         };
-        let query =
-            ListQuery { buckets, at_least: query.state, cursor: cursor.unwrap_or_default() };
-        let page = self.node.object_monitor.list(query).await;
+        let (at_least, cursor) = (query.state, cursor.unwrap_or_default());
+        let page = self.node.object_monitor.list(ListQuery { buckets, at_least, cursor }).await;
+        let mut unreadable_entries = BTreeMap::new();
+        if page.next.is_none() && at_least != Availability::Lost {
+            let objects = self.node.object_monitor.gather_cached().await;
+            let objects = objects.map_err(|it| self.admin_error(ErrorKind::Unavailable, &it))?;
+            unreadable_entries = self.node.unreadable_entries(&objects.tally);
+            unreadable_entries.retain(|name, _| query.bucket.as_ref().is_none_or(|it| it == name));
+        }
         let skipped = page.skipped.into_iter().map(|(bucket, shard, error)| SkippedShard {
             bucket,
             shard,
@@ -68,6 +76,7 @@ impl AdminBackend {
             objects: page.objects.into_iter().map(listed_object).collect(),
             examined: page.examined,
             unreadable_omitted: page.unreadable_omitted,
+            unreadable_entries,
             skipped: skipped.collect(),
             next: page.next.map(|cursor| cursor.to_string()),
         })

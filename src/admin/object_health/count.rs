@@ -12,7 +12,9 @@ use bytes::Bytes;
 use quorate_base::env::{Monotonic, log};
 use quorate_base::ring::ScanRange;
 use quorate_blob::Availability;
-use quorate_catalog::{Assignment, InspectError, InspectedPage, Pace, ShardCursor, WeakestPart};
+use quorate_catalog::{
+    Assignment, InspectError, InspectedPage, Pace, PartHealth, ShardCursor, WeakestPart,
+};
 use quorate_registry::{BucketRecord, ShardId, bucket_of};
 
 use super::exposure::Exposure;
@@ -107,6 +109,9 @@ impl Scanner {
                 } else if is_stored {
                     self.count_from_total(count, target, worst).await?;
                 }
+                if is_stored && !assignment.down().is_empty() {
+                    self.count_entries(count, target).await?;
+                }
             }
         }
         self.add(count, |tally| tally.base.is_partial |= count.missing.is_partial)
@@ -183,6 +188,27 @@ impl Scanner {
             let incomplete = reported.iter().flat_map(|page| &page.incomplete_partitions);
             tally.base.incomplete_partitions.extend(incomplete);
             tally.add(shard, scan_range, ShardTally { unreadable, ..ShardTally::default() });
+        })
+    }
+
+    /// Counts the key-value entries of a scan range if they lack a read quorum.
+    async fn count_entries(&self, count: &Count, target: Target<'_>) -> Option<()> {
+        let (Target { bucket, shard, scan_range }, catalog) = (target, &self.monitor.catalog);
+        let (layout, down) = (count.assignment.layout(), count.assignment.down());
+        let reads = (bucket.n, bucket.settings.kv.default_level(bucket.level));
+        let rows =
+            PartHealth::of_rows(layout, scan_range.partition, reads, &|it| !down.contains(&it));
+        // Without any replica, the search has reported the whole shard.
+        if !rows.is_ok_and(|it| it.availability == Availability::Unreadable && it.available > 0) {
+            return Some(());
+        }
+        let stored = catalog.stored_entries(scan_range).await;
+        let is_partial =
+            stored.is_err() || catalog.coordinator().is_rebuilding(scan_range.partition);
+        let counts = ShardTally { unreadable_entries: stored.unwrap_or(0), ..<_>::default() };
+        self.add(count, |tally| {
+            tally.base.is_partial |= is_partial;
+            tally.add(shard, scan_range, counts);
         })
     }
 

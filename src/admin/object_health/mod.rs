@@ -1,10 +1,11 @@
-//! Cluster-wide counts of degraded, unreadable and lost objects.
+//! Cluster-wide counts of degraded, unreadable and lost objects, and of unreadable key-value entries.
 //!
 //! Each index shard, or each range of a split shard, is counted by the first running node in its
 //! preference list. That node uses stored totals (`count`), and examines the objects that the fetch
 //! queues name (`missing`). It reads all objects only if an outage exceeds what their write quorum
 //! can spare (`exposure`), if data may have been destroyed (`search_duty`), and in the paced
-//! `verification`. The writes of sloppy buckets are checked individually (`sloppy`).
+//! `verification`. The writes of sloppy buckets are checked individually (`sloppy`). An entry
+//! has no data apart from its row, so entries are always counted from the totals.
 //!
 //! `quorate status` gathers the counts of all nodes, together with their records of shards that
 //! lost all replicas.

@@ -10,7 +10,7 @@ use quorate_blob::Availability;
 use quorate_catalog::InspectedPage;
 use quorate_registry::ShardId;
 
-/// Counts of the objects in one index shard that clients cannot read.
+/// Counts of the objects and entries in one index shard that clients cannot read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShardTally {
@@ -19,8 +19,10 @@ pub struct ShardTally {
     pub unreadable: u64,
     /// Number of object versions whose data is lost.
     pub lost: u64,
+    /// Number of key-value entries without a read quorum.
+    pub unreadable_entries: u64,
     /// Whether every replica of the shard, or of one of its ranges, is down, so that some objects
-    /// cannot be counted.
+    /// and entries cannot be counted.
     pub is_offline: bool,
 }
 
@@ -29,6 +31,7 @@ impl ShardTally {
     pub(super) const fn add(&mut self, other: Self) {
         self.unreadable = self.unreadable.saturating_add(other.unreadable);
         self.lost = self.lost.saturating_add(other.lost);
+        self.unreadable_entries = self.unreadable_entries.saturating_add(other.unreadable_entries);
         self.is_offline |= other.is_offline;
     }
 
@@ -39,6 +42,7 @@ impl ShardTally {
         let affected = self.affected().max(other.affected());
         self.lost = self.lost.max(other.lost);
         self.unreadable = affected - self.lost;
+        self.unreadable_entries = self.unreadable_entries.max(other.unreadable_entries);
         self.is_offline |= other.is_offline;
     }
 
@@ -61,7 +65,7 @@ pub struct Tally {
     pub examined: u64,
     /// Number of object versions that are readable with reduced redundancy.
     pub degraded: u64,
-    /// The shards that contain unreadable or lost objects.
+    /// The shards that contain unreadable or lost objects, or unreadable entries.
     pub shards: BTreeMap<ShardId, ShardTally>,
     /// Partitions in which referenced data would be missing even if every node were up.
     pub incomplete_partitions: BTreeSet<Partition>,
@@ -86,6 +90,12 @@ impl Tally {
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.shards.values().map(|shard| shard.lost).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the number of key-value entries without a read quorum.
+    #[must_use]
+    pub fn unreadable_entries(&self) -> u64 {
+        self.shards.values().map(|shard| shard.unreadable_entries).fold(0, u64::saturating_add)
     }
 
     /// Returns whether every object was examined and has full redundancy.
@@ -149,7 +159,7 @@ mod tests {
 
     fn tally(index: u16, unreadable: u64, lost: u64) -> Tally {
         let shard = ShardId { bucket: BucketId::from_bytes([1; 16]), index };
-        let counts = ShardTally { unreadable, lost, is_offline: false };
+        let counts = ShardTally { unreadable, lost, ..ShardTally::default() };
         Tally { degraded: 2, shards: [(shard, counts)].into(), ..Tally::default() }
     }
 

@@ -165,10 +165,7 @@ pub(super) fn level(parts: &RequestParts, bucket: &BucketRecord) -> Result<Level
     if bucket.settings.kv == KvMode::Strong {
         return strong_level(parts, named);
     }
-    let default_level = match bucket.level {
-        Level::Strict | Level::Strong => Level::Quorum,
-        level => level,
-    };
+    let default_level = bucket.settings.kv.default_level(bucket.level);
     let number = |name: &str| parse_replica_count(parts, name, bucket.n);
     let (r, w) = (number("r")?, number("w")?);
     let Some(text) = named else {

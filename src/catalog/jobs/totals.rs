@@ -30,7 +30,7 @@ use quorate_store::{Batch, Family, KeyRange, MetaStore, StoreError, Visit, decod
 
 use super::cursor::ROWS_READ;
 use super::entries::{SHARD_BYTES, key_stem};
-use super::form::RowForm;
+use super::form::{RowForm, RowKind};
 use super::index::JobIndex;
 
 /// The totals in [`Family::Leaves`], keyed by shard, first key of the cell, a zero byte and form.
@@ -307,7 +307,16 @@ impl Catalog {
         Ok(self.totals_of(scan_range).await?.of(|form| form.kind.is_version()).objects)
     }
 
-    /// Returns the index shards of which this node may store object versions, or `None` while the
+    /// Returns the number of key-value entries of `scan_range` in this node's rows.
+    ///
+    /// # Errors
+    /// Returns an error if storage fails.
+    #[boxed]
+    pub async fn stored_entries(&self, scan_range: &ScanRange) -> Result<u64, CatalogError> {
+        Ok(self.totals_of(scan_range).await?.of(|form| form.kind == RowKind::Value).objects)
+    }
+
+    /// Returns the index shards of which this node may store versions or entries, or `None` while the
     /// job index is incomplete.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use crate::rows::{
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
-use quorate_base::ring::{Partition, ScanRange};
+use quorate_base::ring::{Layout, Partition, ScanRange};
 use quorate_base::types::NodeId;
 use quorate_blob::{Availability, ExtentHealth, ExtentRef, ObjectName, RoutedExtent};
 use quorate_cluster::membership::Liveness;
@@ -89,6 +89,32 @@ pub struct PartHealth {
     pub available: usize,
     /// The number of replicas or fragments that should exist.
     pub wanted: usize,
+}
+
+impl PartHealth {
+    /// Returns the availability of the rows in `partition` that are read at this replication factor
+    /// and level. `is_up` tells whether a node counts toward a quorum.
+    ///
+    /// # Errors
+    /// Returns an error if no node has capacity.
+    pub fn of_rows(
+        layout: &Layout,
+        partition: Partition,
+        (n, level): (u8, Level),
+        is_up: &dyn Fn(NodeId) -> bool,
+    ) -> Result<Self, CatalogError> {
+        let plan = ReplicaPlan::for_partition(layout, partition, n.into(), level)?;
+        let count_up = |nodes: &[NodeId]| nodes.iter().filter(|node| is_up(**node)).count();
+        let (available, wanted) = (count_up(&plan.owners), plan.owners.len());
+        let availability = if available == wanted {
+            Availability::Complete
+        } else if available + count_up(&plan.fallbacks) >= plan.level.reads_in(layout, wanted) {
+            Availability::Degraded
+        } else {
+            Availability::Unreadable
+        };
+        Ok(Self { part: WeakestPart::Metadata, availability, available, wanted })
+    }
 }
 
 /// An object version that is not at full redundancy.
@@ -391,22 +417,10 @@ impl Catalog {
         key: &[u8],
     ) -> Result<PartHealth, CatalogError> {
         let layout = self.coordinator.layout()?;
-        let (partition, n) = (layout.partition_of_key(routing, key), usize::from(bucket.n));
-        let plan = ReplicaPlan::for_partition(&layout, partition, n, bucket.level)?;
         let (me, peers) = (self.coordinator.context().node, self.coordinator.peers());
-        let count_up = |nodes: &[NodeId]| {
-            let is_up = |node: &&NodeId| **node == me || peers.liveness(**node) == Liveness::Up;
-            nodes.iter().filter(is_up).count()
-        };
-        let (available, wanted) = (count_up(&plan.owners), plan.owners.len());
-        let availability = if available == wanted {
-            Availability::Complete
-        } else if available + count_up(&plan.fallbacks) >= plan.level.reads_in(&layout, wanted) {
-            Availability::Degraded
-        } else {
-            Availability::Unreadable
-        };
-        Ok(PartHealth { part: WeakestPart::Metadata, availability, available, wanted })
+        let is_up = |node| node == me || peers.liveness(node) == Liveness::Up;
+        let partition = layout.partition_of_key(routing, key);
+        PartHealth::of_rows(&layout, partition, (bucket.n, bucket.level), &is_up)
     }
 
     async fn list_one_replica(

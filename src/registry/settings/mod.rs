@@ -36,6 +36,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::types::Code;
+use quorate_cluster::tables::Level;
 
 use super::records::OwnerId;
 
@@ -164,10 +165,20 @@ pub enum KvMode {
 }
 
 impl KvMode {
+    /// Returns the level of a request that names none, in a bucket with this `level`.
+    #[must_use]
+    pub const fn default_level(self, level: Level) -> Level {
+        match (self, level) {
+            (Self::Strong, _) => Level::Strong,
+            (Self::Siblings, Level::Strict | Level::Strong) => Level::Quorum,
+            (Self::Siblings, level) => level,
+        }
+    }
+
     /// Returns the mode of a new bucket whose creator names none. Siblings use fallback nodes, so
     /// only a sloppy level selects them.
     #[must_use]
-    pub const fn for_level(level: quorate_cluster::tables::Level) -> Self {
+    pub const fn for_level(level: Level) -> Self {
         if level.is_sloppy() { Self::Siblings } else { Self::Strong }
     }
 

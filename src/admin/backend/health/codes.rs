@@ -342,8 +342,8 @@ health_codes! {
         action: "Keep all disks running, and leave free space. The objects are rewritten automatically; \
             `quorate transfers` shows the progress.";
     ObjectsUnreadable = "OBJECTS_UNREADABLE", Critical,
-        meaning: "Some objects cannot be read because nodes or disks are down, or because \
-            their only copy is on a disk that was replaced or retired.",
+        meaning: "Some objects or key-value entries cannot be read because nodes or disks are down, \
+            or because their only copy is on a disk that was replaced or retired.",
         action: "Bring back those nodes and disks. `quorate object list --unreadable` lists the \
             objects.";
     ObjectsZoneUnsafe = "OBJECTS_ZONE_UNSAFE", Warning,

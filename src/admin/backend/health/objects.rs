@@ -1,4 +1,4 @@
-//! Health findings about degraded, unreadable and lost objects.
+//! Health findings about degraded, unreadable and lost objects, and about unreadable key-value entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,10 @@ use crate::backend::LocalNode;
 use crate::backend::status::urgency;
 use crate::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
 use quorate_base::env::{deadline_in, log, timeout_at};
-use quorate_base::types::{SortSmall, counted};
+use quorate_base::ring::Partition;
+use quorate_base::types::{NodeId, SortSmall, counted};
+use quorate_blob::Availability;
+use quorate_catalog::PartHealth;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Inventory, Level};
 use quorate_registry::{BucketRecord, ShardId};
@@ -76,7 +79,60 @@ impl dyn LocalNode {
         if let Some(objects) = objects {
             self.add_object_health(&mut status, &objects);
         }
+        self.name_unavailable_buckets(&mut status);
         status
+    }
+
+    /// Adds the buckets whose reads fail to the finding about partitions without a quorum.
+    fn name_unavailable_buckets(&self, status: &mut ClusterStatus) {
+        let is_about_quorums =
+            |it: &&mut Finding| HealthCode::of(it) == Some(HealthCode::PartitionUnavailable);
+        let finding = status.health.findings.iter_mut().find(is_about_quorums);
+        let Some((finding, layout)) = finding.zip(self.membership.holder().current()) else {
+            return;
+        };
+        let (unavailable, uncounted) =
+            (&status.without_quorum.all.partitions, self.topology.uncounted(&layout));
+        let lacks_quorum = |bucket: &BucketRecord, partition: Partition| {
+            let counts = |node: NodeId| {
+                self.coordinator.is_live(node)
+                    && uncounted.get(&node).is_none_or(|it| !it.contains(&partition))
+            };
+            let fails = |level| {
+                PartHealth::of_rows(&layout, partition, (bucket.n, level), &counts).is_ok_and(
+                    |it| it.available == 0 || it.availability == Availability::Unreadable,
+                )
+            };
+            unavailable.contains(&partition.as_u32())
+                && (fails(bucket.level) || fails(bucket.settings.kv.default_level(bucket.level)))
+        };
+        let mut names = Vec::new();
+        for bucket in self.registry.buckets() {
+            let mut partitions =
+                ShardId::all_of(&bucket).flat_map(|(_, shard)| layout.partitions_of_shard(&shard));
+            if partitions.any(|partition| lacks_quorum(&bucket, partition)) {
+                names.push(bucket.name.to_string());
+            }
+        }
+        if names.is_empty() {
+            return;
+        }
+        finding.summary.push_str(&format!("; affected buckets: {}", abbreviated_list(&names)));
+        // The scans count the keys that lack a quorum because nodes are down.
+        if uncounted.values().flatten().any(|it| unavailable.contains(&it.as_u32())) {
+            finding.summary.push_str(" (the number of their unreadable keys is unknown)");
+        }
+    }
+
+    /// Returns the number of unreadable key-value entries of each bucket that has any.
+    pub(crate) fn unreadable_entries(&self, tally: &Tally) -> BTreeMap<String, u64> {
+        let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
+        for (shard, counts) in tally.shards.iter().filter(|(_, it)| it.unreadable_entries > 0) {
+            let Some(bucket) = self.registry.bucket_by_id(shard.bucket) else { continue };
+            let sum = by_name.entry(bucket.name.to_string()).or_default();
+            *sum = sum.saturating_add(counts.unreadable_entries);
+        }
+        by_name
     }
 
     /// Gathers the object counts. Also marks each partition of `inventory` that contains objects
@@ -115,6 +171,9 @@ impl dyn LocalNode {
                     .push_str(&format!(" · {} {state}", format_object_count(count, counts)));
             }
         }
+        if let Some(entries) = format_entry_count(counts) {
+            health.summary.push_str(&format!(" · {entries} unreadable"));
+        }
         // Lost data comes first among the critical findings, because starting nodes does not
         // restore it.
         health.findings.splice(0..0, data_lost_finding(&self.loss_report(objects)));
@@ -152,14 +211,17 @@ impl dyn LocalNode {
             findings.push(HealthCode::ObjectsLost.finding(summary, next));
         }
         let offline = tally.shards.values().filter(|shard| shard.is_offline).count() as u64;
-        if counts.unreadable > 0 || offline > 0 {
+        if counts.unreadable > 0 || counts.unreadable_entries > 0 || offline > 0 {
             let mut affected = Vec::new();
             affected.extend(
                 (counts.unreadable > 0).then(|| format_object_count(counts.unreadable, counts)),
             );
-            let shards = || format!("all keys of {}", counted(offline, "index shard"));
+            affected.extend(format_entry_count(counts));
+            let shards =
+                || format!("an unknown number of keys of {}", counted(offline, "index shard"));
             affected.extend((offline > 0).then(shards));
-            let names = buckets(|it| it.unreadable > 0 || it.is_offline);
+            let names =
+                buckets(|it| it.unreadable > 0 || it.unreadable_entries > 0 || it.is_offline);
             let (cause, next) = match cause {
                 Outage::Down => ("nodes or disks are down", RETURN_ADVICE),
                 Outage::FormerDisk => {
@@ -236,6 +298,7 @@ fn counts_of(tally: &Tally) -> ObjectCounts {
         degraded: tally.degraded,
         unreadable: tally.unreadable(),
         lost: tally.lost(),
+        unreadable_entries: tally.unreadable_entries(),
         complete: !tally.is_partial,
     }
 }
@@ -243,6 +306,14 @@ fn counts_of(tally: &Tally) -> ObjectCounts {
 /// Formats a number of objects, marked as a lower bound if the scan is incomplete.
 fn format_object_count(count: u64, counts: ObjectCounts) -> String {
     format!("{}{}", if counts.complete { "" } else { "at least " }, counted(count, "object"))
+}
+
+/// Formats the number of unreadable entries like [`format_object_count`], if there are any.
+fn format_entry_count(counts: ObjectCounts) -> Option<String> {
+    let (count, bound) =
+        (counts.unreadable_entries, if counts.complete { "" } else { "at least " });
+    let noun = if count == 1 { "entry" } else { "entries" };
+    (count > 0).then(|| format!("{bound}{count} key-value {noun}"))
 }
 
 fn possible_loss_finding(losses: Vec<PossibleLoss>) -> Option<Finding> {

@@ -8,12 +8,14 @@ import { to } from './routes.js';
 import { badge, button, card, heading, note, problem, table } from './widgets.js';
 
 /**
- * @typedef {{ examined: number, degraded: number, unreadable: number, lost: number, complete: boolean }} Counts
+ * @typedef {{ examined: number, degraded: number, unreadable: number, lost: number, unreadable_entries?: number,
+ *   complete: boolean }} Counts
  * @typedef {{ bucket: string, key: string, version_id: string | null, size: number, state: State, part: Part,
  *   available: number, wanted: number }} ListedObject
  * @typedef {{ bucket: string, partitions: number[], lost_shards: number, shards: number,
  *   detected_unix_ms: number | null, lost_objects: number, acknowledged: boolean }} BucketLoss
- * @typedef {{ objects: ListedObject[], skipped: { bucket: string }[], next: string | null }} Listing
+ * @typedef {{ objects: ListedObject[], unreadable_entries?: Record<string, number>, skipped: { bucket: string }[],
+ *   next: string | null }} Listing
  * @typedef {'degraded' | 'unreadable' | 'lost'} State
  * @typedef {'metadata' | 'replicas' | 'fragments'} Part
  */
@@ -40,8 +42,10 @@ function countsCard(counts, list) {
   /** @type {State[]} */
   const states = ['degraded', 'unreadable', 'lost'];
   const controls = states.map((state) => button(`List ${state}`, () => list(state)));
+  const entries = counts.unreadable_entries ?? 0;
   return card('Objects', { controls, line: 'quorate status' },
-    h('p', null, states.map((state) => [badge(`${count(counts[state])} ${state}`, counts[state] ? TONES[state] : 'good'), ' '])),
+    h('p', null, states.map((state) => [badge(`${count(counts[state])} ${state}`, counts[state] ? TONES[state] : 'good'), ' ']),
+      entries > 0 && badge(`${count(entries)} unreadable key-value ${entries === 1 ? 'entry' : 'entries'}`, 'bad')),
     note(`The last scans examined ${counted(counts.examined, 'object')}.`,
       !counts.complete && ' They did not cover every object, so these counts are lower bounds.'));
 }
@@ -71,7 +75,7 @@ function lossCard({ buckets: losses, possible }, refresh) {
  * @param {State} state
  * @param {Listing} listing
  */
-function listingCard(state, { objects, skipped, next }) {
+function listingCard(state, { objects, unreadable_entries: entries = {}, skipped, next }) {
   /** @type {{ title: string, kind?: string, cell: (object: ListedObject) => unknown }[]} */
   const columns = [
     { title: 'Bucket', cell: (it) => h('a', { href: to('objects', { bucket: it.bucket }) }, it.bucket) },
@@ -85,6 +89,8 @@ function listingCard(state, { objects, skipped, next }) {
   return card(title, { line: `quorate object list --${state}` },
     objects.length ? h('div.limited', null, table(title, columns, objects)) : note(next ? 'Searching…' : 'No objects were found.'),
     next && objects.length >= LISTED_MAX && note('The list is truncated. Run the command below to list all objects.'),
+    Object.entries(entries).map(([bucket, number]) =>
+      h('p.notice.warn', null, `Unreadable key-value entries in ${bucket}: ${count(number)}`)),
     skipped.length > 0 && h('p.notice.warn', null, `${counted(skipped.length, 'index shard')} could not be examined.`));
 }
 
@@ -102,6 +108,7 @@ async function listInto(state, element, signal) {
     const page = await admin('GET', `objects?${query}`, undefined, signal);
     all.objects.push(...page.objects);
     all.skipped.push(...page.skipped);
+    all.unreadable_entries = page.unreadable_entries;
     all.next = page.next;
     update(element, listingCard(state, all));
   } while (all.next && all.objects.length < LISTED_MAX);
