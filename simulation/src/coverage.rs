@@ -111,6 +111,7 @@ pub const MARKS: &[&str] = &[
     "a scan continues in the next range",
     "a scan replaces the index of a pack",
     "a seal is replayed",
+    "a sibling responds with its time",
     "a sparse pack is repacked",
     "a stranded extent is unreferenced",
     "a torn tail is truncated",

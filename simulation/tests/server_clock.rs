@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use http::Method;
+use quorate_network::client::s3::S3Request;
 use quorate_simulation::clock::WallClock;
-use quorate_simulation::cluster::server::{Mount, Server, ServerOptions, Servers};
+use quorate_simulation::cluster::server::{BUCKET, Mount, Server, ServerOptions, Servers};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
@@ -121,5 +123,26 @@ fn one_of_two_servers_cannot_change_the_time() {
 
         let hours = confirmed_hours(servers, &servers.all[0]);
         assert!(!hours.is_empty() && hours.iter().all(Option::is_some), "{hours:?}");
+    });
+}
+
+#[test]
+fn busy_node_asks_only_one_sibling_in_each_round() {
+    const DISKS: u8 = 6;
+    run(1, DISKS, async |servers| {
+        let (server, time) = (&servers.all[0], servers.cluster.world().time());
+        let responses = || servers.cluster.coverage().passed()["a sibling responds with its time"];
+        let before = responses();
+
+        for number in 0..30 {
+            let put = S3Request::new(Method::PUT, &format!("object-{number}")).bytes(vec![7; 10]);
+            server.client().s3_ok(BUCKET, put).await.unwrap();
+            time.sleep(Duration::from_secs(1)).await;
+        }
+
+        // A round takes three seconds.
+        let asked = responses() - before;
+        assert!((1..=12 * u64::from(DISKS)).contains(&asked), "{asked} requests");
+        assert_eq!(confirmed_hours(servers, server), [Some(0); DISKS as usize]);
     });
 }

@@ -9,7 +9,8 @@ use parking_lot::RwLock;
 use quorate_base::env::{Monotonic, UnixMillis};
 use quorate_base::types::{NodeId, SortedMap};
 
-use super::time_agreement::Reading;
+use super::cluster_clock::{TimeVote, millis, origin_of};
+use super::time_agreement::{Reading, TOLERANCE_MS};
 
 /// The largest difference between two clocks that agree.
 pub const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(5);
@@ -34,6 +35,41 @@ pub(super) struct Sample {
 }
 
 impl Sample {
+    /// Converts the `vote` of another process, which was requested at this system time and instant.
+    pub(super) fn of_peer(
+        vote: TimeVote,
+        (sent_time, sent): (UnixMillis, Monotonic),
+        now: Monotonic,
+    ) -> Self {
+        let round_trip = now.since(sent);
+        // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
+        // during the request.
+        let received = UnixMillis(sent_time.0.saturating_add_signed(millis(round_trip)));
+        let half = round_trip / 2;
+        let reading = vote.reading(sent + half, millis(half));
+        // The process may have been stopped or short of CPU time. Only the part of the offset that
+        // such a delay cannot explain is then reported.
+        let is_vote = 2 * reading.uncertainty < TOLERANCE_MS;
+        let error = if is_vote { 0 } else { reading.uncertainty };
+        let offset = clock_offset(sent_time, received, vote.system);
+        Self { reading, ahead_ms: offset - offset.clamp(-error, error), taken_at: now, is_vote }
+    }
+
+    /// Converts the `vote` of a node in this process, whose system clock is this node's. The delay of
+    /// the response thus does not matter, unless that clock has jumped between `sent` and `received`.
+    pub(super) fn of_sibling(
+        vote: TimeVote,
+        sent: (UnixMillis, Monotonic),
+        received: (UnixMillis, Monotonic),
+    ) -> Self {
+        let (system, theirs) = (origin_of(sent.0, sent.1), vote.reading(sent.1, 0));
+        let agreed = theirs.agreed.map(|agreed| agreed - theirs.system + system);
+        let is_vote = (origin_of(received.0, received.1) - system).abs() <= RENEWAL_TOLERANCE_MS;
+        // A reading across a jump must not be renewed either.
+        let reading = Reading { system, agreed: agreed.filter(|_| is_vote), ..theirs };
+        Self { reading, ahead_ms: 0, taken_at: received.1, is_vote }
+    }
+
     fn is_recent(&self, now: Monotonic) -> bool {
         now.since(self.taken_at) <= READING_AGE_MAX
     }
@@ -122,8 +158,7 @@ impl PeerClocks {
 
 /// Returns how far a peer's clock is ahead, in milliseconds. The peer reported `peer_time` in
 /// response to a request that was sent at `sent` and completed at `received`.
-#[must_use]
-pub(super) fn clock_offset(sent: UnixMillis, received: UnixMillis, peer_time: UnixMillis) -> i64 {
+fn clock_offset(sent: UnixMillis, received: UnixMillis, peer_time: UnixMillis) -> i64 {
     let midpoint = sent.0 / 2 + received.0 / 2;
     i64::try_from(i128::from(peer_time.0) - i128::from(midpoint)).unwrap_or(0)
 }
@@ -132,7 +167,7 @@ pub(super) fn clock_offset(sent: UnixMillis, received: UnixMillis, peer_time: Un
 mod tests {
     use std::time::Duration;
 
-    use super::{PeerClocks, Reading, Sample, clock_offset};
+    use super::{PeerClocks, Reading, Sample, TimeVote, clock_offset};
     use quorate_base::env::{Monotonic, UnixMillis};
     use quorate_base::types::NodeId;
 
@@ -193,6 +228,35 @@ mod tests {
         clocks.record(sibling, same);
         assert!(clocks.renew_from(peer, sibling, NOW));
         assert_eq!(clocks.votes().len(), 2);
+    }
+
+    /// Returns the time of a correct system clock and the instant, `seconds` after [`NOW`].
+    fn after(seconds: u64) -> (UnixMillis, Monotonic) {
+        (UnixMillis(1_000_000 + 1_000 * seconds), NOW + Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn late_response_of_a_sibling_is_an_exact_vote_without_skew() {
+        let (system, agreed) = (after(1).0, Some(UnixMillis(after(1).0.0 - 60_000)));
+        let vote = TimeVote { system, agreed, is_reset: false };
+
+        let Sample { reading, ahead_ms, is_vote, .. } =
+            Sample::of_sibling(vote, after(0), after(30));
+
+        assert_eq!((ahead_ms, is_vote), (0, true));
+        assert_eq!((reading.system, reading.agreed), (900_000, Some(840_000)));
+        let across_a_jump = Sample::of_sibling(vote, after(0), (after(90).0, after(30).1));
+        assert_eq!((across_a_jump.ahead_ms, across_a_jump.is_vote), (0, false));
+    }
+
+    #[test]
+    fn late_response_of_a_peer_shows_only_the_skew_that_its_delay_cannot_explain() {
+        let ahead = |seconds| {
+            let vote = TimeVote { system: after(seconds).0, agreed: None, is_reset: false };
+            Sample::of_peer(vote, after(0), after(30).1).ahead_ms
+        };
+
+        assert_eq!([0, 1, 30, 90].map(ahead), [0, 0, 0, 60_000]);
     }
 
     #[test]

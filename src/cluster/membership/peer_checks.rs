@@ -4,6 +4,10 @@
 //! An idle node of a server asks only one node of each other server, whose nodes share a clock. It
 //! does not leave that request to a sibling, because the response also reveals its own rollback. Any
 //! peer can reveal that, because a node asks all peers after each commit until it is idle again.
+//!
+//! The nodes of one process share their clocks, so they never compare them. A node asks a sibling
+//! only for its records and for the time that it carries: after a start, and while their times differ.
+//! A busy node also asks one sibling in each round, so that its commits have several witnesses.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -42,6 +46,11 @@ const WRITE_WAIT: Duration = Duration::from_secs(1);
 /// The writes of an earlier round that have not finished.
 type PendingWrites = Option<BoxFuture<'static, ()>>;
 
+/// Returns the item whose turn it is in `round`.
+fn in_turn<T: Copy>(items: &[T], round: u64) -> Option<T> {
+    items.get(round.checked_rem(items.len() as u64)? as usize).copied()
+}
+
 impl Membership {
     /// Returns the worker, which runs until the membership service is dropped.
     pub fn worker(self: &Arc<Self>) -> Worker {
@@ -75,7 +84,7 @@ impl Membership {
         self.log_foreign_nodes(&peers);
         self.log_refused_nodes(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
-        let groups = self.group_by_clock(up.collect());
+        let groups = self.group_by_clock(up.collect(), round);
         let started = self.env.clock.monotonic();
         // Check the peers' records of this node first, because publishing a new marker would change
         // those records.
@@ -101,10 +110,20 @@ impl Membership {
         responses.iter().all(Option::is_some)
     }
 
-    /// Divides `peers` into groups that need one request each. A busy or separate node asks every peer.
-    fn group_by_clock<'a>(&self, peers: Vec<&'a PeerState>) -> Vec<Vec<&'a PeerState>> {
+    /// Divides `peers` into groups that need one request each, and renews the votes of the siblings
+    /// that need none. A busy or separate node asks every peer of another process.
+    fn group_by_clock<'a>(
+        &self,
+        mut peers: Vec<&'a PeerState>,
+        round: u64,
+    ) -> Vec<Vec<&'a PeerState>> {
         let is_local = |peer: &PeerState| self.env.transport.is_local(peer.node);
-        let may_share = peers.iter().any(|peer| is_local(peer)) && self.is_idle();
+        let siblings: Vec<_> = peers.iter().filter(|it| is_local(it)).map(|it| it.node).collect();
+        let may_share = !siblings.is_empty() && self.is_idle();
+        let witness = in_turn(&siblings, round).filter(|_| !may_share);
+        if may_share || *self.confirmed.borrow() {
+            peers.retain(|peer| Some(peer.node) == witness || !self.renew_local_vote(peer.node));
+        }
         let (mut groups, mut servers) = (Vec::new(), SortedMap::<_, Vec<_>>::new());
         for peer in peers {
             match peer.facts.get(facts::SERVER).filter(|_| may_share && !is_local(peer)) {
@@ -119,7 +138,7 @@ impl Membership {
     /// Reads the clock of the peer whose turn it is in `group`, and then the clocks of the peers whose
     /// last reading differs from it. Returns `None` if any of them did not respond.
     async fn read_group(&self, me: NodeId, group: &[&PeerState], round: u64) -> Option<()> {
-        let first = *group.get(round.checked_rem(group.len() as u64)? as usize)?;
+        let first = in_turn(group, round)?;
         let response = self.read_clock(me, first).await;
         let (clocks, now) = (self.peer_clocks(), self.env.clock.monotonic());
         let mut readings = Vec::new();
@@ -134,9 +153,6 @@ impl Membership {
 
     /// Reads one peer's clock, and checks its records of this node.
     async fn read_clock(&self, me: NodeId, peer: &PeerState) -> Option<()> {
-        if self.renew_local_vote(peer.node) {
-            return Some(());
-        }
         let clock = &self.env.clock;
         let sent = (self.time_vote().system, clock.monotonic());
         let deadline = deadline_in(&**clock, CLOCK_READ_TIMEOUT);

@@ -8,13 +8,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
-use quorate_base::env::{Clock, Idleness, Monotonic, PerNode, UnixMillis, blocking, log, metrics};
+use quorate_base::env::{
+    Clock, Idleness, Monotonic, PerNode, UnixMillis, blocking, log, metrics, probe,
+};
 use quorate_base::types::NodeId;
 use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 use super::bootstrap::Membership;
-use super::clocks::{PeerClocks, Sample, clock_offset};
+use super::clocks::{PeerClocks, Sample};
 use super::cluster_clock::{ClusterClock, TimeFault, TimeVote, millis};
 use super::facts;
 use super::layout_holder::LayoutHolder;
@@ -133,31 +135,29 @@ impl Membership {
         &self,
         peer: NodeId,
         vote: TimeVote,
-        (sent_time, sent): (UnixMillis, Monotonic),
+        sent: (UnixMillis, Monotonic),
     ) -> i64 {
         let now = self.env.clock.monotonic();
-        let round_trip = now.since(sent);
-        // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
-        // during the request.
-        let received = UnixMillis(sent_time.0.saturating_add_signed(millis(round_trip)));
-        let ahead_ms = clock_offset(sent_time, received, vote.system);
-        let half = round_trip / 2;
-        let reading = vote.reading(sent + half, millis(half));
-        // The process may have been stopped between the response and this call.
-        let is_vote = 2 * reading.uncertainty < TOLERANCE_MS && self.timekeeper.get().is_some();
-        self.peer_clocks().record(peer, Sample { reading, ahead_ms, taken_at: now, is_vote });
-        ahead_ms
+        let mut sample = match self.env.transport.is_local(peer) {
+            true => {
+                probe::sometimes("a sibling responds with its time");
+                Sample::of_sibling(vote, sent, (self.time_vote().system, now))
+            }
+            false => Sample::of_peer(vote, sent, now),
+        };
+        sample.is_vote &= self.timekeeper.get().is_some();
+        self.peer_clocks().record(peer, sample);
+        sample.ahead_ms
     }
 
-    /// Lets an idle node use the last vote of a peer in its own process again, because they share
-    /// their clocks. Returns false if the peer must be asked.
+    /// Uses the last vote of a peer in this process again, if it equals this node's own vote, because
+    /// they share their clocks. Returns false if the peer must be asked.
     pub(super) fn renew_local_vote(&self, peer: NodeId) -> bool {
         let Some(keeper) = self.timekeeper.get() else { return false };
-        let (vote, now) = (keeper.clock.vote(), keeper.clock.monotonic());
-        let own = vote.reading(now, 0);
-        self.env.transport.is_local(peer)
-            && keeper.idleness.is_idle()
-            && keeper.clock.peers().renew(peer, own, now)
+        self.env.transport.is_local(peer) && {
+            let (vote, now) = (keeper.clock.vote(), keeper.clock.monotonic());
+            keeper.clock.peers().renew(peer, vote.reading(now, 0), now)
+        }
     }
 
     /// Updates the time from the readings of the round that began at `started`.
