@@ -108,6 +108,7 @@ const IO_APIS: &[&str] = &[
 /// simulation does not run.
 const IO_MODULES: &[&str] = &[
     "base/env/bulk_runtime.rs",
+    "base/env/os_thread.rs",
     "base/env/syscall_filter.rs",
     "store/direct_io.rs",
     "store/file_system.rs",

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_base::env::{TaskHandle, Tasks};
+use quorate_base::env::{DiskWait, TaskHandle, Tasks};
 use quorate_base::types::NodeId;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -268,6 +268,10 @@ impl Tasks for SimTasks {
                 task.abort();
             }
         })
+    }
+
+    fn disk_wait(&self) -> DiskWait {
+        DiskWait::simulated()
     }
 
     fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {

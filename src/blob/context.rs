@@ -157,8 +157,9 @@ impl BlobContext {
         extent: ExtentId,
         chunks: Range<u32>,
     ) -> Vec<Result<CheckedChunk, StoreError>> {
-        let read =
-            self.segments.read_guarded(extent, LOCAL_SLOT, chunks, |disk| self.latency.begin(disk));
+        let read = self.segments.read_guarded(extent, LOCAL_SLOT, chunks, |disk, wait| {
+            self.latency.begin(disk, wait.clone())
+        });
         read.await.map_or_else(|error| vec![Err(error)], Option::unwrap_or_default)
     }
 

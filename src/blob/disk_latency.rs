@@ -4,7 +4,8 @@
 //!
 //! - *A hedge overtakes a read.* The read is still timed until the disk completes it.
 //! - *A read hangs.* Its waiting time counts while it is in flight.
-//! - *The process is paused, or a disk spins up.* One slow period is not reported.
+//! - *The machine lacks CPU time.* Only the [`DiskWait`] of the reads counts, less its allowance for locks.
+//! - *A disk spins up.* One slow period is not reported.
 //! - *All disks are equally busy.* They are reported only at [`ALWAYS_SLOW`].
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use quorate_base::env::{Clock, Monotonic};
+use quorate_base::env::{Clock, DiskWait, Monotonic};
 use quorate_base::types::{DiskId, SortSmall, SortedMap};
 
 /// The shortest measuring period. A period lasts until it has [`READS_MIN`] reads.
@@ -37,7 +38,7 @@ const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(600);
 /// The recent read latency of one disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskLatency {
-    /// The mean duration of a read in the last measuring period.
+    /// The mean wait of a read in the last measuring period.
     pub mean: Duration,
     /// Whether reads have been slow for at least a minute.
     pub is_slow: bool,
@@ -57,11 +58,14 @@ fn slow_threshold(usual: Duration) -> Duration {
 
 struct DiskReads {
     period_start: Monotonic,
-    in_flight: u32,
+    /// The unfinished reads by number, each with the part of its wait that has been counted.
+    in_flight: SortedMap<u64, (DiskWait, Duration)>,
+    next_number: u64,
     completed: u32,
-    /// The time that all reads together have spent in flight, from `period_start` to `updated`.
+    /// The time for which all reads together have waited since `period_start`.
     waited: Duration,
-    updated: Monotonic,
+    /// The lock allowance of the reads that have completed since `period_start`.
+    allowance: Duration,
     /// The mean latency in the previous period.
     mean: Option<Duration>,
     slow_periods: u32,
@@ -71,32 +75,37 @@ impl DiskReads {
     const fn new(now: Monotonic) -> Self {
         Self {
             period_start: now,
-            in_flight: 0,
+            in_flight: SortedMap::new(),
+            next_number: 0,
             completed: 0,
             waited: Duration::ZERO,
-            updated: now,
+            allowance: Duration::ZERO,
             mean: None,
             slow_periods: 0,
         }
     }
 
-    fn advance(&mut self, now: Monotonic) {
-        self.waited += now.since(self.updated) * self.in_flight;
-        self.updated = now;
-    }
-
     /// Ends the period if it is complete. `usual` is the median latency of the other disks.
     fn end_period(&mut self, now: Monotonic, usual: Duration) {
-        self.advance(now);
-        let has_enough = self.completed >= READS_MIN || self.waited >= PERIOD;
-        if !has_enough || now.since(self.period_start) < PERIOD {
+        if now.since(self.period_start) < PERIOD {
             return;
         }
-        let mean = self.waited / self.completed.max(self.in_flight).max(1);
+        for (wait, counted) in self.in_flight.values_mut() {
+            let total = wait.total();
+            self.waited += total.saturating_sub(std::mem::replace(counted, total));
+        }
+        if self.completed < READS_MIN && self.waited < PERIOD {
+            return;
+        }
+        let in_flight = u32::try_from(self.in_flight.len()).unwrap_or(u32::MAX);
+        let unfinished = self.in_flight.values().map(|(wait, _)| wait.lock_allowance());
+        let allowance =
+            unfinished.fold(std::mem::take(&mut self.allowance), Duration::saturating_add);
+        let mean = self.waited.saturating_sub(allowance) / self.completed.max(in_flight).max(1);
         let is_slow = mean >= slow_threshold(usual);
-        let slow_periods = if is_slow { self.slow_periods.saturating_add(1) } else { 0 };
-        *self =
-            Self { in_flight: self.in_flight, mean: Some(mean), slow_periods, ..Self::new(now) };
+        self.slow_periods = if is_slow { self.slow_periods.saturating_add(1) } else { 0 };
+        self.mean = Some(mean);
+        (self.period_start, self.completed, self.waited) = (now, 0, Duration::ZERO);
     }
 }
 
@@ -110,6 +119,7 @@ pub(super) struct LatencyMonitor {
 pub(super) struct TimedRead {
     monitor: Arc<LatencyMonitor>,
     disk: DiskId,
+    number: u64,
 }
 
 impl LatencyMonitor {
@@ -117,18 +127,13 @@ impl LatencyMonitor {
         Arc::new(Self { clock, disks: Mutex::default() })
     }
 
-    /// Starts timing a read from `disk`.
-    pub(super) fn begin(self: &Arc<Self>, disk: DiskId) -> TimedRead {
-        self.update(disk, |reads| reads.in_flight += 1);
-        TimedRead { monitor: Arc::clone(self), disk }
-    }
-
-    fn update(&self, disk: DiskId, change: impl FnOnce(&mut DiskReads)) {
+    /// Starts counting the `wait` of a read from `disk`.
+    pub(super) fn begin(self: &Arc<Self>, disk: DiskId, wait: DiskWait) -> TimedRead {
         let mut disks = self.disks.lock();
-        let now = self.clock.monotonic();
-        let reads = disks.entry(disk).or_insert_with(|| DiskReads::new(now));
-        reads.advance(now);
-        change(reads);
+        let reads = disks.entry(disk).or_insert_with(|| DiskReads::new(self.clock.monotonic()));
+        reads.next_number += 1;
+        reads.in_flight.insert(reads.next_number, (wait, Duration::ZERO));
+        TimedRead { monitor: Arc::clone(self), disk, number: reads.next_number }
     }
 
     /// Ends the periods that are complete, and returns the latency of each recently read disk.
@@ -141,7 +146,7 @@ impl LatencyMonitor {
         disks.retain(|disk, reads| {
             let others: Vec<_> = means.iter().filter(|(_, other)| other != disk).collect();
             reads.end_period(now, others.get(others.len() / 2).map_or(Duration::ZERO, |it| it.0));
-            reads.in_flight > 0 || now.since(reads.period_start) < MEASUREMENT_LIFETIME
+            !reads.in_flight.is_empty() || now.since(reads.period_start) < MEASUREMENT_LIFETIME
         });
         let latency = |(disk, reads): (&DiskId, &DiskReads)| {
             let is_slow = reads.slow_periods >= SLOW_PERIODS_MIN;
@@ -153,16 +158,18 @@ impl LatencyMonitor {
 
 impl Drop for TimedRead {
     fn drop(&mut self) {
-        self.monitor.update(self.disk, |reads| {
-            reads.in_flight -= 1;
-            reads.completed = reads.completed.saturating_add(1);
-        });
+        let mut disks = self.monitor.disks.lock();
+        let Some(reads) = disks.get_mut(&self.disk) else { return };
+        let Some((wait, counted)) = reads.in_flight.remove(&self.number) else { return };
+        reads.waited += wait.total().saturating_sub(counted);
+        reads.allowance = reads.allowance.saturating_add(wait.lock_allowance());
+        reads.completed = reads.completed.saturating_add(1);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DiskReads, Duration, Monotonic, PERIOD};
+    use super::{DiskReads, DiskWait, Duration, Monotonic, PERIOD};
 
     /// Returns the count of slow periods after periods with these mean latencies in milliseconds.
     fn slow_periods(means: &[u64], usual: u64) -> u32 {
@@ -184,11 +191,33 @@ mod tests {
     }
 
     #[test]
-    fn read_that_never_ends_counts_in_every_period() {
-        let mut reads = DiskReads { in_flight: 1, ..DiskReads::new(Monotonic(Duration::ZERO)) };
+    fn waits_that_a_lack_of_cpu_time_explains_are_not_slow() {
+        let mut reads = DiskReads::new(Monotonic(Duration::ZERO));
+        (reads.completed, reads.waited, reads.allowance) = (10, PERIOD, PERIOD);
 
-        (1..=3).for_each(|period| reads.end_period(Monotonic(PERIOD * period), Duration::ZERO));
+        reads.end_period(Monotonic(PERIOD), Duration::ZERO);
 
-        assert_eq!((reads.slow_periods, reads.mean), (3, Some(PERIOD)));
+        assert_eq!((reads.slow_periods, reads.allowance), (0, Duration::ZERO));
+    }
+
+    /// Returns the slow periods and the mean after three periods with one unfinished read.
+    async fn with_unfinished_read(wait: DiskWait) -> (u32, Option<Duration>) {
+        let mut reads = DiskReads::new(Monotonic(Duration::ZERO));
+        reads.in_flight.insert(0, (wait, Duration::ZERO));
+        for period in 1..=3 {
+            tokio::time::advance(PERIOD).await;
+            reads.end_period(Monotonic(PERIOD * period), Duration::ZERO);
+        }
+        (reads.slow_periods, reads.mean)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_that_never_ends_counts_in_every_period() {
+        assert_eq!(with_unfinished_read(DiskWait::simulated()).await, (3, Some(PERIOD)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_that_waits_for_a_thread_is_not_slow() {
+        assert_eq!(with_unfinished_read(DiskWait::of_threads()).await, (0, None));
     }
 }

@@ -67,7 +67,8 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
-    /// Returns the age of the oldest unfinished read, write or sync. This method does not block.
+    /// Returns the age of the oldest unfinished read, write or sync, unless it is only waiting for a
+    /// CPU. This method does not block.
     fn longest_wait(&self) -> Duration {
         Duration::ZERO
     }

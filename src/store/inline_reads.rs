@@ -1,14 +1,15 @@
 //! The limit on row reads that miss the cache on an async thread.
 //!
 //! Each such read occupies a thread until the disk responds. Reads above the limit wait while the
-//! disk makes progress, and fail once it makes none, so a hung disk cannot take all threads.
+//! disk makes progress, and fail once it makes none, so a hung disk cannot take all threads. A read
+//! that only lacks a CPU is no sign of a hung disk.
 
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
 use super::descriptors::thread_share;
-use quorate_base::env::{is_async_thread, leave_runtime};
+use quorate_base::env::{OsThread, is_async_thread, leave_runtime};
 
 const READS_MAX: usize = 128;
 
@@ -23,16 +24,20 @@ pub(super) struct InlineReads {
 
 #[derive(Default)]
 struct State {
-    running: usize,
+    /// The threads of the running reads, oldest first.
+    running: Vec<OsThread>,
     is_stalled: bool,
 }
 
-struct Permit<'a>(&'a InlineReads);
+struct Permit<'a>(&'a InlineReads, OsThread);
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
-        *state = State { running: state.running - 1, is_stalled: false };
+        if let Some(index) = state.running.iter().position(|thread| *thread == self.1) {
+            state.running.remove(index);
+        }
+        state.is_stalled = false;
         self.0.completed.notify_all();
     }
 }
@@ -47,30 +52,51 @@ impl InlineReads {
     }
 
     fn acquire(&self) -> Option<Permit<'_>> {
-        let mut state = self.state.lock();
-        while state.running >= thread_share(READS_MAX) {
+        let (thread, mut state) = (OsThread::current(), self.state.lock());
+        while state.running.len() >= thread_share(READS_MAX) {
             if state.is_stalled {
                 return None;
             }
             let wait = self.completed.wait_for(&mut state, PROGRESS_TIMEOUT);
-            state.is_stalled |= wait.timed_out();
+            if wait.timed_out() && !state.is_stalled {
+                state.is_stalled = state.running.first().is_some_and(|oldest| oldest.is_blocked());
+            }
         }
-        state.running += 1;
-        Some(Permit(self))
+        state.running.push(thread);
+        Some(Permit(self, thread))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{InlineReads, READS_MAX};
+    use std::thread;
+
+    use super::{InlineReads, PROGRESS_TIMEOUT, READS_MAX};
+    use quorate_base::env::{Clock, OsClock};
 
     #[test]
     fn reads_above_the_limit_fail_until_the_disk_responds() {
         let reads = InlineReads::default();
         let mut hung: Vec<_> = (0..READS_MAX).map(|_| reads.acquire().unwrap()).collect();
 
-        assert!(reads.acquire().is_none());
+        // The thread of the running reads blocks until the other one has ended.
+        assert!(thread::scope(|scope| scope.spawn(|| reads.acquire().is_none()).join().unwrap()));
         hung.pop();
         assert!(reads.acquire().is_some());
+    }
+
+    #[test]
+    fn reads_above_the_limit_wait_for_reads_that_need_a_cpu() {
+        let (reads, clock) = (InlineReads::default(), OsClock::new());
+        let running: Vec<_> = (0..READS_MAX).map(|_| reads.acquire().unwrap()).collect();
+
+        thread::scope(|scope| {
+            let waiting = scope.spawn(|| reads.acquire().is_some());
+            while clock.monotonic().0 < PROGRESS_TIMEOUT * 3 / 2 {
+                thread::yield_now();
+            }
+            drop(running);
+            assert!(waiting.join().unwrap());
+        });
     }
 }

@@ -26,7 +26,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_getfl, fcntl_setfl};
 
-use quorate_base::env::{Clock, Monotonic, OsClock, log, note_disk_call, survives_filtered_calls};
+use quorate_base::env::{
+    Clock, Monotonic, OsClock, OsThread, log, note_disk_call, survives_filtered_calls,
+};
 
 /// A disk counts as stalled while one of its operations has been running for this long.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
@@ -203,8 +205,8 @@ pub(super) struct DiskActivity {
 
 #[derive(Default)]
 struct Operations {
-    /// Start times by sequence number, so the first entry is the oldest.
-    started: BTreeMap<u64, Monotonic>,
+    /// Start times and threads by sequence number, so the first entry is the oldest.
+    started: BTreeMap<u64, (Monotonic, OsThread)>,
     next: u64,
 }
 
@@ -227,23 +229,30 @@ impl DiskActivity {
     }
 
     fn register(&self) -> Operation<'_> {
+        let thread = OsThread::current();
         let mut operations = self.operations.lock();
         let number = operations.next;
         operations.next += 1;
-        operations.started.insert(number, self.clock.monotonic());
+        operations.started.insert(number, (self.clock.monotonic(), thread));
         Operation { activity: self, number }
     }
 
-    /// Returns the age of the oldest operation in progress.
+    /// Returns the age of the oldest operation in progress, or zero if its thread is not blocked.
     pub(super) fn longest_wait(&self) -> Duration {
         let oldest = self.operations.lock().started.values().next().copied();
-        oldest.map_or(Duration::ZERO, |oldest| self.clock.monotonic().since(oldest))
+        let Some((started, thread)) = oldest else { return Duration::ZERO };
+        let age = self.clock.monotonic().since(started);
+        if age < STALLED_AFTER || thread.is_blocked() { age } else { Duration::ZERO }
     }
 
     /// Returns whether any operation has been in progress for [`STALLED_AFTER`].
     fn is_stalled_at(&self, now: Monotonic) -> bool {
         let operations = self.operations.lock();
-        operations.started.values().next().is_some_and(|oldest| now.since(*oldest) >= STALLED_AFTER)
+        operations
+            .started
+            .values()
+            .next()
+            .is_some_and(|oldest| now.since(oldest.0) >= STALLED_AFTER)
     }
 }
 
@@ -325,6 +334,27 @@ mod tests {
         assert!(!activity.is_stalled_at(later));
         let _blocked_cached_read = activity.begin_cached().unwrap();
         assert!(activity.is_stalled_at(activity.clock.monotonic() + STALLED_AFTER));
+    }
+
+    #[test]
+    fn operation_whose_thread_is_runnable_does_not_wait_for_the_disk() {
+        let activity = DiskActivity::default();
+        let _operation = activity.begin();
+        let stalled_at = activity.clock.monotonic() + STALLED_AFTER;
+        while activity.clock.monotonic() < stalled_at {
+            std::thread::park_timeout(STALLED_AFTER);
+        }
+
+        assert_eq!(activity.longest_wait(), Duration::ZERO);
+
+        // This thread blocks until the observer has ended.
+        let sees_wait = || {
+            (0..1_000).any(|_| {
+                std::thread::park_timeout(Duration::from_millis(10));
+                activity.longest_wait() >= STALLED_AFTER
+            })
+        };
+        assert!(std::thread::scope(|scope| scope.spawn(sees_wait).join().unwrap()));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use anyhow::{Context, bail, ensure};
 use rustix::fs::{AtFlags, Mode, OFlags, openat, unlinkat};
 
 use quorate_base::codec::TextIntegrity;
-use quorate_base::env::{Clock, OsClock};
+use quorate_base::env::DiskWait;
 use quorate_base::types::SortedMap;
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_migration::OWN_DIRECTORY;
@@ -27,6 +28,8 @@ use super::state_files::{Certificate, Directory, LABEL_COPY_FILE, LABEL_FILE};
 const PROBE_FILE: &str = ".server.probe";
 /// A file that exists once a node has opened its metadata store.
 const METADATA_FILE: &str = "meta/CURRENT";
+/// The shortest pause between two checks of a disk that has not responded yet.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// The contents of a directory, apart from its label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -267,21 +270,31 @@ pub(super) fn reject_server_disk(path: &Path) -> anyhow::Result<()> {
     )
 }
 
-/// Runs `work` for each path on its own thread, and returns the results that arrive in time.
+/// Runs `work` for each path on its own thread, and returns the results that arrive before the work
+/// has waited `timeout` for its disk.
 pub(super) fn in_parallel<T: Send + 'static>(
     paths: &[PathBuf],
     timeout: Duration,
     work: impl Fn(&Path) -> T + Send + Sync + 'static,
 ) -> io::Result<SortedMap<PathBuf, T>> {
     let ((sender, results), work) = (mpsc::sync_channel(paths.len()), Arc::new(work));
-    for path in paths {
-        let (path, sender, work) = (path.clone(), sender.clone(), Arc::clone(&work));
-        std::thread::Builder::new()
-            .spawn(move || drop(sender.send((path.clone(), work(&path)))))?;
+    let waits: Vec<_> = paths.iter().map(|path| (path.clone(), DiskWait::of_threads())).collect();
+    for (path, wait) in waits.clone() {
+        let (sender, work) = (sender.clone(), Arc::clone(&work));
+        let run = move || {
+            // Work that panics has no result, but must end the wait.
+            let result = catch_unwind(AssertUnwindSafe(|| wait.measure(|| work(&path))));
+            drop(sender.send((path, result.ok())));
+        };
+        std::thread::Builder::new().spawn(run)?;
     }
-    drop(sender);
-    let clock = OsClock::new();
-    let deadline = clock.monotonic() + timeout;
-    Ok(std::iter::from_fn(|| results.recv_timeout(deadline.since(clock.monotonic())).ok())
-        .collect())
+    let mut ended = SortedMap::new();
+    for (path, wait) in &waits {
+        while !ended.contains_key(path) {
+            let Some(left) = timeout.checked_sub(wait.total()) else { break };
+            ended.extend(results.recv_timeout(left.max(CHECK_INTERVAL_MIN)).ok());
+        }
+    }
+    ended.extend(results.try_iter());
+    Ok(ended.into_iter().filter_map(|(path, result)| Some((path, result?))).collect())
 }

@@ -1,6 +1,7 @@
 //! The event loop of a server, which watches the disks, runs their nodes and selects the gateways.
 //!
 //! Waiting times are counted in ticks, so that a pause of the whole server is not taken for a fault.
+//! A disk is hung only if a thread has been waiting for it, which a lack of CPU time does not cause.
 //! While all disks are ready and no node is active, the loop rests instead of ticking.
 
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use quorate_admin::admin_api::ServerDiskState;
-use quorate_base::env::{Activity, Clock, Tasks, blocking, log};
+use quorate_base::env::{Activity, Clock, DiskWait, Tasks, blocking, log};
 use quorate_base::types::{ExponentialBackoff, SortedMap};
 use quorate_macros::boxed;
 use quorate_node::server::{Router, SharedResources};
@@ -33,7 +34,7 @@ const TICK: Duration = Duration::from_millis(250);
 /// The longest rest of an idle server. The visit after it is served from the kernel's caches.
 const REST_MAX: Duration = Duration::from_secs(10);
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
-/// The duration of a visit after which nothing waits for its disk.
+/// The wait of a visit after which nothing waits for its disk.
 pub(super) const VISIT_TIME_MAX: Duration = Duration::from_secs(5);
 const RESTART_BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_millis(500), Duration::from_secs(30));
@@ -84,8 +85,10 @@ pub(super) enum Event {
 /// The state of the periodic visits that inspect and update one directory.
 #[derive(Default)]
 pub(super) struct Visits {
-    /// The serial number of the visit in progress. A hung disk thus holds only one thread.
-    running: Option<u64>,
+    /// The serial number and the wait of the visit in progress. A hung disk thus holds only one thread.
+    running: Option<(u64, DiskWait)>,
+    /// Whether that visit has waited for [`VISIT_TIME_MAX`].
+    is_hung: bool,
     /// The time since the latest visit began.
     age: Duration,
     /// The generation of the record that a visit last tried to store in the directory.
@@ -267,10 +270,12 @@ impl EventLoop {
             Event::Released(number) => self.slots.entry(number).or_default().node = None,
             Event::ListenersStopped => self.finish_requests(),
             Event::Visited { path, serial, generation, found } => {
-                let visits = self.visits.get_mut(&path).filter(|it| it.running == Some(serial));
+                let is_awaited =
+                    |it: &&mut Visits| it.running.as_ref().is_some_and(|it| it.0 == serial);
+                let visits = self.visits.get_mut(&path).filter(is_awaited);
                 let Some(visits) = visits else { return false };
                 let has_changed = visits.generation != generation;
-                (visits.running, visits.generation) = (None, generation);
+                (visits.running, visits.is_hung, visits.generation) = (None, false, generation);
                 self.inventory.observe(path, *found);
                 return has_changed;
             }
@@ -312,16 +317,21 @@ impl EventLoop {
         let (needs_probe, record) = (self.nodes().any(has_failed), &self.inventory.record);
         let visits = self.visits.entry(path.clone()).or_default();
         visits.age += elapsed;
+        if let Some((_, wait)) = &visits.running {
+            visits.is_hung = visits.age >= VISIT_TIME_MAX && wait.total() >= VISIT_TIME_MAX;
+            return;
+        }
         let is_outdated = visits.generation != record.generation;
         let is_urgent = is_outdated && self.inventory.found_at(&path).is_some();
-        if visits.running.is_some() || (visits.age < VISIT_INTERVAL && !is_urgent) {
+        if visits.age < VISIT_INTERVAL && !is_urgent {
             return;
         }
         self.last_visit += 1;
-        (visits.running, visits.age) = (Some(self.last_visit), Duration::ZERO);
+        let wait = self.tasks.disk_wait();
+        (visits.running, visits.age) = (Some((self.last_visit, wait.clone())), Duration::ZERO);
         let (serial, record, machine) =
             (self.last_visit, record.clone(), Arc::clone(&self.machine));
-        self.in_background(move || {
+        let visit = move || {
             let mut found = Box::new(machine.inspect(&path));
             let is_own = found.label.as_ref().is_some_and(|label| record.owns(label));
             found.has_recovered = is_own && needs_probe && machine.is_writable(&path);
@@ -334,7 +344,8 @@ impl EventLoop {
             }
             let generation = if is_own { record.generation } else { 0 };
             Event::Visited { path, serial, generation, found }
-        });
+        };
+        self.in_background(move || wait.measure(visit));
     }
 
     /// Runs `work`, which may block, and delivers its event.
@@ -349,7 +360,7 @@ impl EventLoop {
     }
 
     pub(super) fn is_hung(&self, path: &Path) -> bool {
-        self.visits.get(path).is_some_and(|it| it.running.is_some() && it.age >= VISIT_TIME_MAX)
+        self.visits.get(path).is_some_and(|it| it.is_hung)
     }
 
     /// Returns whether every working disk has received the current record.

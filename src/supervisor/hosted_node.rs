@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_base::env::{Monotonic, TaskScope, Tasks, log};
+use quorate_base::env::{DiskWait, Monotonic, TaskScope, Tasks, log};
 use quorate_base::types::with_causes;
 use quorate_node::server::Gateway;
 use quorate_node::supervision::{NodeCondition, Progress};
@@ -40,6 +40,8 @@ pub(super) struct HostedNode {
     pub(super) inode: Option<(u64, u64)>,
     pub(super) link: Arc<Link>,
     pub(super) started: Monotonic,
+    /// The wait for the disk's first write.
+    pub(super) first_write: DiskWait,
     pub(super) phase: Phase,
     /// The time for which a successor has waited for the end of the current phase.
     pub(super) awaited: Duration,
@@ -62,12 +64,14 @@ impl HostedNode {
     ) -> Self {
         let (scope, link) = (TaskScope::new(tasks, machine.slot_of(number)), Link::new(server));
         scope.slot().enter(|| node_log::set_disk(disk.path.display().to_string()));
+        let first_write = scope.disk_wait();
         let launch = NodeLaunch {
             record: record.clone(),
             number,
             disk: disk.clone(),
             tasks: Arc::clone(&scope) as _,
             supervisor: Arc::clone(&link) as _,
+            first_write: first_write.clone(),
         };
         let own_link = Arc::clone(&link);
         let run = async move {
@@ -83,6 +87,7 @@ impl HostedNode {
             inode: None,
             link,
             started: now,
+            first_write,
             phase: Phase::Running,
             awaited: Duration::ZERO,
             report: NodeReport::default(),

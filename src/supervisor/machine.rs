@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use quorate_base::env::{NodeSlot, Tasks};
+use quorate_base::env::{DiskWait, NodeSlot, Tasks};
 use quorate_node::supervision::Supervisor;
 
 use super::directory::Inspection;
@@ -24,6 +24,8 @@ pub struct NodeLaunch {
     pub tasks: Arc<dyn Tasks>,
     /// The node's link to the event loop.
     pub supervisor: Arc<dyn Supervisor>,
+    /// The measurement of all work on the disk until the node reports that it is starting.
+    pub first_write: DiskWait,
 }
 
 /// The reason why a server stops.

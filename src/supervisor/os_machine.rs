@@ -77,15 +77,18 @@ impl OsMachine {
 
     async fn serve(self: Arc<Self>, launch: NodeLaunch) -> anyhow::Result<()> {
         let source = self.options.source.clone().for_disk(self.assignment(&launch));
-        let NodeLaunch { disk, tasks, supervisor, .. } = launch;
+        let NodeLaunch { disk, tasks, supervisor, first_write, .. } = launch;
         let rebuild = self.options.rebuild || disk.awaits_rebuild();
         let options = NodeOptions { source: source.clone(), rebuild, ..self.options.clone() };
-        take_over(&disk.path, &tasks).await?;
+        take_over(&disk.path, &tasks, &first_write).await?;
         let prepare = move || {
-            directory::prepare_for_node(&disk.path, disk.stage)?;
-            super::place_record::remember(quorate_node::drive_of(&disk.path));
-            // The node's own first write reports a full or failed disk.
-            drop(directory::probe(&disk.path));
+            first_write.measure(|| {
+                directory::prepare_for_node(&disk.path, disk.stage)?;
+                super::place_record::remember(quorate_node::drive_of(&disk.path));
+                // The node's own first write reports a full or failed disk.
+                drop(directory::probe(&disk.path));
+                anyhow::Ok(())
+            })?;
             let webhooks =
                 MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
             anyhow::Ok((source.resolve_for_start()?.into_config(), webhooks))

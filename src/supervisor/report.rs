@@ -17,7 +17,7 @@ use super::label::DiskEntry;
 /// The time for which a server with a ready node stays unready while other nodes are starting.
 const STRAGGLER_WAIT: Duration = Duration::from_secs(15);
 /// The time within which a disk must complete the first write of a starting node. It includes the
-/// wait for a killed server process.
+/// wait for a killed server process, so only [`VISIT_TIME_MAX`] of it must be a wait for the disk.
 const FIRST_WRITE_TIME_MAX: Duration = VISIT_TIME_MAX.saturating_mul(2);
 
 /// The state of a disk, and its cause.
@@ -48,9 +48,12 @@ impl EventLoop {
         }
         let running = slot.node.as_ref().filter(|node| node.phase == Phase::Running);
         let Some(node) = running else { return starting() };
-        let is_overdue = self.clock.monotonic().since(node.started) >= FIRST_WRITE_TIME_MAX;
+        let is_overdue = || {
+            self.clock.monotonic().since(node.started) >= FIRST_WRITE_TIME_MAX
+                && node.first_write.total() >= VISIT_TIME_MAX
+        };
         let state = match node.condition.fitness {
-            _ if node.report.progress == Progress::Probing && is_overdue => return hung(),
+            _ if node.report.progress == Progress::Probing && is_overdue() => return hung(),
             Fitness::Starting => return starting(),
             Fitness::Waiting => ServerDiskState::Waiting,
             Fitness::Hung => ServerDiskState::Hung,

@@ -17,6 +17,7 @@ use super::entropy::Entropy;
 use super::tasks::{TaskHandle, Tasks};
 
 /// The system clocks, with Tokio's timer.
+#[derive(Clone)]
 pub struct OsClock {
     started: tokio::time::Instant,
 }

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+use super::disk_wait::DiskWait;
 use super::node_slot::NodeSlot;
 use super::tasks::{TaskHandle, Tasks};
 
@@ -222,6 +223,10 @@ impl Tasks for TaskScope {
 
     fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {
         self.tasks.simulated_io()
+    }
+
+    fn disk_wait(&self) -> DiskWait {
+        self.tasks.disk_wait()
     }
 }
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use super::disk_wait::DiskWait;
+
 /// Returns whether work on `bytes` bytes counts as bulk: the size exceeds one chunk or is unknown.
 #[must_use]
 pub fn is_bulk(bytes: Option<u64>) -> bool {
@@ -56,6 +58,11 @@ pub trait Tasks: Send + Sync + 'static {
     /// none, because they block the work itself.
     fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {
         None
+    }
+
+    /// Begins the measurement of blocking work that is about to be submitted.
+    fn disk_wait(&self) -> DiskWait {
+        DiskWait::of_threads()
     }
 }
 

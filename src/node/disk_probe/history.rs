@@ -27,7 +27,8 @@ const SPIN_DOWN_AFTER: Duration = Duration::from_secs(300);
 /// The time that such a disk has in addition to [`HUNG_AFTER`], until its first probe ends.
 const SPIN_UP_TIME: Duration = Duration::from_secs(20);
 
-/// The number of times that one probe waits for a CPU.
+/// The number of times that one probe may wait for a lock whose holder waits for a CPU. The kernel
+/// reports such a wait like one for the disk.
 const CPU_WAITS_PER_PROBE: u32 = 4;
 
 /// The delay of a tick from which the process was stopped, and not merely short of CPU time.
@@ -49,7 +50,7 @@ impl CpuWait {
 pub(super) struct ProbeHistory {
     /// The time for which the oldest unfinished operation has been seen waiting.
     pub(super) waited: Duration,
-    /// The duration of the last probe, without its waits for a CPU.
+    /// The time for which the last probe waited for the disk.
     pub(super) latency: Duration,
     pub(super) is_slow: bool,
     /// The end of the first of the consecutive slow probes, and their number.
@@ -59,7 +60,7 @@ pub(super) struct ProbeHistory {
 }
 
 impl ProbeHistory {
-    /// Records that the oldest unfinished operation has the age `oldest`. One call adds at most one
+    /// Records that the oldest unfinished operation has waited for `oldest`. One call adds at most one
     /// tick, so that a paused process is not mistaken for a hung disk.
     pub(super) fn observe_wait(&mut self, oldest: Duration, since_last_call: Duration) {
         self.waited = oldest.min(self.waited + since_last_call.min(TICK));
@@ -70,10 +71,10 @@ impl ProbeHistory {
         self.spin_up = if pause >= SPIN_DOWN_AFTER { SPIN_UP_TIME } else { Duration::ZERO };
     }
 
-    pub(super) fn record_probe(&mut self, started: Monotonic, now: Monotonic, cpu: CpuWait) {
+    pub(super) fn record_probe(&mut self, wait: Duration, now: Monotonic, cpu: CpuWait) {
         self.waited = self.overdue();
         self.spin_up = Duration::ZERO;
-        self.latency = now.since(started).saturating_sub(cpu.0 * CPU_WAITS_PER_PROBE);
+        self.latency = wait.saturating_sub(cpu.0 * CPU_WAITS_PER_PROBE);
         if self.latency < SLOW_PROBE {
             // The second fast probe in a row clears the state.
             self.is_slow &= self.slow_run.take().is_some();
@@ -108,9 +109,9 @@ mod tests {
         let is_slow = |tick_delay, probe| {
             let (mut history, mut cpu) = (ProbeHistory::default(), CpuWait::default());
             for second in 0..30 {
-                let started = Monotonic(Duration::from_secs(second));
+                let now = Monotonic(Duration::from_secs(second));
                 cpu.observe_tick(TICK + Duration::from_millis(tick_delay));
-                history.record_probe(started, started + Duration::from_millis(probe), cpu);
+                history.record_probe(Duration::from_millis(probe), now, cpu);
             }
             history.is_slow
         };

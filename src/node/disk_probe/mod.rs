@@ -4,6 +4,7 @@
 //! # Invariants
 //! 1. A disk has at most one probe in progress, so a hung disk holds only one thread for probes.
 //! 2. The worker never waits for a probe, a disk or a row.
+//! 3. A disk is judged by the time for which threads wait for it, never by elapsed time.
 //!
 //! # Failure handling
 //! - *One of several data disks hangs.* New extents avoid it. After a minute it is stopped like a
@@ -24,7 +25,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use quorate_admin::backend::published::{HUNG_AFTER, StallReport};
-use quorate_base::env::{Monotonic, NextStep, Step, Tasks, Worker, blocking};
+use quorate_base::env::{
+    DiskWait, Monotonic, NextStep, Step, Tasks, Worker, blocking, deadline_in, timeout_at,
+};
 use quorate_base::types::{DiskId, SortedMap};
 use quorate_store::{Batch, Durability, Family, Rows, StoreError};
 
@@ -47,8 +50,12 @@ enum Volume {
     Data(DiskId),
 }
 
-/// A future that completes when a probe ends.
-type RunningProbe = Shared<oneshot::Receiver<()>>;
+#[derive(Clone)]
+struct RunningProbe {
+    wait: DiskWait,
+    /// A future that completes when the probe ends.
+    end: Shared<oneshot::Receiver<()>>,
+}
 
 #[derive(Default)]
 struct ProbedVolume {
@@ -101,16 +108,24 @@ impl Node {
             && self.disk_probes.volumes.lock().values().all(is_settled)
     }
 
-    /// Probes every online disk now, and returns whether all respond. This call does not return if
-    /// a disk has only just begun to hang.
-    pub(crate) async fn do_disks_respond(&self) -> bool {
+    /// Probes every online disk now, and returns whether all respond within `timeout`. Probes that
+    /// mostly lack a CPU get more time.
+    pub(crate) async fn do_disks_respond(&self, timeout: Duration) -> bool {
         if self.disk_probes.report.lock().hung.is_some() {
             return false;
         }
         // The worker must watch these probes.
         self.coordinator.context().activity().note();
         let volumes: Vec<Volume> = self.disk_probes.volumes.lock().keys().copied().collect();
-        join_all(volumes.into_iter().map(|volume| self.start_probe(volume))).await;
+        let probes: Vec<_> = volumes.into_iter().map(|volume| self.start_probe(volume)).collect();
+        let is_late = |it: &RunningProbe| it.end.peek().is_none() && it.wait.total() >= timeout / 2;
+        let mut ends = Box::pin(join_all(probes.iter().map(|probe| probe.end.clone())));
+        let clock = &*self.environment().clock;
+        while timeout_at(clock, deadline_in(clock, timeout), &mut ends).await.is_none() {
+            if probes.iter().any(is_late) {
+                return false;
+            }
+        }
         true
     }
 
@@ -131,7 +146,7 @@ impl Node {
             let mut volumes = self.disk_probes.volumes.lock();
             let probed = volumes.entry(volume).or_default();
             let age = probed.since.map(|since| now.since(since));
-            let pending = age.filter(|_| probed.running.is_some()).unwrap_or_default();
+            let pending = probed.running.as_ref().map(|it| it.wait.total()).unwrap_or_default();
             probed.history.observe_wait(wait.max(pending), elapsed);
             histories.insert(volume, probed.history);
             drop(volumes);
@@ -151,10 +166,12 @@ impl Node {
         if let Some(running) = &probed.running {
             return running.clone();
         }
-        let ((done, running), started) = (oneshot::channel(), clock.monotonic());
+        let ((done, end), started) = (oneshot::channel(), clock.monotonic());
         let previous = probed.since.replace(started);
         probed.history.begin_probe(started.since(previous.unwrap_or(started)));
-        let running = probed.running.insert(running.shared()).clone();
+        let wait = tasks.disk_wait();
+        let running = RunningProbe { wait: wait.clone(), end: end.shared() };
+        probed.running = Some(running.clone());
         drop(locked);
         let (rows, disks) =
             (self.coordinator.replica().rows().clone(), self.blobs.segments().clone());
@@ -162,11 +179,11 @@ impl Node {
         let cpu_wait = Arc::clone(&self.disk_probes.cpu_wait);
         let probe = async move {
             match volume {
-                Volume::Metadata => probe_metadata(&rows, &tasks).await,
-                Volume::Data(disk) => disks.probe(disk).await,
+                Volume::Metadata => probe_metadata(&rows, &tasks, wait.clone()).await,
+                Volume::Data(disk) => disks.probe(disk, wait.clone()).await,
             }
             if let Some(probed) = volumes.lock().get_mut(&volume) {
-                probed.history.record_probe(started, clock.monotonic(), *cpu_wait.lock());
+                probed.history.record_probe(wait.total(), clock.monotonic(), *cpu_wait.lock());
                 (probed.running, probed.since) = (None, Some(clock.monotonic()));
             }
             drop(done);
@@ -204,10 +221,11 @@ impl Node {
 }
 
 /// Writes and syncs one row. It bypasses the commit queue, whose length depends on the load.
-async fn probe_metadata(rows: &Rows, tasks: &Arc<dyn Tasks>) {
+async fn probe_metadata(rows: &Rows, tasks: &Arc<dyn Tasks>, wait: DiskWait) {
     let (meta, mut batch) = (Arc::clone(rows.meta()), Batch::new());
     batch.put(Family::Local, PROBE_KEY, Bytes::new());
-    let written = blocking(tasks, move || meta.write(&[batch], Durability::Synced)).await;
+    let write = move || wait.measure(|| meta.write(&[batch], Durability::Synced));
+    let written = blocking(tasks, write).await;
     if let Some(Err(StoreError::Stopped { .. })) = written {
         // Health learns of a stopped store from the committer, which an idle node does not use.
         drop(rows.barrier().await);

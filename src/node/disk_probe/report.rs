@@ -29,8 +29,8 @@ static UNRESPONSIVE: PerNode<IntGaugeVec> = PerNode::new(|| {
 static PROBE_TIME: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_probe_microseconds",
-        "Duration of the last completed fsync probe of each disk, in microseconds. The folder label \
-         is the directory of the disk or of the metadata store.",
+        "Time for which the last completed fsync probe waited for each disk, in microseconds. The \
+         folder label is the directory of the disk or of the metadata store.",
         &["folder"],
     )
 });

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_admin::backend::{QueryError, SelfCheck};
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::env::{Monotonic, deadline_in};
 use quorate_base::types::NodeId;
 use quorate_network::net::{HandlerError, Message, PeerError, ServiceId};
 
@@ -88,10 +88,9 @@ impl Node {
     /// Tests all disks and links.
     async fn check_self(&self) -> SelfCheck {
         let are_files_checked = self.blobs.are_files_checked();
-        let clock = &*self.environment().clock;
-        let disks = timeout_at(clock, deadline_in(clock, TEST_TIMEOUT), self.do_disks_respond());
-        let (disks, unreachable) = join(disks, self.unreachable_peers()).await;
-        SelfCheck { do_disks_respond: disks == Some(true), are_files_checked, unreachable }
+        let disks = self.do_disks_respond(TEST_TIMEOUT);
+        let (do_disks_respond, unreachable) = join(disks, self.unreachable_peers()).await;
+        SelfCheck { do_disks_respond, are_files_checked, unreachable }
     }
 
     /// Pings all peers that are up, unless a recent result is still valid.

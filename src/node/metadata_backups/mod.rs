@@ -353,10 +353,13 @@ impl Round {
         work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
         let (clock, tasks) = (&*self.node.environment().clock, &self.node.environment().tasks);
-        let mut running = Box::pin(blocking(tasks, work));
+        let wait = tasks.disk_wait();
+        let measured = wait.clone();
+        let mut running = Box::pin(blocking(tasks, move || measured.measure(work)));
         loop {
             match timeout_at(clock, deadline_in(clock, HUNG_AFTER), &mut running).await {
                 Some(result) => return result.unwrap_or(Err(StoreError::Stopping.into())),
+                None if wait.total() < HUNG_AFTER / 2 => {}
                 None => self.report(Some("a disk does not respond".to_owned())),
             }
         }

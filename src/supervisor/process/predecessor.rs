@@ -16,7 +16,7 @@ use anyhow::Context;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{FlockType, fcntl_getlk};
 
-use quorate_base::env::{Clock, OsClock, Tasks, blocking, log};
+use quorate_base::env::{Clock, DiskWait, OsClock, Tasks, blocking, log};
 
 use crate::directory::probe;
 
@@ -75,11 +75,15 @@ fn possible_holders(path: &Path) -> Vec<u32> {
 }
 
 /// Returns once no killed server process keeps a node from starting in `path`. The node itself
-/// reports the lock of a running process.
-pub(crate) async fn take_over(path: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Result<()> {
+/// reports the lock of a running process. `wait` measures the accesses to the disk.
+pub(crate) async fn take_over(
+    path: &Path,
+    tasks: &Arc<dyn Tasks>,
+    wait: &DiskWait,
+) -> anyhow::Result<()> {
     let (clock, mut holders, mut polls) = (OsClock::new(), Vec::new(), 0);
     loop {
-        let (directory, before) = (path.to_owned(), holders.clone());
+        let (directory, before, wait) = (path.to_owned(), holders.clone(), wait.clone());
         let poll = move || {
             if polls == POLLS_BEFORE {
                 // A full disk also proves by its error that it responds.
@@ -92,7 +96,8 @@ pub(crate) async fn take_over(path: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Re
                 false => Ok(holders),
             }
         };
-        let found = blocking(tasks, poll).await.context("the node is stopping")?;
+        let found = blocking(tasks, move || wait.measure(poll)).await;
+        let found = found.context("the node is stopping")?;
         let found = found.context("cannot take over the locks of a killed server process")?;
         if found.is_empty() {
             return Ok(());

@@ -28,8 +28,8 @@ const PATH_BYTES_MAX: usize = 200;
 static READ_TIME: PerNode<IntGaugeVec> = PerNode::new(|| {
     gauges(
         "quorate_disk_read_microseconds",
-        "Mean duration of the recent reads of object data from each disk, in microseconds. The \
-         folder label is the disk's directory.",
+        "Mean time for which the recent reads of object data waited for each disk, in microseconds. \
+         The folder label is the disk's directory.",
         &["folder"],
     )
 });

@@ -21,7 +21,7 @@ use crate::segment::inventory::list_stored_extents;
 use crate::segment::locations::Location;
 use crate::segment::suspects::SUSPECTS_KEY;
 use crate::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
-use quorate_base::env::log;
+use quorate_base::env::{DiskWait, log};
 use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum number of chunks that a move holds in memory.
@@ -90,9 +90,9 @@ impl Disks {
     /// Probes a disk, and stops it unless it is still mounted, can sync and can create a file.
     /// Ordinary writes do not detect these failures, because writes to an open file succeed even
     /// after the file is removed or its disk is unmounted. This call does not return if the disk
-    /// hangs.
+    /// hangs. `wait` measures the probe.
     #[boxed]
-    pub async fn probe(&self, disk: DiskId) {
+    pub async fn probe(&self, disk: DiskId, wait: DiskWait) {
         let Ok(log) = self.online_log(disk) else { return };
         let work = move |disks: &Self| {
             // A file system that cannot report its free space is still usable.
@@ -102,7 +102,7 @@ impl Disks {
                 false => probe(log.inner.files.disk(), disk),
             }
         };
-        match self.blocking(work).await {
+        match self.blocking(move |disks| wait.measure(|| work(disks))).await {
             Ok(())
             | Err(
                 StoreError::Full { .. } | StoreError::TooManyFiles { .. } | StoreError::Stopping,

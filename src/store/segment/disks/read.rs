@@ -20,6 +20,7 @@ use crate::segment::{
     CachedExtent, CheckedChunk, FragmentKey, SealedExtent, SegmentLog, StoredExtent,
     UnregisteredExtent, VerifiedExtent,
 };
+use quorate_base::env::DiskWait;
 use quorate_base::env::timeline::{self, Resource};
 use quorate_base::types::{DiskId, ExtentId};
 
@@ -109,11 +110,11 @@ impl Disks {
         fragment: u8,
         chunks: Range<u32>,
     ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
-        self.read_guarded(extent, fragment, chunks, drop).await
+        self.read_guarded(extent, fragment, chunks, |_, _| ()).await
     }
 
-    /// Behaves like [`Disks::read_many`], and calls `begin` before it accesses a disk. The guard that
-    /// `begin` returns lives until the disk has answered, even if the read is cancelled.
+    /// Behaves like [`Disks::read_many`], and passes the measurement of a disk's read to `begin`. The
+    /// guard that `begin` returns lives until the disk has answered, even if the read is cancelled.
     ///
     /// # Errors
     /// Returns the same errors as [`SegmentLog::read_many`].
@@ -122,7 +123,7 @@ impl Disks {
         extent: ExtentId,
         fragment: u8,
         chunks: Range<u32>,
-        begin: impl FnOnce(DiskId) -> G,
+        begin: impl FnOnce(DiskId, &DiskWait) -> G,
     ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
         let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else {
             return Ok(None);
@@ -133,10 +134,11 @@ impl Disks {
         }
         let wait = timeline::wait(Resource::DiskRead(location.disk));
         let permit = self.acquire_read_permit(location.disk).await?;
-        let guard = begin(location.disk);
+        let disk_wait = self.inner.dependencies.tasks.disk_wait();
+        let guard = begin(location.disk, &disk_wait);
         let work = move |disks: &Self| {
             let _held = (permit, wait);
-            disks.read_from(location, chunks).map(|chunks| (chunks, guard))
+            disk_wait.measure(|| disks.read_from(location, chunks)).map(|chunks| (chunks, guard))
         };
         Ok(self.blocking(work).await?.0)
     }
