@@ -210,7 +210,8 @@ def test_clusters_with_their_own_files_become_sites_and_share_revocations(tmp_pa
             def shows(text: str) -> bool:
                 return text in pair.west.cli("apply", str(tmp_path / "shop.toml"), check=False).stdout
 
-            for bucket, name, shown in (("path", "", "at another site"), ("name", "name = 'a'\n", "no longer declared")):
+            cases = (("path", "", "at another site"), ("name", "name = 'a'\n", "no longer declared"))
+            for bucket, name, shown in cases:
                 pair.east.cli("apply", write(tmp_path / "shop.toml", f"{name}[buckets.{bucket}]\npublic = true"))
                 until(functools.partial(is_public, bucket), PATIENCE_SECONDS, str)
                 write(tmp_path / "shop.toml", f"{name}[buckets.{bucket}]")

@@ -385,10 +385,10 @@ impl Scanner {
         self.conditions = Conditions { causes, layout: Some(layout.version()), is_search_owed };
     }
 
-    /// Returns false while a disk of a sole server may lack rows, and with them their extents.
+    /// Returns false while a disk of a server may lack rows, and with them their extents.
     fn has_recovered(&self, layout: &Layout) -> bool {
         let repair = self.monitor.catalog.registry().repair();
-        !layout.is_sole_server() || repair.is_some_and(|repair| repair.has_recovered())
+        !layout.is_of_servers() || repair.is_some_and(|repair| repair.has_recovered())
     }
 
     async fn report_queue(&mut self, assignment: &Assignment) {
@@ -408,7 +408,8 @@ impl Scanner {
         // The disk may have hung during the read.
         let has_rows = had_recovered && self.has_recovered(assignment.layout());
         let is_complete = is_complete && has_rows;
-        let has_all = is_complete && objects.is_empty() && assignment.layout().is_sole_server();
+        let has_all = is_complete && objects.is_empty() && assignment.layout().is_of_servers();
+        self.publish(facts::FETCHING, if objects.is_empty() { "" } else { "yes" });
         self.publish(facts::HAS_ALL_EXTENTS, if has_all { "yes" } else { "" });
         objects.extend(self.sloppy.unreadable());
         objects.extend(monitor.catalog.corrupt_objects().take(REPORTED_MAX));

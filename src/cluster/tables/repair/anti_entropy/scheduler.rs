@@ -355,7 +355,7 @@ impl Repair {
     /// node's start once, and schedules rounds for reassigned partitions and for returned peers.
     fn observe_cluster(self: &Arc<Self>, observed: &mut ObservedState) {
         let Ok(layout) = self.coordinator.layout() else { return };
-        let has_returned = layout.is_sole_server() && self.take_own_return();
+        let has_returned = layout.is_of_servers() && self.take_own_return();
         if !std::mem::replace(&mut observed.announced, true) || has_returned {
             self.announce_restart(&layout);
         }
