@@ -25,6 +25,8 @@ groups:
           max without (instance, disk, liveness) (quorate_gossip_peers{liveness="down"})
           - max without (instance, disk, state) (quorate_healing_members{state="out"})
           >= (min without (instance, disk, domain) (quorate_layout_failures_tolerated{domain="disk"}) > 0)
+          or (max without (instance, disk, liveness) (quorate_gossip_peers{liveness="down"}) > 0
+          and min without (instance, disk) (quorate_disk_losses_survived) == 0)
         for: 1h
         annotations:
           summary: "One more failed disk or node may stop requests. Run 'quorate status' for the remedy."

@@ -400,6 +400,29 @@ fn servers_heal_three_failed_disks_at_once() {
     });
 }
 
+/// The code keeps a slot on each failed disk, but the replicas are restored on the others.
+#[test]
+fn twelve_disks_finish_healing_without_up_to_four() {
+    for failed in [&[(0, 2), (1, 2)][..], &[(0, 2), (1, 2), (2, 2), (2, 3)]] {
+        run(ServerOptions { servers: 3, disks: 4, ..SOLE }, async |servers, workload| {
+            workload.during(sleep(servers, 3_000)).await;
+            await_disks_survived(servers, 4, 60).await;
+
+            failed.iter().for_each(|it| servers.all[it.0].set_mount(it.1, Mount::Unplugged));
+
+            for _ in 0..360 {
+                sleep(servers, 10_000).await;
+                let layout = servers.all[0].gateway_nodes()[0].topology.layout().unwrap();
+                let rebalance = layout.rebalance();
+                if rebalance.healing.out.len() == failed.len() && rebalance.goal.is_none() {
+                    return;
+                }
+            }
+            await_disks_survived(servers, u32::MAX, 0).await;
+        });
+    }
+}
+
 #[test]
 fn disk_is_rebuilt_although_two_others_stay_failed() {
     run(ServerOptions { servers: 3, disks: 4, ..SOLE }, async |servers, workload| {

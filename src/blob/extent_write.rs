@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use quorate_base::codec::{Crc32c, encode_format};
 use quorate_base::consensus::majority;
 use quorate_base::env::{PerNode, metrics};
-use quorate_base::types::{Code, ExtentId, FailureCause, NodeId, SortedMap, invariant};
+use quorate_base::types::{Code, ExtentId, FailureCause, NodeId, SortSmall, SortedMap, invariant};
 use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
 
 use super::context::BlobContext;
@@ -23,7 +23,7 @@ use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRecord, ExtentRef};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
 use super::patience::{patiently, wait_once};
-use super::placement::{Placement, is_in_one_domain};
+use super::placement::{Placement, doubtful_nodes, is_in_one_domain};
 use super::reserve_lane::ReserveLane;
 use super::stragglers::CHUNK_TIME_MAX;
 use super::wire::STALL_MAX;
@@ -120,8 +120,12 @@ impl ExtentWrite {
             }
         };
         invariant!(counts.needed <= counts.quorum, "an extent needs more lanes than its quorum");
-        let fallbacks = context.live_nodes(&plan.fallbacks).into();
         let replay = plan.level.is_sloppy().then(Vec::new);
+        let is_protected = replay.is_some() && params.awaits_protection();
+        let doubtful =
+            if is_protected { doubtful_nodes(context, params, &plan) } else { Vec::new() };
+        let mut fallbacks = context.live_nodes(&plan.fallbacks);
+        fallbacks.sort_small_by_key(|it| doubtful.contains(it));
         let mut write = Self {
             context: Arc::clone(context),
             id,
@@ -134,10 +138,10 @@ impl ExtentWrite {
             reserve: None,
             errors: Vec::new(),
             replay,
-            fallbacks,
+            fallbacks: fallbacks.into(),
             needs_two_domains: params.needs_two_domains(),
         };
-        write.open_lanes();
+        write.open_lanes(&doubtful);
         Ok(write)
     }
 
@@ -157,12 +161,14 @@ impl ExtentWrite {
         Lane::open(&self.context, self.id, replica, None, fragment.unwrap_or(0))
     }
 
-    fn open_lanes(&mut self) {
+    fn open_lanes(&mut self, doubtful: &[NodeId]) {
         let replicas = self.plan.owners.clone();
         let alive =
             replicas.iter().filter(|&&replica| self.context.coordinator.is_live(replica)).count();
         for (position, replica) in replicas.into_iter().enumerate() {
-            if self.context.coordinator.is_live(replica) {
+            let has_better = doubtful.contains(&replica)
+                && self.fallbacks.front().is_some_and(|it| !doubtful.contains(it));
+            if self.context.coordinator.is_live(replica) && !has_better {
                 self.lanes.push(self.lane_to(position, replica));
             } else if let Some(lane) = self.substitute(replica) {
                 self.lanes.push(lane);

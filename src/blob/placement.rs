@@ -2,7 +2,7 @@
 //! ids until it finds one whose replicas are healthy.
 
 use quorate_base::consensus::majority;
-use quorate_base::ring::DomainLevel;
+use quorate_base::ring::{DomainLevel, Member};
 use quorate_base::types::{Code, ExtentId, NodeId, wide_extent};
 use quorate_cluster::tables::{Level, ReplicaPlan};
 
@@ -128,6 +128,29 @@ pub(super) fn is_in_one_domain(
         && [DomainLevel::Zone, DomainLevel::Server]
             .into_iter()
             .any(|level| domains(level, &plan.owners) >= 3 && domains(level, stored) < 2)
+}
+
+/// Returns the nodes of `plan` that would probably fail a stream, which has a fallback node only if it
+/// fails early. Two disks that have just failed stand for their whole server, unless it is the only one.
+pub(super) fn doubtful_nodes(
+    context: &BlobContext,
+    params: &BlobWriteParams,
+    plan: &ReplicaPlan,
+) -> Vec<NodeId> {
+    let Ok(layout) = context.coordinator.request_layout() else { return Vec::new() };
+    let (nodes, now) = (plan.replica_set.all(), context.clock().monotonic());
+    let is_avoided = |node: &NodeId| {
+        context.stragglers.avoids(*node, now) || context.coordinator.transport().is_silent(*node)
+    };
+    let server = |node: &NodeId| layout.member(*node).map(Member::machine);
+    let avoided: Vec<NodeId> = nodes.iter().copied().filter(is_avoided).collect();
+    let is_doubtful = |node: &NodeId| {
+        let is_sibling = |other: &&NodeId| server(other) == server(node);
+        is_absent(context, params, *node)
+            || avoided.contains(node)
+            || (avoided.iter().filter(is_sibling).count() > 1 && !layout.is_sole_server())
+    };
+    nodes.iter().copied().filter(is_doubtful).collect()
 }
 
 /// Returns whether `node` is down or restarting, or is a disk that the write counts as failed.

@@ -111,7 +111,11 @@ impl Topology {
         }
         let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
         let input = StepInput { told: &reports, copies: &replication_factors, nonce };
-        let limits = StepLimits { length_min, voters_min: self.widest_bucket() };
+        let limits = StepLimits {
+            length_min,
+            voters_min: self.widest_bucket(),
+            sources: self.source_rule(layout),
+        };
         let Some(next) = advance_within(layout, &input, limits) else {
             return Ok(false);
         };

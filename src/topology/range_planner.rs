@@ -100,8 +100,8 @@ struct WideningInputs {
     layout: LayoutVersion,
     bucket_changes: u64,
     threshold: usize,
-    /// The parity that every bucket is to survive on servers, or zero.
-    parity: usize,
+    /// The parity that every bucket is to survive, if the members are servers that allow that.
+    parity: Option<usize>,
 }
 
 /// Returns whether the running plan leaves a range with fewer replicas than it could have.
@@ -220,7 +220,7 @@ impl Topology {
             layout: layout.version(),
             bucket_changes: self.registry.bucket_changes(),
             threshold,
-            parity: reencoder.map_or(0, |it| it.standard_parity()),
+            parity: reencoder.map(|it| it.standard_parity()),
         }
     }
 
@@ -235,7 +235,7 @@ impl Topology {
         if state.satisfied == inputs {
             return Ok(());
         }
-        let server_replicas = layout.server_replicas_needed(parity);
+        let server_replicas = parity.and_then(|it| layout.server_replicas_needed(it));
         let widening = Widening::of(layout, &self.registry.buckets(), threshold, server_replicas);
         if widening.is_empty() {
             state.satisfied = inputs;

@@ -16,10 +16,12 @@ impl Topology {
         let mut rule = SourceRule { factors: self.replication_factors(), ..SourceRule::default() };
         let is_degraded = layout.members().iter().any(|it| !self.is_up(it.node));
         let reencoder = self.reencoder.get().filter(|_| is_degraded);
-        let Some(reencoder) = reencoder.filter(|_| layout.server_replicas().is_some()) else {
+        let Some((reencoder, replicas)) = reencoder.zip(layout.server_replicas()) else {
             return rule;
         };
-        rule.spare = reencoder.standard_parity();
+        // Members that are out may narrow the code, but the extents in that code avoid them.
+        let (parity, out) = (reencoder.standard_parity(), layout.rebalance().healing.out.len());
+        rule.spare = if parity == 0 { 0 } else { (parity + out).min(usize::from(replicas / 2)) };
         let view = self.view_without(layout, BTreeSet::new(), <_>::default());
         let (complete, mut seen) = (BTreeSet::from_iter(layout.complete_pools()), SortedSet::new());
         for bucket in self.registry.buckets() {

@@ -121,6 +121,7 @@ impl Topology {
     /// Adds the extents that the other nodes lack, or may lack.
     pub(super) fn with_gaps<'a>(&self, mut view: ClusterView<'a>) -> ClusterView<'a> {
         let (layout, peers) = (view.layout, self.membership.gossip().peers());
+        let is_of_servers = layout.is_of_servers();
         let stores = |node: NodeId| layout.member(node).is_some_and(|it| it.capacity.owns());
         for peer in peers.iter().filter(|it| stores(it.node) && !view.down.contains(&it.node)) {
             let is_set = |fact: &str| peer.facts.get(fact).is_some_and(|it| !it.is_empty());
@@ -130,7 +131,7 @@ impl Topology {
             }
             view.fetching.extend(is_set(facts::FETCHING).then_some(peer.node));
             let is_verified = is_set(facts::HAS_ALL_EXTENTS) && self.is_up(peer.node);
-            view.unverified.extend((layout.is_of_servers() && !is_verified).then_some(peer.node));
+            view.unverified.extend((is_of_servers && !is_verified).then_some(peer.node));
         }
         view
     }
@@ -184,10 +185,10 @@ impl ClusterView<'_> {
         former.retain(|node| !nodes.contains(node));
         let (lost, former): (Vec<_>, Vec<_>) = former.iter().partition(|it| self.down.contains(it));
         let mut lacking = nodes.iter().filter(|it| self.fetching.contains(it)).count();
-        // During a plan, nodes fetch what their former holders still have.
+        // During a plan, most nodes fetch what other nodes still have. One may also be damaged.
         let rebalance = self.layout.rebalance();
         if rebalance.goal.is_some() || !rebalance.healing.out.is_empty() {
-            lacking = lacking.min(lost.len());
+            lacking = lacking.min(lost.len() + 1);
         }
         let added = if previous.len() >= needed { nodes.len() - previous.len() } else { 0 };
         let needed = needed + former.len() + lacking.max(unwritten).max(added);

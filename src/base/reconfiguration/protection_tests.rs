@@ -78,6 +78,11 @@ fn common_shapes_get_the_documented_protection() {
 }
 
 #[test]
+fn small_servers_do_not_force_a_wasteful_code() {
+    assert_eq!(automatic(&first(256, servers(&[12, 12, 12, 3, 3]))).code, "8+4".parse().ok());
+}
+
+#[test]
 fn further_disk_of_any_size_costs_neither_space_nor_parity() {
     let mut wrong = Vec::new();
     for count in [3, 4, 5, 8, 11, 12] {

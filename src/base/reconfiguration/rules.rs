@@ -36,7 +36,8 @@ pub struct SourceRule {
 }
 
 impl SourceRule {
-    /// Returns the factors that apply if `unread` of the `nodes` of a partition are not merged.
+    /// Returns the factors that apply if `unread` replicas are not merged. `nodes` is the length of the
+    /// partition's preference list, which limits the copies that a write waits for.
     #[must_use]
     pub fn factors_for(
         &self,

@@ -17,6 +17,7 @@ use crate::ring::{
 use crate::types::{DiskId, NodeId};
 
 use super::assignments::{ProposedReplica, ReplicaAssignment, ReplicaAssignments, ReplicaProgress};
+use super::rules::SourceRule;
 use super::voters::VoterCandidates;
 
 /// The divisor that limits the share of partitions that one step reassigns. The share is small
@@ -110,16 +111,18 @@ pub fn advance_with_min_length(
     input: &StepInput<'_>,
     length_min: usize,
 ) -> Option<LayoutDraft> {
-    advance_within(layout, input, StepLimits { length_min, voters_min: 0 })
+    advance_within(layout, input, StepLimits { length_min, ..StepLimits::default() })
 }
 
 /// Lower bounds for a rebalance step, which follow from the buckets and the members' releases.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct StepLimits {
     /// The length below which no preference list is shortened.
     pub length_min: usize,
     /// The number of metadata voters whose failure tolerance is not given up for that of a zone.
     pub voters_min: usize,
+    /// The sources that a joining replica can do without.
+    pub sources: SourceRule,
 }
 
 /// Like [`advance`], but respects `limits`.
@@ -390,7 +393,7 @@ impl<'a> NextLayoutBuilder<'a> {
                 && (is_same
                     || assignments
                         .next(&proposed_replicas, progress, self.epoch)
-                        .is_ok_and(|next| self.can_rejoin(&next)))
+                        .is_ok_and(|next| self.can_rejoin(&next) || self.is_spared(partition, n)))
         })
     }
 
@@ -401,6 +404,14 @@ impl<'a> NextLayoutBuilder<'a> {
         let moves_up = next.newcomers().any(|it| sources.remove(&it.node));
         let out = &self.absent - &self.lost;
         !moves_up || sources.is_disjoint(&out) || next.is_enough(&(&sources - &out))
+    }
+
+    /// Returns whether a join needs no majority at factor `n`, although members are absent.
+    fn is_spared(&self, partition: Partition, n: usize) -> bool {
+        let (list, rule) = (self.layout.preference_list(partition), &self.limits.sources);
+        let absent = list.all().iter().filter(|it| self.absent.contains(it)).count();
+        rule.factors.contains(&n)
+            && !rule.factors_for(partition, absent, list.all().len()).contains(&n)
     }
 
     fn change(&mut self, partition: Partition, next: Vec<NodeId>) {

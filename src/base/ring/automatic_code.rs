@@ -7,7 +7,7 @@
 //!    growth forces no re-encoding.
 //! 3. A code is not chosen if a small disk would limit its usable space.
 //! 4. From five zones or servers on, the code also survives one of them together with any disk, unless
-//!    their sizes allow no such code. With fewer, that would cost too much space.
+//!    unequal sizes make that cost a fifth of the space. With fewer, it always costs much.
 
 use super::fragments::FragmentPlacement;
 use super::member::{Capacity, Member};
@@ -85,9 +85,11 @@ impl FragmentPlacement {
                 && self.is_zone_safe(*code)
                 && self.keeps_majority(2 * code.parity() + 1)
         });
-        let needs_margin = codes.clone().any(|code| self.has_margin(code));
-        let mut codes = codes.filter(|code| !needs_margin || self.has_margin(*code));
         let usable = |code: Code| self.space.usable(Some(code), replicas);
+        let most = codes.clone().map(usable).max().unwrap_or(0);
+        let is_affordable = |code: Code| usable(code) * 100 >= most * KEPT_PERCENT_MIN;
+        let needs_margin = codes.clone().any(|code| self.has_margin(code) && is_affordable(code));
+        let mut codes = codes.filter(|code| !needs_margin || self.has_margin(*code));
         let best = codes.clone().map(usable).fold(self.space.usable(None, replicas), u64::max);
         codes.find(|code| usable(*code) * 100 >= best * CHOSEN_PERCENT_MIN)
     }

@@ -163,6 +163,8 @@ pub struct Placements {
     pub current: FragmentPlacement,
     /// The placement once the running plan has finished.
     pub target: FragmentPlacement,
+    /// Whether the layout gives all data the protection of its code.
+    pub(crate) is_uniform: bool,
 }
 
 impl Placements {
@@ -208,7 +210,8 @@ impl StorageClasses {
         let target_layout = layout.rebalance().goal.as_ref();
         let target = target_layout
             .map_or_else(|| current.clone(), |target_layout| target_layout.fragment_placement());
-        Arc::clone(cached.insert(Arc::new(Placements { version, current, target })))
+        let is_uniform = layout.server_replicas().is_some();
+        Arc::clone(cached.insert(Arc::new(Placements { version, current, target, is_uniform })))
     }
 
     /// Returns the gossip state of all known nodes.

@@ -122,7 +122,9 @@ impl Catalog {
     #[must_use]
     pub fn disks_survived(&self, replicas: usize) -> usize {
         let is_uniform = replicas >= DEFAULT_REPLICATION_FACTOR
-            && self.coordinator.layout().is_ok_and(|layout| layout.server_replicas().is_some());
+            && self.coordinator.layout().is_ok_and(|it| {
+                it.may_have_wide_extents() && self.classes.placements(&it).is_uniform
+            });
         if is_uniform { self.standard_parity() } else { 0 }
     }
 

@@ -1,6 +1,6 @@
 //! The objects that survive fewer disks than the servers promise (I21): their number and their forms.
 //!
-//! Each node examines its own shards, and gossips `DISKS:OBJECTS` and `DISKS:FORMS`. A value is valid only
+//! Each node examines its own shards, and gossips `DISKS:OBJECTS` and `DISKS:DOWN:FORMS`. A value is valid only
 //! for the number of disks that it names, and a total needs one from every running disk (I14).
 
 use quorate_base::reconfiguration::StoredBodies;
@@ -74,18 +74,25 @@ impl Reencoding<'_> {
         sum_counts(&counts.collect::<Vec<_>>())
     }
 
-    /// Returns the weak forms that any node has left. A node that is down may have led a shard that no
-    /// other node has examined yet, so its last report counts until it is out.
+    /// Returns the weak forms that any node has left. The last report of a node that is down counts
+    /// until all others have examined their shards without it.
     fn weak_forms(self, layout: &Layout, disks: usize) -> SortedSet<String> {
-        let (mut forms, prefix) = (SortedSet::new(), format!("{disks}:"));
-        for peer in self.catalog.classes().peers() {
-            if layout.member(peer.node).is_none() || layout.rebalance().is_out(peer.node) {
-                continue;
+        let is_up = |node| self.catalog.coordinator().is_live(node);
+        let down = layout.members().iter().filter(|it| !is_up(it.node)).count().to_string();
+        let (mut forms, mut former, mut is_behind) = (SortedSet::new(), Vec::new(), false);
+        let (peers, prefix) = (self.catalog.classes().peers(), format!("{disks}:"));
+        for peer in peers.iter().filter(|it| layout.member(it.node).is_some()) {
+            let fact = peer.facts.get(WEAK_FORMS);
+            let report = fact.and_then(|it| it.strip_prefix(&prefix)?.split_once(':'));
+            if is_up(peer.node) {
+                let (their_down, listed) = report.unwrap_or((down.as_str(), ANY_FORM));
+                is_behind |= their_down != down;
+                forms.extend(listed.split_whitespace().map(str::to_owned));
+            } else {
+                former.extend(report.iter().flat_map(|it| it.1.split_whitespace()));
             }
-            let listed = peer.facts.get(WEAK_FORMS).and_then(|it| it.strip_prefix(&prefix));
-            let unknown = if self.catalog.coordinator().is_live(peer.node) { ANY_FORM } else { "" };
-            forms.extend(listed.unwrap_or(unknown).split_whitespace().map(str::to_owned));
         }
+        forms.extend(former.into_iter().filter(|_| is_behind).map(str::to_owned));
         forms
     }
 

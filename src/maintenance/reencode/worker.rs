@@ -265,7 +265,7 @@ impl Reencoder {
             .retain(|scan_range, _| self.tasks.contains_key(scan_range));
         self.tasks.iter().for_each(|(scan_range, task)| self.publish_status(scan_range, task));
         self.report();
-        self.report_protection(promised_disks).await;
+        self.report_protection(promised_disks, assignment.down().len()).await;
         Ok(())
     }
 
@@ -392,7 +392,7 @@ impl Reencoder {
     }
 
     /// Publishes the number and the forms of the objects that survive fewer than `disks`.
-    async fn report_protection(&mut self, disks: usize) {
+    async fn report_protection(&mut self, disks: usize, down: usize) {
         if disks == 0 && !self.published.contains_key(&UNDERPROTECTED) {
             return;
         }
@@ -410,7 +410,8 @@ impl Reencoder {
         }
         let value = sum_counts(&counts).map(|objects| format!("{disks}:{objects}"));
         self.publish(UNDERPROTECTED, value.unwrap_or_default());
-        let forms = is_complete.then(|| format!("{disks}:{}", Vec::from_iter(weak).join(" ")));
+        let forms =
+            is_complete.then(|| format!("{disks}:{down}:{}", Vec::from_iter(weak).join(" ")));
         self.publish(WEAK_FORMS, forms.unwrap_or_default());
     }
 

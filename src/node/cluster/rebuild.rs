@@ -91,7 +91,7 @@ fn factors_to_read(
     let replica_set = ReplicaSet::of(layout, partition);
     let all = replica_set.owners(rule.factors.last().copied().unwrap_or_default());
     let unread = all.iter().filter(|it| exchanged.get(*it) != Some(&QuorumStatus::Counted));
-    let factors = rule.factors_for(partition, unread.count(), all.len());
+    let factors = rule.factors_for(partition, unread.count(), replica_set.all().len());
     factors.iter().map(|n| replica_set.owners(*n).len()).collect()
 }
 

@@ -116,7 +116,8 @@ pub(super) fn lacks_sources(
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
         let all = replica_set.owners(schemes.sources.factors.last().copied().unwrap_or(0));
-        let factors = schemes.sources.factors_for(partition, all.len() - live(all), all.len());
+        let (unread, nodes) = (all.len() - live(all), replica_set.all().len());
+        let factors = schemes.sources.factors_for(partition, unread, nodes);
         let factor = factors.iter().find(|n| {
             is_short(replica_set.owners(**n))
                 || is_short(&previous_replicas(layout, partition, **n))

@@ -80,9 +80,12 @@ impl Repair {
             assignment.node == me || merged.contains(&assignment.node) || is_lost
         };
         let has_all_available = !abandoned.is_empty() && before.iter().all(is_merged_or_lost);
-        let unread =
-            before.iter().filter(|it| !merged.contains(&it.node) && Some(it.node) != local);
-        let needed = assignments_at(rule.factors_for(partition, unread.count(), before.len()));
+        // A replica that moves up in the list joins again, but keeps its extents.
+        let is_read =
+            |node| merged.contains(&node) || (node == me && status.rebuilt.has(partition));
+        let unread = before.iter().filter(|it| !is_read(it.node)).count();
+        let nodes = layout.preference_list(partition).all().len();
+        let needed = assignments_at(rule.factors_for(partition, unread, nodes));
         let is_complete = has_enough_sources(&needed, &merged, local) || has_all_available;
         if !is_complete {
             self.coordinator.unblock_join(partition).await;
