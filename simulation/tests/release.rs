@@ -89,6 +89,8 @@ async fn serve_during(deployment: &Deployment, delay: Duration, fail: impl FnOnc
     for key in COUNTERS {
         client.s3_ok(BUCKET, S3Request::new(Method::PUT, key).bytes("")).await.unwrap();
     }
+    // A node that misses the registration of the erasure code authorizes no further request.
+    put_and_get(client, 0).await;
     let failed_at = time.elapsed() + delay;
     // Each client continues until it has begun two rounds after the failure.
     let rounds = || {

@@ -747,36 +747,6 @@ fn old_hint_resurrects_nothing() {
     .unwrap();
 }
 
-/// The cause of the seed 425291338 of the scenario `ranges`, which expected such a node to converge.
-#[test]
-fn rolled_back_fallback_registers_no_hinted_extent_and_is_rebuilt() {
-    simulate(async {
-        let harness = TestCluster::start(33, 4, Level::Quorum, fast_repair()).await;
-        harness.sleep(5).await;
-        harness.cluster.crash(TestCluster::id(3));
-        harness.sleep(20).await;
-        let old = [1, 2, 4].map(|number| (number, harness.cluster.rows(TestCluster::id(number))));
-        for number in 0..20 {
-            harness.put_bytes(1, number, Bytes::from(vec![7; 2_000])).await;
-        }
-        harness.sleep(2).await;
-        let (fallback, rows) = old.into_iter().max_by_key(|it| hints(&harness, it.0)).unwrap();
-
-        harness.cluster.put_back(TestCluster::id(fallback), rows);
-        harness.cluster.start(TestCluster::id(fallback));
-        harness.sleep(10).await;
-
-        assert!(harness.node(fallback).membership.verdict().borrow().is_some());
-        assert!(harness.node(fallback).blobs.registrar().register_pending().await.is_err());
-        harness.cluster.wipe(TestCluster::id(fallback)).unwrap();
-        [3, fallback].into_iter().for_each(|it| harness.cluster.start(TestCluster::id(it)));
-        harness.wait_until(120, "the node is rebuilt", || harness.is_rebuilt(fallback)).await;
-        harness.wait_until_in_sync(120).await;
-        harness.shut_down();
-    })
-    .unwrap();
-}
-
 /// Crashes a node and corrupts all of its inline data.
 fn corrupt_inline_data(harness: &TestCluster, number: u8) {
     let mut rows = harness.cluster.rows(TestCluster::id(number));

@@ -80,7 +80,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         "Garbage collection and lifecycle",
         &["unrefs", "orphan_", "freed_", "extents_freed_", "lifecycle_"],
     ),
-    ("Disks", &["disk", "async_disk_", "capacity_"]),
+    ("Disks", &["disk", "async_disk_", "capacity_", "server_losses_"]),
     ("Storage engine", &["store_", "segments", "open_extents", "rows_"]),
     ("Identity providers", &["oidc_", "ldap_", "federation_"]),
     ("Vault", &["vault_"]),

@@ -208,6 +208,9 @@ fn coded_put_leaves_a_slow_node_behind() {
 fn coded_puts_wait_while_no_node_gets_the_cpu() {
     with_options(with_gateway(4, "2+2"), 9, |harness| async move {
         let bucket = harness.bucket(Level::All).await;
+        // The registration of the code would otherwise queue behind the first upload.
+        let code = quorate_registry::settings::SettingsChange::Code("2+2".parse().unwrap());
+        harness.node(5).registry().change_settings(&bucket, code).await.unwrap();
         harness.throttle(&[5], 20);
         let upload = |name: &'static str| {
             let (node, bucket) = (harness.node(5), Arc::clone(&bucket));

@@ -98,9 +98,11 @@ fn assert_few_calls(disks: u8) {
         let [registry, clocks, repair] =
             ["full copy exchange", "membership rounds", "repair"].map(|it| costs.of(it).calls);
         let (servers_count, nodes) = (u64::from(SERVERS), u64::from(SERVERS * disks));
-        // Every 2 s, a server compares two or three tables with a voter, and two with another node.
+        // Every 2 s, a server compares two or three tables with one in seven voters, and two with another node.
+        let voters = servers.all[0].gateway_nodes()[0].topology.layout().unwrap().voters().nodes;
+        let most = 3 * voters.len().div_ceil(7) as u64 + 2;
         let turns = servers_count * PERIOD / 2;
-        assert!((2 * turns..=5 * turns).contains(&registry), "{calls:?}");
+        assert!((2 * turns..=most * turns).contains(&registry), "{calls:?}");
         // Every 12 s, a node reads one clock of each other server.
         let readings = nodes * (servers_count - 1);
         assert!((3 * readings..=4 * readings).contains(&clocks), "{calls:?}");

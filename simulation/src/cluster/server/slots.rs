@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quorate_base::env::NodeSlot;
 
 /// The maximum number of disks in one run.
-const DISKS_MAX: u16 = 36;
+const DISKS_MAX: u16 = 72;
 
 /// Whether each range of [`DISKS_MAX`] slots belongs to a thread. Metrics are never freed, so the
 /// ranges of threads that have ended are used again.
