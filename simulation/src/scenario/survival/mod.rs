@@ -9,11 +9,12 @@ mod changes;
 mod ledger;
 
 use std::cell::Cell;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use futures_util::future::{join, join_all};
+use futures_util::future::{Either, join, join_all, select};
 use http::Method;
 use quorate_admin::admin_api::{StorageReport, StorageSummary};
 use quorate_catalog::AutomaticClasses;
@@ -28,6 +29,9 @@ use crate::faults::pick;
 use crate::sites::Client;
 use crate::world::{World, WorldOptions, simulate};
 use ledger::{KINDS, Kind, Ledger};
+
+/// A disk that lags for much longer counts as hung, and is one failure more than was promised.
+const LAG_MILLIS_MAX: u64 = 6_000;
 
 /// The size of a cluster, and the number of disks that its status must promise.
 #[derive(Clone, Copy, Debug)]
@@ -206,8 +210,15 @@ impl Run {
                 self.set_mount(survivor, Mount::Frozen);
             }
             self.sleep(self.seed.of("moment").between(0, 1_500)).await;
-            let written =
-                self.ledger.write(&self.client(), pick(self.seed.of("last"), &KINDS)).await;
+            let client = self.client();
+            let last = pin!(self.ledger.write(&client, pick(self.seed.of("last"), &KINDS)));
+            let written = match select(last, pin!(self.sleep(LAG_MILLIS_MAX))).await {
+                Either::Left((written, _)) => written,
+                Either::Right(((), last)) => {
+                    self.set_mount(survivor, Mount::Healthy);
+                    last.await
+                }
+            };
             for disk in victims {
                 self.set_mount(*disk, Mount::Unplugged);
             }
