@@ -439,7 +439,16 @@ fn disk_is_rebuilt_although_two_others_stay_failed() {
 
         servers.all[0].replace(2).await.unwrap();
 
-        await_disks_survived(servers, 2, 240).await;
+        sleep(servers, 120_000).await;
+        let node = servers.all[0].gateway_nodes().remove(0);
+        let (peers, rebuilt) = (node.membership.gossip().peers(), servers.all[0].node_of(2));
+        let facts = &peers.iter().find(|it| it.node == rebuilt).unwrap().facts;
+        let fact = |name: &str| facts.get(name).map_or("", String::as_str);
+        assert_eq!(fact(quorate_cluster::membership::facts::REBUILDING), "");
+        assert_eq!(fact(quorate_cluster::membership::facts::VOTES), "no");
+        assert_eq!(disks_survived(servers).await, Some(1), "the disk has no vote yet");
+        drop(node);
+        await_disks_survived(servers, 2, 3_600).await;
     });
 }
 

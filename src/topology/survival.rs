@@ -65,6 +65,8 @@ pub struct ClusterView<'a> {
     uncounted: UncountedReplicas,
     /// The other nodes that know of extents which they lack.
     fetching: BTreeSet<NodeId>,
+    /// The rebuilt nodes that hold their data, but do not take part in consensus yet.
+    voteless: BTreeSet<NodeId>,
     /// The other disks of servers that may not have made up for an earlier failure.
     pub unverified: BTreeSet<NodeId>,
     /// Most buckets have the same settings, so the ring is visited only a few times.
@@ -112,6 +114,7 @@ impl Topology {
             down,
             uncounted,
             fetching: BTreeSet::new(),
+            voteless: BTreeSet::new(),
             unverified: BTreeSet::new(),
             bodies: RefCell::default(),
             records: RefCell::default(),
@@ -125,6 +128,8 @@ impl Topology {
         let stores = |node: NodeId| layout.member(node).is_some_and(|it| it.capacity.owns());
         for peer in peers.iter().filter(|it| stores(it.node) && !view.down.contains(&it.node)) {
             let is_set = |fact: &str| peer.facts.get(fact).is_some_and(|it| !it.is_empty());
+            let lacks_vote = peer.facts.get(facts::VOTES).is_some_and(|it| it == "no");
+            view.voteless.extend(lacks_vote.then_some(peer.node));
             // A rebuild shows as uncounted replicas.
             if is_set(facts::REBUILDING) {
                 continue;
@@ -162,6 +167,10 @@ impl ClusterView<'_> {
         };
         let live = nodes.iter().filter(is_live).filter_map(|node| self.layout.member(*node));
         FailuresSurvived::of(&live.collect::<Vec<_>>(), needed)
+    }
+
+    fn voting(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        nodes.iter().copied().filter(|it| !self.voteless.contains(it)).collect()
     }
 
     /// Returns the first `count` replicas of the previous epoch, until a join has ended.
@@ -245,7 +254,11 @@ impl ClusterView<'_> {
         let set = ReplicaSet::of(self.layout, partition);
         let count = set.owners(n).len();
         let level = level.widened(n, count);
-        let serving = if level.is_sloppy() { set.all() } else { set.owners(n) };
+        let serving = &match level {
+            Level::Strong => self.voting(set.owners(n)),
+            _ if level.is_sloppy() => set.all().to_vec(),
+            _ => set.owners(n).to_vec(),
+        };
         let quorum =
             self.tolerance(partition, serving, level.reads(count).max(level.writes(count)));
         let mut reads = self.tolerance(partition, serving, level.reads_in(self.layout, count));
@@ -378,7 +391,8 @@ impl ClusterView<'_> {
             let (all, written) = (nodes.len(), majority(nodes.len()));
             let stored = Margins::of_copies(keeping(1), keeping(all + 1 - written));
             let readable = smaller(stored.readable, keeping(self.layout.read_quorum(all)));
-            Margins { available: keeping(written), readable, ..stored }
+            let available = self.tolerance(METADATA_PARTITION, &self.voting(nodes), written);
+            Margins { available, readable, ..stored }
         };
         let current = of(&voters.nodes);
         if previous.is_empty() { current } else { current.weaker(of(&previous)) }
