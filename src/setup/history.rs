@@ -222,8 +222,12 @@ impl History {
             }
             for (key, theirs) in &other.items {
                 let ours = self.items.get(key);
-                let is_released =
-                    file.is_named() && theirs.current.is_none() && ours.is_some_and(is_own);
+                // A site can only release a value that it has applied.
+                let was_applied =
+                    |it: &Record| it.current.is_some_and(|it| theirs.applied.contains(&it));
+                let is_released = file.is_named()
+                    && theirs.current.is_none()
+                    && ours.is_some_and(|it| is_own(it) && was_applied(it));
                 if !(is_own(theirs) || is_released)
                     || ours.is_some_and(|it| it.origin.modified >= theirs.origin.modified)
                 {
