@@ -32,6 +32,9 @@ const SLOW_FACTOR: u32 = 3;
 /// The mean latency from which a period is slow regardless of the other disks.
 const ALWAYS_SLOW: Duration = Duration::from_millis(500);
 
+/// A read with a smaller lock allowance has met ordinary load, which must not excuse a slow disk.
+const ALLOWANCE_MIN: Duration = Duration::from_millis(500);
+
 /// The age at which the measurement of a disk without further reads is discarded.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(600);
 
@@ -54,6 +57,10 @@ impl DiskLatency {
 
 fn slow_threshold(usual: Duration) -> Duration {
     usual.saturating_mul(SLOW_FACTOR).clamp(SLOW, ALWAYS_SLOW)
+}
+
+fn allowance_of(wait: &DiskWait) -> Duration {
+    Some(wait.lock_allowance()).filter(|it| *it >= ALLOWANCE_MIN).unwrap_or_default()
 }
 
 struct DiskReads {
@@ -98,7 +105,7 @@ impl DiskReads {
             return;
         }
         let in_flight = u32::try_from(self.in_flight.len()).unwrap_or(u32::MAX);
-        let unfinished = self.in_flight.values().map(|(wait, _)| wait.lock_allowance());
+        let unfinished = self.in_flight.values().map(|(wait, _)| allowance_of(wait));
         let allowance =
             unfinished.fold(std::mem::take(&mut self.allowance), Duration::saturating_add);
         let mean = self.waited.saturating_sub(allowance) / self.completed.max(in_flight).max(1);
@@ -162,7 +169,7 @@ impl Drop for TimedRead {
         let Some(reads) = disks.get_mut(&self.disk) else { return };
         let Some((wait, counted)) = reads.in_flight.remove(&self.number) else { return };
         reads.waited += wait.total().saturating_sub(counted);
-        reads.allowance = reads.allowance.saturating_add(wait.lock_allowance());
+        reads.allowance = reads.allowance.saturating_add(allowance_of(&wait));
         reads.completed = reads.completed.saturating_add(1);
     }
 }

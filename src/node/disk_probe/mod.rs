@@ -122,7 +122,8 @@ impl Node {
         let mut ends = Box::pin(join_all(probes.iter().map(|probe| probe.end.clone())));
         let clock = &*self.environment().clock;
         while timeout_at(clock, deadline_in(clock, timeout), &mut ends).await.is_none() {
-            if probes.iter().any(is_late) {
+            // The work of a hung disk may occupy all threads, so that no probe starts.
+            if probes.iter().any(is_late) || self.disk_probes.report.lock().hung.is_some() {
                 return false;
             }
         }
