@@ -288,7 +288,8 @@ class World:
         assert status == 200, report
         declared = (it for it in FILE if it.rpartition(".")[0] not in file.omitted and it not in file.settings)
         drift = {it.replace(".public", ".policy") for it in declared if self.actual[it] is not None}
-        assert {it["item"] for it in report["changes"] if it["action"] == "undeclared"} == drift | file.omitted
+        omitted = file.omitted | ({"keys.app"} if "users.app" in file.omitted else set())
+        assert {it["item"] for it in report["changes"] if it["action"] == "undeclared"} == drift | omitted
 
     def check(self) -> None:
         node, actual = self.rng.choice(self.nodes), self.actual
