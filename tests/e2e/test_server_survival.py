@@ -268,6 +268,9 @@ def minio(disks: Disks, addresses: list[str], key: Key, check: Callable[[], obje
     drives = [f"http://{host[it.parent]}{it}" if len(addresses) > 1 else str(it) for it in disks.paths]
     variables = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
     variables |= {"MINIO_ROOT_USER": key[0], "MINIO_ROOT_PASSWORD": key[1]}
+    if len(addresses) > 1:
+        # In a container, MinIO otherwise refuses peers on loopback addresses.
+        variables["MINIO_CI_CD"] = "on"
     with contextlib.ExitStack() as stack:
         for directory, address in host.items():
             command = [SDKS / "minio-server/bin/minio", "server", "--address", address, *drives]
