@@ -83,6 +83,14 @@ fn small_servers_do_not_force_a_wasteful_code() {
 }
 
 #[test]
+fn surviving_a_server_plus_a_disk_costs_no_parity() {
+    let (layout, code) = (first(256, servers(&[4, 2, 2, 2, 2])), "8+4".parse().unwrap());
+
+    assert_eq!(automatic(&layout).code, Some(code));
+    assert!(!layout.fragment_placement().is_worth_reencoding(code, 3));
+}
+
+#[test]
 fn further_disk_of_any_size_costs_neither_space_nor_parity() {
     let mut wrong = Vec::new();
     for count in [3, 4, 5, 8, 11, 12] {

@@ -7,7 +7,7 @@
 //!    growth forces no re-encoding.
 //! 3. A code is not chosen if a small disk would limit its usable space.
 //! 4. From five zones or servers on, the code also survives one of them together with any disk, unless
-//!    unequal sizes make that cost a fifth of the space. With fewer, it always costs much.
+//!    unequal sizes make that cost parity or a fifth of the space. With fewer, it always costs much.
 
 use super::fragments::FragmentPlacement;
 use super::member::{Capacity, Member};
@@ -88,10 +88,14 @@ impl FragmentPlacement {
         let usable = |code: Code| self.space.usable(Some(code), replicas);
         let most = codes.clone().map(usable).max().unwrap_or(0);
         let is_affordable = |code: Code| usable(code) * 100 >= most * KEPT_PERCENT_MIN;
-        let needs_margin = codes.clone().any(|code| self.has_margin(code) && is_affordable(code));
-        let mut codes = codes.filter(|code| !needs_margin || self.has_margin(*code));
-        let best = codes.clone().map(usable).fold(self.space.usable(None, replicas), u64::max);
-        codes.find(|code| usable(*code) * 100 >= best * CHOSEN_PERCENT_MIN)
+        let choose = |is_candidate: &dyn Fn(&Code) -> bool| {
+            let mut codes = codes.clone().filter(is_candidate);
+            let best = codes.clone().map(usable).fold(self.space.usable(None, replicas), u64::max);
+            codes.find(|code| usable(*code) * 100 >= best * CHOSEN_PERCENT_MIN)
+        };
+        let plain = choose(&|_| true)?;
+        let with_margin = choose(&|it| self.has_margin(*it) && it.parity() >= plain.parity());
+        Some(with_margin.filter(|it| is_affordable(*it)).unwrap_or(plain))
     }
 
     /// Returns whether invariant 4 applies, and `code` meets it.
@@ -104,8 +108,9 @@ impl FragmentPlacement {
     pub fn is_worth_reencoding(&self, stored: Code, replicas: usize) -> bool {
         let chosen = self.automatic_code(replicas);
         let usable = |code| self.space.usable(code, replicas);
+        let is_safer = |it: Code| self.has_margin(it) && it.parity() >= stored.parity();
         stored.parity() < chosen.map_or(replicas.saturating_sub(1), Code::parity)
-            || (chosen.is_some_and(|it| self.has_margin(it)) && !self.has_margin(stored))
+            || (chosen.is_some_and(is_safer) && !self.has_margin(stored))
             || usable(Some(stored)) * 100 < usable(chosen) * KEPT_PERCENT_MIN
     }
 }
