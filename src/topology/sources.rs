@@ -19,8 +19,10 @@ impl Topology {
         let Some((reencoder, replicas)) = reencoder.zip(layout.server_replicas()) else {
             return rule;
         };
-        // Members that are out may narrow the code, but the extents in that code avoid them.
-        let (parity, out) = (reencoder.standard_parity(), layout.rebalance().healing.out.len());
+        // Members that are out may narrow an automatic code, but the extents in that code avoid them.
+        let out = layout.rebalance().healing.out.len();
+        let out = if reencoder.is_standard_automatic() { out } else { 0 };
+        let parity = reencoder.standard_parity();
         rule.spare = if parity == 0 { 0 } else { (parity + out).min(usize::from(replicas / 2)) };
         let view = self.view_without(layout, BTreeSet::new(), <_>::default());
         let (complete, mut seen) = (BTreeSet::from_iter(layout.complete_pools()), SortedSet::new());

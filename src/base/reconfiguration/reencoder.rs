@@ -31,6 +31,9 @@ pub trait Reencoder: Send + Sync {
     /// Returns the number of parity fragments of the `STANDARD` class.
     fn standard_parity(&self) -> usize;
 
+    /// Returns whether the code of the `STANDARD` class follows the members.
+    fn is_standard_automatic(&self) -> bool;
+
     /// Returns the forms of the buckets with replication factor `n` that have ever used `codes`.
     fn stored_bodies(&self, n: u8, codes: &[Code]) -> StoredBodies;
 }

@@ -117,6 +117,13 @@ impl Catalog {
         code.map_or(0, Code::parity)
     }
 
+    /// Returns whether the code of the class `STANDARD` follows the members.
+    #[must_use]
+    pub fn is_standard_automatic(&self) -> bool {
+        let Ok(layout) = self.coordinator.layout() else { return false };
+        self.classes.agreement(&layout).automatic.contains(&StorageClass::Standard)
+    }
+
     /// Returns the number of disks whose loss every new body survives on servers. It is zero in other
     /// clusters, and for a bucket that has chosen fewer than three `replicas`.
     #[must_use]

@@ -19,6 +19,10 @@ impl Reencoder for PlanReencoder {
         self.0.standard_parity()
     }
 
+    fn is_standard_automatic(&self) -> bool {
+        self.0.is_standard_automatic()
+    }
+
     fn stored_bodies(&self, n: u8, codes: &[Code]) -> StoredBodies {
         self.0.reencoding().stored_bodies(n, codes)
     }
