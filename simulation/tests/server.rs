@@ -9,6 +9,7 @@ use quorate_admin::admin_api::{ServerDiskState, StorageReport};
 use quorate_base::ring::Partition;
 use quorate_base::types::{Key, NodeId};
 use quorate_blob::{BlobWriteParams, ObjectName};
+use quorate_cluster::membership::{Feature, facts};
 use quorate_cluster::tables::{Level, OperatorCommand, ReplicaSet};
 use quorate_network::client::s3::S3Request;
 use quorate_node::Node;
@@ -442,13 +443,54 @@ fn disk_is_rebuilt_although_two_others_stay_failed() {
         sleep(servers, 120_000).await;
         let node = servers.all[0].gateway_nodes().remove(0);
         let (peers, rebuilt) = (node.membership.gossip().peers(), servers.all[0].node_of(2));
-        let facts = &peers.iter().find(|it| it.node == rebuilt).unwrap().facts;
-        let fact = |name: &str| facts.get(name).map_or("", String::as_str);
-        assert_eq!(fact(quorate_cluster::membership::facts::REBUILDING), "");
-        assert_eq!(fact(quorate_cluster::membership::facts::VOTES), "no");
+        let peer = peers.iter().find(|it| it.node == rebuilt).unwrap();
+        let fact = |name: &str| peer.facts.get(name).map_or("", String::as_str);
+        assert_eq!(fact(facts::REBUILDING), "");
+        assert_eq!(fact(facts::VOTES), "no");
         assert_eq!(disks_survived(servers).await, Some(1), "the disk has no vote yet");
         drop(node);
         await_disks_survived(servers, 2, 3_600).await;
+    });
+}
+
+#[test]
+fn member_of_the_previous_release_suspends_the_promise_but_narrows_nothing() {
+    simulate(Box::pin(async {
+        let world = World::new(Seed(1), WorldOptions::default());
+        let options = ServerOptions { servers: 3, disks: 4, ..SOLE };
+        let servers = Servers::start(&world, options).await.unwrap();
+        await_disks_survived(&servers, 4, 60).await;
+        let node = servers.all[2].gateway_nodes().remove(0);
+
+        node.membership.gossip().publish(facts::REVISION, facts::PREVIOUS_REVISION.to_string());
+        sleep(&servers, 120_000).await;
+
+        assert!(!node.coordinator.supports(Feature::UniformProtection));
+        assert_eq!(node.topology.layout().unwrap().server_replicas(), Some(9));
+        assert!(disks_survived(&servers).await < Some(4));
+        drop(node);
+        assert_eq!(servers.shut_down(), [""; 0]);
+    }))
+    .unwrap();
+}
+
+#[test]
+fn rebuilt_disk_learns_the_revision_of_a_disk_that_gossip_has_forgotten() {
+    run(ServerOptions { servers: 3, disks: 4, ..SOLE }, async |servers, workload| {
+        workload.during(sleep(servers, 3_000)).await;
+        servers.all[1].set_mount(2, Mount::Unplugged);
+        servers.all[0].erase(1).unwrap();
+        join_all(servers.all.iter().map(|server| server.stop())).await;
+        servers.all.iter().for_each(|server| server.start().unwrap());
+        sleep(servers, 60_000).await;
+
+        servers.all[0].replace(1).await.unwrap();
+        sleep(servers, 120_000).await;
+
+        let nodes = servers.all[0].gateway_nodes();
+        let rebuilt = servers.all[0].node_of(1);
+        let node = nodes.iter().find(|it| it.coordinator.context().node == rebuilt).unwrap();
+        assert!(node.coordinator.supports(Feature::UniformProtection));
     });
 }
 

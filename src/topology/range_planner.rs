@@ -235,7 +235,9 @@ impl Topology {
         if state.satisfied == inputs {
             return Ok(());
         }
-        let server_replicas = parity.and_then(|it| layout.server_replicas_needed(it));
+        // A member of an unknown revision closes the gate again, which must not narrow the ranges.
+        let server_replicas =
+            parity.map_or_else(|| layout.server_replicas(), |it| layout.server_replicas_needed(it));
         let widening = Widening::of(layout, &self.registry.buckets(), threshold, server_replicas);
         if widening.is_empty() {
             state.satisfied = inputs;

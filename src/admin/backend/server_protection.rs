@@ -23,7 +23,8 @@ fn survives(layout: &Layout, bucket: &BucketRecord, replicas: usize, disks: usiz
 impl dyn LocalNode {
     /// Returns the promise of servers with an erasure code, or `None` for any other cluster.
     pub(super) fn server_protection(&self, layout: &Layout) -> Option<ServerProtection> {
-        let disks = Some(self.catalog.promised_disks()).filter(|disks| *disks > 0)?;
+        let disks = Some(self.catalog.promised_disks())
+            .filter(|disks| *disks > 0 && self.catalog.do_all_writes_protect())?;
         let replicas = usize::from(layout.server_replicas()?).max(2 * disks + 1);
         let replicas = replicas.min(layout.target().slots());
         let disks = disks.min(replicas - layout.target().read_quorum(replicas));

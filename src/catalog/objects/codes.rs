@@ -135,6 +135,14 @@ impl Catalog {
         if is_uniform { self.standard_parity() } else { 0 }
     }
 
+    /// Returns whether the writes of every gateway keep that promise. Those of the previous release do so
+    /// only on a sole server.
+    #[must_use]
+    pub fn do_all_writes_protect(&self) -> bool {
+        self.coordinator.layout().is_ok_and(|it| it.is_sole_server())
+            || self.coordinator.supports(Feature::UniformProtection)
+    }
+
     /// Returns the number of disks whose loss servers promise to survive, or zero.
     #[must_use]
     pub fn promised_disks(&self) -> usize {

@@ -60,8 +60,8 @@ pub fn announced_revision(facts: &BTreeMap<String, String>) -> Option<u32> {
     (facts.contains_key(REVISION) || facts.contains_key(ZONE)).then(|| revision(facts))
 }
 
-/// The last known feature revisions of the members that are out, as `ID:REVISION` pairs separated by
-/// commas. Gossip forgets a dead node, so a node that joins later has no other source for them.
+/// The last known feature revisions of absent members, as `ID:REVISION` pairs separated by commas.
+/// Gossip forgets a dead node, so a node that joins later or is rebuilt has no other source for them.
 pub const OUT_REVISIONS: &str = "out_revisions";
 /// The maximum length of one pair in [`OUT_REVISIONS`], including its separators.
 const OUT_REVISION_BYTES_MAX: usize = 44;

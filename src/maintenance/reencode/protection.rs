@@ -106,7 +106,7 @@ impl Reencoding<'_> {
         let (weak, placements) =
             (self.weak_forms(&layout, disks_survived), self.catalog.classes().placements(&layout));
         let (policy, n) = (self.catalog.encoding_policy(&layout, &placements.target, n), n.into());
-        let is_unknown = weak.contains(ANY_FORM);
+        let is_unknown = weak.contains(ANY_FORM) || !self.catalog.do_all_writes_protect();
         codes.retain(|it| is_unknown || policy.tolerates(*it) || weak.contains(&it.to_string()));
         let replicas = weak.iter().filter_map(|it| it.parse::<usize>().ok());
         let fewest = replicas.chain(is_unknown.then_some(n)).min().map(|it| it.max(n));

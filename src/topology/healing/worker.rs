@@ -113,7 +113,7 @@ impl Topology {
             (self.coordinator.context().clock.monotonic(), self.down_members(&layout));
         self.healer.state.lock().timers.observe(now, &layout, &down);
         self.update_healing_metrics(&layout);
-        self.publish_out_revisions(&layout);
+        self.publish_out_revisions(&layout, &down);
         let has_no_timers = down.is_empty()
             && layout.rebalance().healing.is_empty()
             && layout.absences().is_empty();
@@ -141,10 +141,20 @@ impl Topology {
         next.with_error_of(&result)
     }
 
-    /// Publishes the revisions of the members that are out, for the nodes that never saw them.
-    fn publish_out_revisions(&self, layout: &Layout) {
-        let out = layout.rebalance().healing.out.keys();
-        let revisions = out.map(|node| (*node, self.coordinator.peers().revision(*node)));
+    /// Publishes the revisions of the members that are out or forgotten, for nodes that never saw them.
+    fn publish_out_revisions(&self, layout: &Layout, down: &BTreeSet<NodeId>) {
+        let with_revision = |node: &NodeId| (*node, self.coordinator.peers().revision(*node));
+        let mut forgotten = down.clone();
+        forgotten.retain(|node| !layout.rebalance().is_out(*node));
+        if !forgotten.is_empty() {
+            for peer in self.membership.gossip().peers() {
+                forgotten.remove(&peer.node);
+            }
+        }
+        // The previous revision also stands for an unknown one, which must not overrule other nodes.
+        let known =
+            forgotten.iter().map(with_revision).filter(|it| it.1 > facts::PREVIOUS_REVISION);
+        let revisions = layout.rebalance().healing.out.keys().map(with_revision).chain(known);
         let value = facts::encode_out_revisions(revisions);
         let published =
             std::mem::replace(&mut self.healer.state.lock().out_revisions, value.clone());
