@@ -1,6 +1,7 @@
 // Presets that make a bucket private or public. They replace the statements of the bucket policy that allow access to
 // everyone, and retain all other statements.
 
+import { absent } from './api.js';
 import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { h, update } from './dom.js';
@@ -25,9 +26,6 @@ const PRESETS = [
  */
 export const isForEveryone = (statement) => statement?.Effect === 'Allow'
   && (Boolean(statement.NotPrincipal) || [statement.Principal?.AWS ?? statement.Principal].flat().includes('*'));
-
-/** @param {any} error */
-const absent = (error) => (error.status === 404 ? null : Promise.reject(error));
 
 /** @type {(bucket: string, choice: Choice) => object[]} */
 function publicStatements(bucket, { preset, prefix }) {

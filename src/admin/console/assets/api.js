@@ -34,6 +34,8 @@ export class Failure extends Error {
 }
 
 export const silence = () => new Failure(0, 'SILENT', 'Cannot connect to the node that serves this console.');
+/** Turns a 404 into null. */
+export const absent = (error) => (error.status === 404 ? null : Promise.reject(error));
 export const authorization = () => `Bearer ${sessionStorage.getItem(KEPT)}`;
 
 /** The failure that the console or the admin API told in `text`. */

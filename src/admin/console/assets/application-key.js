@@ -4,7 +4,7 @@
 // fails, the user is deleted again, which also deletes its policy and its key. A new bucket is created last, so the
 // rollback never has to delete a bucket.
 
-import { Failure, admin, session } from './api.js';
+import { Failure, absent, admin, session } from './api.js';
 import { endpoint, sh } from './commands.js';
 import { ask, tell } from './dialog.js';
 import { fill, h } from './dom.js';
@@ -107,12 +107,6 @@ const isUncertain = ({ status }) => status === 0 || status >= 500;
 
 /** @param {Plan} plan */
 const userPath = ({ account, user }) => `accounts/${account.number}/users/${encodeURIComponent(user)}`;
-
-/**
- * Turns the error for a resource that does not exist into null.
- * @param {any} error
- */
-const absent = (error) => (error.status === 404 ? null : Promise.reject(error));
 
 /** @param {Plan} plan */
 async function checkNames(plan) {

@@ -10,7 +10,7 @@ import { NONE, bytes, count, moment, parseBytes, quota, replicaCount } from './f
 import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { call, request } from './s3.js';
-import { badge, button, card, empty, field, heading, note, problem, table, toast } from './widgets.js';
+import { badge, button, card, empty, field, heading, note, problem, table, toastError } from './widgets.js';
 
 const SHOWN_MAX = 500;
 const COUNTED_AT_ONCE = 20;
@@ -80,7 +80,7 @@ const createAsOwner = () => askToCreate({ text: PRIVATE, fields: [NAME], folded:
   });
 
 export async function createBucket(page) {
-  const made = await (session.is_operator ? createAsOperator() : createAsOwner()).catch((error) => toast(error.message, 'bad'));
+  const made = await (session.is_operator ? createAsOperator() : createAsOwner()).catch(toastError);
   if (made?.result.isComplete) location.hash = to('objects', { bucket: made.result.name });
   else if (made) page.reload();
 }

@@ -11,7 +11,7 @@ import { askForRateLimits, rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { inParallel } from './s3.js';
 import { KEY, KEY_TONES, keyActions } from './users.js';
-import { badge, button, card, empty, field, heading, menuButton, note, table, toast } from './widgets.js';
+import { badge, button, card, empty, field, heading, menuButton, note, table, toast, toastError } from './widgets.js';
 
 const RIGHTS = { read: 'Read: list and download objects', write: 'Write: upload, tag and delete objects', owner: 'Owner: full control, including changing settings and deleting the bucket' };
 const NAMED_MAX = 5;
@@ -124,7 +124,7 @@ function listing(rows, act) {
 
 export async function show(page) {
   const [keys, accounts] = await Promise.all([admin('GET', 'keys'), admin('GET', 'accounts')]);
-  const act = (action) => () => action().then((done) => done && page.reload(), (error) => toast(error.message, 'bad'));
+  const act = (action) => () => action().then((done) => done && page.reload(), toastError);
   const rows = keys.map((key) => rootRow(key, act));
   await inParallel(accounts, async ({ number }) => {
     // An account can be deleted while the page loads.

@@ -5,7 +5,7 @@ import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
 import { count, counted, moment } from './format.js';
-import { actions, badge, button, card, empty, heading, note, table, toast } from './widgets.js';
+import { actions, badge, button, card, empty, heading, note, table, toast, toastError } from './widgets.js';
 
 /**
  * @typedef {{ name: string, generation: number, created_unix_ms: number, is_newest: boolean }} Generation
@@ -116,7 +116,7 @@ export async function show(page) {
   /** @type {{ encrypts_all: boolean, keys: Generation[] }} */
   const { encrypts_all: isOn, keys } = await admin('GET', 'encryption');
   /** @type {(label: string, act: () => Promise<unknown>, kind?: string) => HTMLElement} */
-  const does = (label, act, kind) => button(label, () => act().then((done) => done && page.reload(), (error) => toast(error.message, 'bad')), { class: kind });
+  const does = (label, act, kind) => button(label, () => act().then((done) => done && page.reload(), toastError), { class: kind });
   /** @param {Usage} [usage] */
   const draw = (usage) => {
     /** @param {Generation} key */

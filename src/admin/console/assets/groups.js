@@ -56,7 +56,7 @@ export async function show(page) {
   const columns = [
     { title: 'Group', kind: 'name prose', cell: (it) => account.link(GROUP, it.name) },
     { title: 'Status', cell: (it) => statusBadge(it.enabled) },
-    { title: 'Policies', kind: 'prose wide-only', cell: (it) => account.policyLinks(it) },
+    account.policyColumn,
     { title: 'Members', kind: 'number', cell: (it) => it.members.length },
   ];
   return account.draw(GROUP, { title: 'Groups', controls: [account.createButton(GROUP, { fields: [], words: () => [], body: () => ({}) })] },

@@ -6,7 +6,7 @@ import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
 import { NONE, count } from './format.js';
 import { to } from './routes.js';
-import { actions, badge, button, card, empty, field, heading, note, table, toast } from './widgets.js';
+import { actions, badge, button, card, empty, field, heading, note, table, toast, toastError } from './widgets.js';
 
 /**
  * @typedef {{ root: HTMLElement, parameters: Record<string, string | undefined>, reload: () => void,
@@ -128,6 +128,8 @@ export class Account {
     return names.length ? h('span.badges', null, names.map((name) => this.link(kind, name))) : NONE;
   }
 
+  policyColumn = { title: 'Policies', kind: 'prose wide-only', cell: this.policyLinks.bind(this) };
+
   /** @param {Identity} identity */
   policyLinks({ policies: { attached, inline } }) {
     const links = [...attached.map((arn) => this.link(POLICY, arn, policyName(arn))), ...inline.map((it) => h('span', null, `${it.name} (inline)`))];
@@ -140,7 +142,7 @@ export class Account {
    * @param {() => Promise<unknown>} act
    */
   button(label, act, style = '') {
-    return button(label, () => act().then((done) => done && this.page.reload(), (error) => toast(error.message, 'bad')), { class: style });
+    return button(label, () => act().then((done) => done && this.page.reload(), toastError), { class: style });
   }
 
   /**

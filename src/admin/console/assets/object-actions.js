@@ -6,7 +6,7 @@ import { ask, tell } from './dialog.js';
 import { h } from './dom.js';
 import { moment } from './format.js';
 import { call, download, request } from './s3.js';
-import { button, field, note, pasteable, toast } from './widgets.js';
+import { button, field, note, pasteable, toastError } from './widgets.js';
 
 /**
  * @typedef {{ bucket: string, key: string, version: string | undefined }} ObjectName
@@ -25,7 +25,7 @@ const target = ({ bucket, key, version }, resource) => ({ bucket, key, query: { 
 const s3api = (action, { bucket, key, version }) => sh`aws s3api ${action} --bucket ${bucket} --key ${key} ${version ? ['--version-id', version] : []}`;
 
 /** @param {ObjectName} object */
-export const save = (object) => download(object).catch((error) => toast(error.message, 'bad'));
+export const save = (object) => download(object).catch(toastError);
 
 /** @param {ObjectName} object */
 export async function share({ bucket, key, version }) {

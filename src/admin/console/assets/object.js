@@ -13,7 +13,7 @@ import { preview } from './preview.js';
 import { backTo, to } from './routes.js';
 import { call, list, request } from './s3.js';
 import { COPY, MOVE, askToTransfer } from './transfer.js';
-import { actions, badge, button, card, empty, facts, heading, note, problem, table, toast } from './widgets.js';
+import { actions, badge, button, card, empty, facts, heading, note, problem, table, toastError } from './widgets.js';
 
 const VERSIONS_MAX = 100;
 
@@ -21,7 +21,7 @@ const VERSIONS_MAX = 100;
 const ENCRYPTION = [['x-amz-server-side-encryption', '--server-side-encryption'], ['x-amz-server-side-encryption-aws-kms-key-id', '--ssekms-key-id']];
 
 async function restore(bucket, { key, version, class: kept }) {
-  const head = await request('HEAD', { bucket, key, query: { versionId: version } }).catch((error) => toast(error.message, 'bad'));
+  const head = await request('HEAD', { bucket, key, query: { versionId: version } }).catch(toastError);
   if (!(head instanceof Response)) return undefined;
   const encrypted = ENCRYPTION.map(([name, flag]) => ({ name, flag, value: head.headers.get(name) })).filter((it) => it.value);
   const headers = {
@@ -117,7 +117,7 @@ export async function show(page) {
     if (!done || page.signal.aborted) return;
     if (mode === MOVE) location.hash = backTo(to('objects', { bucket: name, prefix: folder }));
     else page.reload();
-  }, (error) => toast(error.message, 'bad'));
+  }, toastError);
   const controls = !head.error && [may(bucket, 'write') && button('Delete', remove), button('Copy to…', () => transfer(COPY)),
     may(bucket, 'write') && !version && button('Move or rename…', () => transfer(MOVE)), button('Share', () => share(object)),
     button('Download', () => save(object), { class: 'primary' })];

@@ -11,7 +11,7 @@ import { recallPlace, rememberPlace, to } from './routes.js';
 import { call, decoded, downloadArchive, list, request } from './s3.js';
 import { COPY, MOVE, askToTransfer } from './transfer.js';
 import { droppedFiles, enqueue, isUploading, uploadEvents } from './uploads.js';
-import { actions, badge, button, card, command, empty, field, menuButton, note, pager, problem, table, toast } from './widgets.js';
+import { actions, badge, button, card, command, empty, field, menuButton, note, pager, problem, table, toast, toastError } from './widgets.js';
 
 const PAGE_KEYS = 100;
 const TYPING_MS = 200;
@@ -120,11 +120,11 @@ class Listing {
     if (files.length === 1 && !files[0].isFolder) return save({ bucket, ...files[0] });
     toast('Preparing the ZIP archive', 'info');
     return downloadArchive(bucket, this.prefix, files)
-      .then((objects) => toast(`Downloading ${counted(objects, 'object')} as a ZIP archive`), (error) => toast(error.message, 'bad'));
+      .then((objects) => toast(`Downloading ${counted(objects, 'object')} as a ZIP archive`), toastError);
   }
 
   async transfer(mode, rows) {
-    await askToTransfer(mode, this.bucket, this.prefix, rows).catch((error) => toast(error.message, 'bad'));
+    await askToTransfer(mode, this.bucket, this.prefix, rows).catch(toastError);
     if (!this.left.aborted) this.onchange();
   }
 

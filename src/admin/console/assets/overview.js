@@ -12,7 +12,7 @@ import { to } from './routes.js';
 import { NO_STORAGE, diskOf, notices, replaceButtons, serverCards } from './servers.js';
 import { timeButton } from './time.js';
 import { drawUpgrade } from './upgrade.js';
-import { actions, advice, badge, bar, button, card, heading, note, problem, sentence, table, toast } from './widgets.js';
+import { actions, advice, badge, bar, button, card, heading, note, problem, sentence, table, toastError } from './widgets.js';
 
 const sum = (items, amount) => items.reduce((total, item) => total + (amount(item) ?? 0), 0);
 const isMember = (node) => ['member', 'leaving'].includes(node.member);
@@ -116,7 +116,7 @@ function nextSteps(page, buckets) {
   // The dialogs are loaded on demand, because this is the first page.
   const createBucket = async () => (await import('./buckets.js')).createBucket(page);
   const createApplicationKey = async () => (await import('./application-key.js')).createApplicationKey();
-  const act = (action) => () => action().then((done) => done && page.reload(), (error) => toast(error.message, 'bad'));
+  const act = (action) => () => action().then((done) => done && page.reload(), toastError);
   const step = (text, control) => h('div.step', null, note(text), actions(control));
   return card('Next steps', {},
     step(buckets.length ? 'Use a separate bucket for each application.' : 'There are no buckets yet. Create one to store objects.', button('Create bucket', act(createBucket))),

@@ -122,7 +122,7 @@ export async function show(page) {
   const columns = [
     { title: 'Role', kind: 'name prose', cell: (it) => account.link(ROLE, it.name) },
     { title: 'Description', kind: 'prose wide-only', cell: (it) => it.description || NONE },
-    { title: 'Policies', kind: 'prose wide-only', cell: (it) => account.policyLinks(it) },
+    account.policyColumn,
     { title: 'Maximum session', kind: 'number', cell: (it) => span(it.max_session_seconds) },
   ];
   const statement = { Effect: 'Allow', Principal: { AWS: `arn:aws:iam::${account.selected.number}:root` }, Action: 'sts:AssumeRole' };

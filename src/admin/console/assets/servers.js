@@ -11,8 +11,7 @@ import { actions, advice, badge, bar, button, card, facts, note, problem, senten
  * @typedef {{ path: ?string, node: string, is_up: boolean, state: string, reason: ?string, next: ?string, total: ?number,
  *   used: ?number, free: ?number }} Disk
  * @typedef {{ disks: number, servers: number, zones: number }} Failures
- * @typedef {{ code: ?string, replicas: number, usable: number, free: ?number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection, now?: ?Current }} Summary
- * @typedef {{ survives: ?Failures, weakest: string[] }} Current
+ * @typedef {{ code: ?string, replicas: number, usable: number, free: ?number, requests: Failures, large_objects: Failures, small_objects: Failures, protection?: ?Protection, now?: ?{ survives: ?Failures, weakest: string[] } }} Summary
  * @typedef {{ server: ?string, servers: { name: string, disks: Disk[] }[], summary: ?Summary,
  *   notices: { code: string, summary: string, next: string }[] }} Storage
  */
@@ -30,12 +29,6 @@ export const diskOf = ({ servers }, { name }) => servers.flatMap((it) => it.disk
 export const survived = ({ disks, servers, zones }) => [disks && counted(disks, 'disk'), servers && counted(servers, 'server'), zones && counted(zones, 'zone')]
   .filter(Boolean).join(' or ') || 'no failure';
 
-/** @param {Summary} summary */
-const current = ({ now }) => now && {
-  'All data now survives': now.survives ? survived(now.survives) : 'no failure, and some may be unreadable',
-  ...(now.weakest.length > 0 && { 'Weakest data': now.weakest.join('; ') }),
-};
-
 /** @param {Storage} storage */
 export const notices = (storage) => storage.notices.map((it) => h('div.notice.info', null, h('p', null, badge(it.code, 'info'), ' ', sentence(it.summary)), advice(it.next)));
 
@@ -49,30 +42,23 @@ const lessProtected = ({ weaker_objects: objects, weaker_buckets: buckets, weake
   ...classes.map((name) => `the class ${name}`),
 ].filter(Boolean).join('; ') || 'nothing';
 
-/**
- * @param {Summary} summary
- * @param {Protection} protection
- */
-const protectionCard = (summary, protection) => card('Redundancy', {}, facts({
-  'Usable space': bytes(summary.usable),
-  'Free space': bytes(summary.free),
-  Protection: `erasure code ${summary.code}`,
-  ...current(summary),
-  'Everything stays readable without': survived({ ...summary.requests, disks: protection.disks }),
-  'Writes continue without': survived(summary.requests),
-  'Less protected': lessProtected(protection),
-}), note('The figures apply from the acknowledgement of a write. All but the first describe a healthy cluster.'));
-
 /** @param {Summary} summary */
-const summaryCard = (summary) => card('Redundancy', {}, facts({
+const summaryCard = ({ now, protection, requests, ...summary }) => card('Redundancy', {}, facts({
   'Usable space': bytes(summary.usable),
   'Free space': bytes(summary.free),
   Protection: summary.code ? `erasure code ${summary.code}` : counted(summary.replicas, 'replica'),
-  ...current(summary),
-  'Requests and new writes survive': survived(summary.requests),
-  'Data of large objects survives': survived(summary.large_objects),
-  'Unpacked small objects survive': survived(summary.small_objects),
-}), note('The figures apply to the class STANDARD in a default bucket, while the cluster is healthy. Data reaches its figure once it is completely written.'));
+  ...(now && { 'All data now survives': now.survives ? survived(now.survives) : 'no failure, and some may be unreadable' }),
+  ...(now?.weakest.length && { 'Weakest data': now.weakest.join('; ') }),
+  ...(protection ? {
+    'Everything stays readable without': survived({ ...requests, disks: protection.disks }),
+    'Writes continue without': survived(requests),
+    'Less protected': lessProtected(protection),
+  } : {
+    'Requests and new writes survive': survived(requests),
+    'Data of large objects survives': survived(summary.large_objects),
+    'Unpacked small objects survive': survived(summary.small_objects),
+  }),
+}), note('The last three lines describe a default bucket in a healthy cluster.'));
 
 /** @type {{ title?: string, kind?: string, cell: (disk: Disk) => unknown }[]} */
 const COLUMNS = [
@@ -131,7 +117,7 @@ export function replaceButtons({ server, servers }, next) {
  * @type {(storage: Storage, shown?: string[]) => { redundancy: unknown, disks: unknown[] }}
  */
 export const serverCards = ({ server, servers, summary }, shown = []) => ({
-  redundancy: servers.length > 0 && summary && (summary.protection ? protectionCard(summary, summary.protection) : summaryCard(summary)),
+  redundancy: servers.length > 0 && summary && summaryCard(summary),
   disks: servers.map(({ name, disks }) => card(`Server ${name}`, { line: 'quorate disk list', controls: name === server && button('Add disk', add) },
     table(`Disks of ${name}`, name === server ? OWN_COLUMNS : COLUMNS, disks), remedies(disks, shown))),
 });

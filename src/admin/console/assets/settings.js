@@ -16,7 +16,7 @@ import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
 import { survived } from './servers.js';
-import { actions, button, card, facts, note, problem, table, toast } from './widgets.js';
+import { actions, button, card, facts, note, problem, table, toast, toastError } from './widgets.js';
 
 /** What cannot be undone is done only by who types the bucket's name. */
 function confirmation(name) {
@@ -69,7 +69,7 @@ const amount = (it) => (it?.objects ? `${bytes(it.bytes)} in ${counted(it.object
 async function generalCard(bucket, changed) {
   const [told, keys, compression, servers] = session.is_operator
     ? await Promise.all([admin('GET', `buckets/${bucket.name}`), admin('GET', 'keys'), loadCompression(bucket), admin('GET', `buckets/${bucket.name}/survival`)]) : [];
-  const does = (label, act) => button(label, () => act().then((done) => done && changed(), (error) => toast(error.message, 'bad')), { class: 'quiet' });
+  const does = (label, act) => button(label, () => act().then((done) => done && changed(), toastError), { class: 'quiet' });
   const everything = [{ key: '', isFolder: true }];
   const empty = () => askToDelete(bucket, everything, { versions: Boolean(bucket.versioning), fields: [confirmation(bucket.name)] }).then(changed);
   return card('General', { line: told && sh`quorate bucket info ${bucket.name}` }, facts({

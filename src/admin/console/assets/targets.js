@@ -6,7 +6,7 @@ import { ask, tell } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { NONE, counted, moment, span } from './format.js';
 import { to } from './routes.js';
-import { actions, badge, button, card, empty, facts, heading, note, pasteable, table, toast } from './widgets.js';
+import { actions, badge, button, card, empty, facts, heading, note, pasteable, table, toast, toastError } from './widgets.js';
 
 /**
  * @typedef {{ bucket: string, purpose: string, pending: number, last_error: ?string }} Use
@@ -171,7 +171,7 @@ function targetsCard(targets, offer) {
 export async function show(page) {
   const content = h('div.stack');
   /** @type {(label: string, act: () => unknown, style?: string) => HTMLElement} */
-  const offer = (label, act, style = 'quiet') => button(label, () => Promise.resolve(act()).then(() => refresh(), (error) => toast(error.message, 'bad')), { class: style });
+  const offer = (label, act, style = 'quiet') => button(label, () => Promise.resolve(act()).then(() => refresh(), toastError), { class: style });
   fill(page.root, heading('Targets', offer('Add S3 target', () => add(true), ''), offer('Add event target', () => add(false), 'primary')), content);
   /** @type {() => unknown} */
   const refresh = await page.every(REFRESH_MILLISECONDS, async () => {

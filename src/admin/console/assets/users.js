@@ -122,7 +122,7 @@ export async function show(page) {
     { title: 'User', kind: 'name prose', cell: (it) => account.link(USER, it.name) },
     { title: 'Status', cell: (it) => statusBadge(it.enabled) },
     { title: 'Groups', kind: 'prose wide-only', cell: (it) => account.links(GROUP, it.groups) },
-    { title: 'Policies', kind: 'prose wide-only', cell: (it) => account.policyLinks(it) },
+    account.policyColumn,
     { title: 'Keys', kind: 'number', cell: (it) => it.access_keys.length },
   ];
   return account.draw(USER, { title: 'Users', controls: [account.createButton(USER, { fields: [], words: () => [], body: () => ({}) })] },

@@ -146,6 +146,9 @@ export function pager(trail, next, load) {
     button('Next', () => load([...trail, next], 'next'), { class: 'next', disabled: !next }));
 }
 
+/** @param {Error} error */
+export const toastError = (error) => toast(error.message, 'bad');
+
 /** Tells for a moment that something was done, or went wrong. */
 export function toast(text, tone = 'good') {
   const shown = h('p.notice', { class: tone }, sentence(text));
