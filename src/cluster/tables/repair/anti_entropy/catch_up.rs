@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 
 use quorate_macros::boxed;
 
+use crate::tables::ReplicaSet;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
 use crate::tables::replica::votes::promise_transfer::PromiseUse;
@@ -84,7 +85,7 @@ impl Repair {
         let is_read =
             |node| merged.contains(&node) || (node == me && status.rebuilt.has(partition));
         let unread = before.iter().filter(|it| !is_read(it.node)).count();
-        let nodes = layout.preference_list(partition).all().len();
+        let nodes = ReplicaSet::of(layout, partition).all().len();
         let needed = assignments_at(rule.factors_for(partition, unread, nodes));
         let is_complete = has_enough_sources(&needed, &merged, local) || has_all_available;
         if !is_complete {
