@@ -79,7 +79,11 @@ fn common_shapes_get_the_documented_protection() {
 
 #[test]
 fn small_servers_do_not_force_a_wasteful_code() {
-    assert_eq!(automatic(&first(256, servers(&[12, 12, 12, 3, 3]))).code, "8+4".parse().ok());
+    // These disks hold 30 disks of data in 10+4, 28 in 8+4, and 16 with at most three fragments per server.
+    let found = automatic(&first(1_024, servers(&[12, 12, 12, 3, 3])));
+
+    assert_eq!(found.code, "10+4".parse().ok());
+    assert!(usable(found) > 28.0, "{}", usable(found));
 }
 
 #[test]
