@@ -185,6 +185,8 @@ def test_every_header_of_every_operation_is_handled_or_rejected(operations, new_
         if operation.name in REJECTED_OPERATIONS:
             continue
         probe = new_probe()
+        if operation.name == "PutObjectAcl":
+            probe.node.cli("bucket", "set", probe.bucket, "--acls", "on")
         for header, parameter, shape in headers_of(operation):
             if not header.startswith("x-amz-"):
                 if header not in STANDARD_HEADERS:
