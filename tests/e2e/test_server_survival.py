@@ -19,6 +19,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
+from containers import NETWORK, own_network
 
 from cluster import PATIENCE_SECONDS, REGION, free_port, until
 from content import GIB, KIB, MIB, data, digest
@@ -268,9 +269,6 @@ def minio(disks: Disks, addresses: list[str], key: Key, check: Callable[[], obje
     drives = [f"http://{host[it.parent]}{it}" if len(addresses) > 1 else str(it) for it in disks.paths]
     variables = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
     variables |= {"MINIO_ROOT_USER": key[0], "MINIO_ROOT_PASSWORD": key[1]}
-    if len(addresses) > 1:
-        # In a container, MinIO otherwise refuses peers on loopback addresses.
-        variables["MINIO_CI_CD"] = "on"
     with contextlib.ExitStack() as stack:
         for directory, address in host.items():
             command = [SDKS / "minio-server/bin/minio", "server", "--address", address, *drives]
@@ -280,7 +278,7 @@ def minio(disks: Disks, addresses: list[str], key: Key, check: Callable[[], obje
 
 
 def minio_outcomes(disks: Disks) -> dict[str, Outcome]:
-    addresses, key = [f"127.0.0.1:{free_port()}" for _ in disks.servers], ("minio-root", secrets.token_hex(8))
+    addresses, key = [f"{NETWORK}254:{free_port()}" for _ in disks.servers], ("minio-root", secrets.token_hex(8))
     ledger = Ledger(client(f"http://{addresses[0]}", key))
     with minio(disks, addresses, key, ledger.s3.list_buckets):
         ledger.fill()
@@ -347,7 +345,8 @@ def test_a_server_with_failed_disks_serves_everything_and_no_less_than_minio(
     tmp_path: pathlib.Path, servers: int, count: int, failing: tuple[int, ...]
 ) -> None:
     print("MinIO")
-    with Disks(tmp_path / "minio", servers, count, failing) as disks:
+    # In a container, MinIO refuses peers on loopback addresses.
+    with Disks(tmp_path / "minio", servers, count, failing) as disks, own_network():
         disks.mount()
         rival = minio_outcomes(disks)
     has_majority = 2 * len(failing) < servers * count
