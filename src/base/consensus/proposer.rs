@@ -122,6 +122,7 @@ pub struct Proposer<V, C, R> {
     is_config_stale: bool,
     /// The [`horizon`] of the first majority of promises, if the write is unconditional.
     horizon: Option<Ballot>,
+    is_withdrawn: bool,
 }
 
 impl<V, C, R> Proposer<V, C, R>
@@ -148,6 +149,7 @@ where
             above: HybridTime(0),
             is_config_stale: false,
             horizon: None,
+            is_withdrawn: false,
         }
     }
 
@@ -172,6 +174,11 @@ where
             }
             _ => self.prepare(ballot),
         }
+    }
+
+    /// Makes further rounds supersede the write instead of sending it again (R14).
+    pub const fn withdraw(&mut self) {
+        self.is_withdrawn = true;
     }
 
     /// Starts a full round with the prepare phase.
@@ -386,6 +393,9 @@ where
     /// Chooses the value to propose once a majority has promised. The value derives from `base`,
     /// the accepted value with the highest ballot (rule 3).
     fn propose(&mut self, ballot: Ballot, base: ObservedValue<V>, support: BaseSupport) -> Step<V> {
+        if self.is_withdrawn {
+            return self.send_accept(ballot, base.cell, Purpose::Supersede);
+        }
         let decision = match &self.intent {
             Intent::Read | Intent::Renew => None,
             Intent::Write(content) => Some(Decision::Write(content.clone())),

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join};
 use quorate_catalog::{CatalogError, LegalHold, ObjectLock, ObjectSettings, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::Versioning;
+use quorate_simulation::network::LinkQuality;
 
 use super::with_members;
-use crate::strong::harness::{TestCluster, key};
+use crate::strong::harness::{TestCluster, id, key};
 
 async fn with_versioning(harness: &TestCluster) -> TestCluster {
     let bucket = Box::pin(harness.enable_versioning()).await.unwrap();
@@ -69,4 +70,34 @@ fn lock_change_slows_down_if_the_bucket_changes_after_the_deadline() {
 
         assert_slows_down(&harness, change.boxed_local()).await;
     });
+}
+
+/// The gateway learns of the change late, so only its own replica accepts the write.
+async fn put_during_change(harness: Arc<TestCluster>, delay: Duration) {
+    let (world, latency) = (harness.cluster.world(), Duration::from_millis(300));
+    let set_links = |quality| [2, 3].map(|it| world.network().set_quality(id(it), id(1), quality));
+    harness.put(1, "key", "old", WriteCondition::Always).await.unwrap();
+    set_links(LinkQuality { latency_min: latency, latency_max: latency, ..<_>::default() });
+    let node = harness.node(2);
+    let change = node.registry().set_versioning(&harness.bucket, Versioning::Enabled);
+    let put = async {
+        world.time().sleep(delay).await;
+        set_links(LinkQuality::default());
+        harness.put(1, "key", "new", WriteCondition::Always).await
+    };
+
+    let (written, bucket) = Box::pin(join(put, change)).await;
+
+    assert!(written.is_ok(), "after {delay:?}: {written:?}");
+    let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket: bucket.unwrap() };
+    for via in 1..=3 {
+        assert_eq!(harness.text(via, "key").await.as_deref(), Some("new"));
+    }
+}
+
+#[test]
+fn put_that_a_bucket_change_interrupts_is_repeated_with_the_new_settings() {
+    for delay in [0, 5, 10, 15, 20, 30, 50, 100, 200, 280].map(Duration::from_millis) {
+        with_members(3, Level::Strong, |harness| put_during_change(harness, delay));
+    }
 }

@@ -93,6 +93,8 @@ pub(super) struct ProposerDriver {
     pub(super) restarts: u32,
     /// Whether the operation has continued on a new replica set.
     pub(super) was_reassigned: bool,
+    /// The number of rounds that have tried to withdraw the write.
+    pub(super) withdrawal_rounds: u32,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
     /// full disk. A bucket change takes precedence over other reasons.
     pub(super) objection: Option<(NodeId, Objection)>,
@@ -180,8 +182,10 @@ impl ProposerDriver {
                     self.start_attempt(self.last_ballot_time, opening)
                 }
                 Step::Again { opening: retry_mode, .. } if self.is_retry_futile(retry_mode) => {
-                    Step::Done(self.give_up())
+                    self.withdraw(retry_mode).unwrap_or_else(|| Step::Done(self.give_up()))
                 }
+                // A write that took effect only after the change may have escaped the new settings.
+                Step::Done(Outcome::Applied) if self.is_withdrawn() => return Ok(Outcome::Unknown),
                 Step::Again { above, opening: retry_mode } => {
                     ROUND_RETRIES.inc();
                     let context = &self.coordinator.context;
@@ -259,7 +263,7 @@ impl ProposerDriver {
         self.is_bucket_stale() || (retry_mode == RetryMode::AsNew && self.is_declined())
     }
 
-    fn is_bucket_stale(&self) -> bool {
+    pub(super) fn is_bucket_stale(&self) -> bool {
         matches!(self.objection, Some((_, Objection::StaleBucket)))
     }
 
@@ -527,7 +531,11 @@ impl ProposerDriver {
                 if let Some(objection) = objection {
                     self.record_objection((from, request), objection);
                 }
-                self.proposer.handle(from, answer)
+                match self.revives_write(&answer) {
+                    true if is_current => self.proposer.silent(from),
+                    true => Step::Wait,
+                    false => self.proposer.handle(from, answer),
+                }
             }
             VoteResult::Declined if is_current => self.proposer.unsent(from),
             VoteResult::Declined => Step::Wait,
@@ -550,6 +558,7 @@ impl ProposerDriver {
         }
         match self.operation.wanted {
             OperationKind::Read | OperationKind::Renewed => self.operation.era = seen,
+            _ if self.is_withdrawn() => self.operation.era = seen,
             OperationKind::Write(..) | OperationKind::Change(_) => {
                 self.record_objection(of, Objection::StaleBucket);
             }

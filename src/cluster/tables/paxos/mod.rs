@@ -37,6 +37,7 @@ mod silent_replicas;
 mod state;
 mod turns;
 mod voter_recovery;
+mod withdrawal;
 
 pub use change::{ChangeOutcome, NewRow, RowToChange};
 pub(super) use coordinator::CONFLICTS_RESOLVED;
