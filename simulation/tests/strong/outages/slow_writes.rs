@@ -73,7 +73,11 @@ fn lock_change_slows_down_if_the_bucket_changes_after_the_deadline() {
 }
 
 /// The gateway learns of the change late, so only its own replica accepts the write.
-async fn put_during_change(harness: Arc<TestCluster>, delay: Duration) {
+async fn put_during_change(
+    harness: Arc<TestCluster>,
+    delay: Duration,
+    (name, condition): (&str, WriteCondition),
+) {
     let (world, latency) = (harness.cluster.world(), Duration::from_millis(300));
     let set_links = |quality| [2, 3].map(|it| world.network().set_quality(id(it), id(1), quality));
     harness.put(1, "key", "old", WriteCondition::Always).await.unwrap();
@@ -83,21 +87,24 @@ async fn put_during_change(harness: Arc<TestCluster>, delay: Duration) {
     let put = async {
         world.time().sleep(delay).await;
         set_links(LinkQuality::default());
-        harness.put(1, "key", "new", WriteCondition::Always).await
+        harness.put(1, name, "new", condition).await
     };
 
     let (written, bucket) = Box::pin(join(put, change)).await;
 
-    assert!(written.is_ok(), "after {delay:?}: {written:?}");
+    assert!(written.is_ok(), "{name} after {delay:?}: {written:?}");
     let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket: bucket.unwrap() };
     for via in 1..=3 {
-        assert_eq!(harness.text(via, "key").await.as_deref(), Some("new"));
+        assert_eq!(harness.text(via, name).await.as_deref(), Some("new"));
     }
 }
 
 #[test]
 fn put_that_a_bucket_change_interrupts_is_repeated_with_the_new_settings() {
     for delay in [0, 5, 10, 15, 20, 30, 50, 100, 200, 280].map(Duration::from_millis) {
-        with_members(3, Level::Strong, |harness| put_during_change(harness, delay));
+        let (always, absent) = (WriteCondition::Always, WriteCondition::Absent);
+        for write in [("key", always.clone()), ("new", always), ("created", absent)] {
+            with_members(3, Level::Strong, |harness| put_during_change(harness, delay, write));
+        }
     }
 }

@@ -22,7 +22,6 @@ use crate::tables::replica::table::{Schema, TableId};
 use crate::tables::replica::votes::message::{Objection, PaxosRequest};
 use crate::tables::replica::votes::value::Value;
 use quorate_base::causality::HybridTime;
-use quorate_base::codec::FormatError;
 use quorate_base::consensus::rules::ProductionRules;
 use quorate_base::consensus::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
@@ -93,6 +92,8 @@ pub(super) struct ProposerDriver {
     pub(super) restarts: u32,
     /// Whether the operation has continued on a new replica set.
     pub(super) was_reassigned: bool,
+    /// The ballot of the first `Accept`.
+    pub(super) first_sent: Option<Ballot>,
     /// The number of rounds that have tried to withdraw the write.
     pub(super) withdrawal_rounds: u32,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
@@ -348,17 +349,10 @@ impl ProposerDriver {
                 (PaxosRequest::Prepare { ballot: *ballot, inquiry: inquiry.clone() }, Bytes::new())
             }
             Request::Accept { ballot, cell } => {
-                let tombstone_value = || {
-                    let tombstone = self.operation.tombstone.clone();
-                    let value = Value::new(&*self.schema, tombstone, Bytes::new())?;
-                    // This tombstone only restates that the row is absent. Marking it as a rewrite
-                    // makes replicas accept it regardless of the bucket's state.
-                    let origin = self.is_rewrite().then_some(Ballot::NONE);
-                    Ok::<_, FormatError>(Value { origin, ..value })
-                };
-                let value = cell.content.clone().map_or_else(tombstone_value, Ok)?;
+                let value = cell.content.clone().map_or_else(|| self.absent_value(), Ok)?;
                 let record = value.with_ballot(&*self.schema, *ballot, &cell.lineage)?;
                 self.sent = Some(*ballot);
+                self.first_sent.get_or_insert(*ballot);
                 if cell.lineage.writer() == Some(self.proposer.operation()) {
                     self.own_record = Some(record.clone());
                 }
@@ -386,7 +380,7 @@ impl ProposerDriver {
             .all(|replica| voters.contains(replica))
     }
 
-    const fn is_rewrite(&self) -> bool {
+    pub(super) const fn is_rewrite(&self) -> bool {
         matches!(self.operation.wanted, OperationKind::Renewed)
     }
 
@@ -510,7 +504,7 @@ impl ProposerDriver {
                     ..
                 }) = &answer
                 {
-                    self.observe_bucket_epoch((from, request), seen.era);
+                    self.observe_bucket_epoch((from, request), *seen);
                     self.was_preempted = true;
                     self.voting.insert(from, request);
                     if seen.node != self.coordinator.context.node && seen.era == self.operation.era
@@ -531,7 +525,7 @@ impl ProposerDriver {
                 if let Some(objection) = objection {
                     self.record_objection((from, request), objection);
                 }
-                match self.revives_write(&answer) {
+                match self.obstructs_withdrawal(&answer) {
                     true if is_current => self.proposer.silent(from),
                     true => Step::Wait,
                     false => self.proposer.handle(from, answer),
@@ -552,13 +546,13 @@ impl ProposerDriver {
 
     /// Handles a ballot from a later bucket epoch, which means that the bucket was changed. A read
     /// moves to the new epoch, and a write records an objection.
-    fn observe_bucket_epoch(&mut self, of: (NodeId, u32), seen: u32) {
-        if seen <= self.operation.era {
+    fn observe_bucket_epoch(&mut self, of: (NodeId, u32), seen: Ballot) {
+        if seen.era <= self.operation.era {
             return;
         }
         match self.operation.wanted {
-            OperationKind::Read | OperationKind::Renewed => self.operation.era = seen,
-            _ if self.is_withdrawn() => self.operation.era = seen,
+            OperationKind::Read | OperationKind::Renewed => self.operation.era = seen.era,
+            _ if self.may_withdraw_in(seen) => self.operation.era = seen.era,
             OperationKind::Write(..) | OperationKind::Change(_) => {
                 self.record_objection(of, Objection::StaleBucket);
             }

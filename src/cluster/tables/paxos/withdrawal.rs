@@ -3,7 +3,9 @@
 //! A minority may hold the write, so its outcome is unknown. A round in the new bucket epoch that does
 //! without that minority supersedes it, and the caller can then repeat it with the new settings.
 
-use quorate_base::consensus::{AcceptorResponse, RetryMode, Step};
+use bytes::Bytes;
+use quorate_base::codec::FormatError;
+use quorate_base::consensus::{AcceptorResponse, Ballot, RetryMode, Step};
 
 use super::driver::ProposerDriver;
 use crate::tables::replica::votes::value::Value;
@@ -26,11 +28,31 @@ impl ProposerDriver {
         self.withdrawal_rounds > 0
     }
 
-    /// Returns whether a promise would complete the withdrawn write. Any other majority is as valid.
-    pub(super) fn revives_write(&self, response: &AcceptorResponse<Value>) -> bool {
+    /// Returns whether a withdrawal must do without a promise, because its value is not older than the
+    /// write. A majority of older values proves that the write was never chosen, in any epoch.
+    pub(super) fn obstructs_withdrawal(&self, response: &AcceptorResponse<Value>) -> bool {
         let AcceptorResponse::Promised { accepted: Some(held), .. } = response else {
             return false;
         };
-        self.is_withdrawn() && held.cell.lineage.contains(self.proposer.operation())
+        self.is_withdrawn() && Some(held.ballot) >= self.first_sent
+    }
+
+    /// Returns whether a withdrawal may move to the epoch of `seen`. Only a replica that knows that epoch
+    /// to be `strong` rejects without a time. At another level, a ballot could outrank later writes.
+    pub(super) fn may_withdraw_in(&self, seen: Ballot) -> bool {
+        self.is_withdrawn() && seen == Ballot { era: seen.era, ..Ballot::NONE }
+    }
+
+    /// Returns the value that restates that the row is absent.
+    pub(super) fn absent_value(&self) -> Result<Value, FormatError> {
+        let tombstone = match &self.own_record {
+            // An unconditional write brings no tombstone, because only a withdrawal needs one.
+            Some(record) if self.operation.tombstone.is_empty() => self.schema.emptied(record)?,
+            _ => self.operation.tombstone.clone(),
+        };
+        let value = Value::new(&*self.schema, tombstone, Bytes::new())?;
+        // Replicas accept a rewrite regardless of the bucket's state.
+        let origin = (self.is_rewrite() || self.is_withdrawn()).then_some(Ballot::NONE);
+        Ok(Value { origin, ..value })
     }
 }
