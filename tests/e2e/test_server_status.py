@@ -97,11 +97,12 @@ def test_one_failed_disk_raises_each_alert_once(tmp_path: pathlib.Path) -> None:
 
 
 def test_a_server_that_is_down_is_one_finding(tmp_path: pathlib.Path) -> None:
-    with Server(tmp_path, disks=3) as first, Server(tmp_path, "s2", disks=2, join=first) as second:
+    with Server(tmp_path, disks=2) as first, Server(tmp_path, "s2", disks=2, join=first) as second:
         screen(first, "waiting to join")
         # An interrupted command leaves its changes staged.
         first.cli("layout", "stage", "add", "s2")
         first.cli("node", "add", "s2", "--yes", "--wait")
+        first.cli("bucket", "create", "data")
         second.erase(second.disks[1])
         screen(first, f"disk {second.disks[1]} of server s2 is empty")
 
@@ -133,6 +134,8 @@ def test_five_replicas_keep_the_code_and_serve_all_requests_without_two_disks(tm
 
         until(lambda: "metadata replicas: 9 " in (shown := info()) and "8+4 bodies" in shown, 300, info)
         print(info())
+        # The disks that take part in a stalled plan are not verified, which lowers the figure.
+        until(lambda: "Layout change" not in screen(server, "further loss of 4 disks"), 300, info)
         for disk in server.disks[-2:]:
             server.erase(disk)
 
