@@ -525,11 +525,7 @@ impl ProposerDriver {
                 if let Some(objection) = objection {
                     self.record_objection((from, request), objection);
                 }
-                match self.obstructs_withdrawal(&answer) {
-                    true if is_current => self.proposer.silent(from),
-                    true => Step::Wait,
-                    false => self.proposer.handle(from, answer),
-                }
+                self.pass_on((from, request), answer)
             }
             VoteResult::Declined if is_current => self.proposer.unsent(from),
             VoteResult::Declined => Step::Wait,

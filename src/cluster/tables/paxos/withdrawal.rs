@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use quorate_base::codec::FormatError;
 use quorate_base::consensus::{AcceptorResponse, Ballot, RetryMode, Step};
+use quorate_base::types::NodeId;
 
 use super::driver::ProposerDriver;
 use crate::tables::replica::votes::value::Value;
@@ -28,13 +29,21 @@ impl ProposerDriver {
         self.withdrawal_rounds > 0
     }
 
-    /// Returns whether a withdrawal must do without a promise, because its value is not older than the
-    /// write. A majority of older values proves that the write was never chosen, in any epoch.
-    pub(super) fn obstructs_withdrawal(&self, response: &AcceptorResponse<Value>) -> bool {
-        let AcceptorResponse::Promised { accepted: Some(held), .. } = response else {
-            return false;
-        };
-        self.is_withdrawn() && Some(held.ballot) >= self.first_sent
+    /// Gives a response to the proposer. A withdrawal does without the promises whose values are not older
+    /// than the write, because a majority of older values proves in any epoch that it was never chosen.
+    pub(super) fn pass_on(
+        &mut self,
+        (from, request): (NodeId, u32),
+        response: AcceptorResponse<Value>,
+    ) -> Step<Value> {
+        match &response {
+            AcceptorResponse::Promised { accepted: Some(held), .. }
+                if self.is_withdrawn() && Some(held.ballot) >= self.first_sent =>
+            {
+                if request == self.request_number { self.proposer.silent(from) } else { Step::Wait }
+            }
+            _ => self.proposer.handle(from, response),
+        }
     }
 
     /// Returns whether a withdrawal may move to the epoch of `seen`. Only a replica that knows that epoch
