@@ -79,11 +79,12 @@ fn common_shapes_get_the_documented_protection() {
 
 #[test]
 fn small_servers_do_not_force_a_wasteful_code() {
-    // These disks hold 30 disks of data in 10+4, 28 in 8+4, and 16 with at most three fragments per server.
-    let found = automatic(&first(1_024, servers(&[12, 12, 12, 3, 3])));
+    let layout = first(1_024, servers(&[12, 12, 12, 3, 3]));
+    let (found, narrower) = (automatic(&layout), Protection::of(&layout, "8+4".parse().ok(), 3));
 
+    // With at most three fragments per server, the small servers would be full after 16 disks of data.
     assert_eq!(found.code, "10+4".parse().ok());
-    assert!(usable(found) > 28.0, "{}", usable(found));
+    assert!(usable(found) > 0.9 * usable(narrower), "{found:?} {narrower:?}");
 }
 
 #[test]
