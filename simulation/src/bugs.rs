@@ -139,7 +139,7 @@ pub const ALL: &[Bug] = &[
     .taking(22),
     seeds(
         ("count-rebuilding", "A replica that is being rebuilt counts towards quorums."),
-        ("set", 164, 223, 20),
+        ("set", 1, 60, 20),
         "I2: an acknowledged element is not listed",
     )
     .taking(2),
