@@ -77,6 +77,10 @@ pub(crate) struct Op {
     pub(crate) timeout_mode: TimeoutMode,
     /// A bit mask of the nodes that the requests can reach. Requests to other nodes are lost.
     pub(crate) reach: u8,
+    /// The bucket epoch of the first attempt.
+    pub(crate) era: u32,
+    /// Whether further attempts withdraw the write in the next bucket epoch (R14).
+    pub(crate) withdraws: bool,
 }
 
 /// The mask of all nodes.
@@ -123,6 +127,14 @@ impl Op {
         Self { tries: 0, ..self }
     }
 
+    pub(crate) const fn in_next_epoch(self) -> Self {
+        Self { era: self.era + 1, ..self }
+    }
+
+    pub(crate) const fn withdrawn(self) -> Self {
+        Self { withdraws: true, ..self.with_timeout() }
+    }
+
     pub(crate) const fn with_retry(self) -> Self {
         Self { tries: 2, ..self }
     }
@@ -142,7 +154,8 @@ pub(crate) const fn number(content: Option<Content>) -> u8 {
 
 const fn op(intent: Intent<Content, Edit>, start: Start) -> Op {
     let (timeout_mode, reach) = (TimeoutMode::Never, ALL_NODES);
-    Op { intent, start, after: None, times: (1, 1), tries: 1, timeout_mode, reach }
+    let (era, withdraws) = (1, false);
+    Op { intent, start, after: None, times: (1, 1), tries: 1, timeout_mode, reach, era, withdraws }
 }
 
 pub(crate) const fn blind(to: u8) -> Op {
@@ -318,6 +331,7 @@ faults! {
     OverwrittenByEarlier,
     OverwrittenByChange,
     ObserverOverlooked,
+    WithdrawnThroughLaterValue,
     OfferWithoutPromise,
     OfferIgnoresBase,
     OfferOverOlderValue,
@@ -492,6 +506,11 @@ impl Rules for FaultyRules {
         let time =
             if self.is(Mutation::OverwrittenByEarlier) { HybridTime(0) } else { horizon.time };
         ProductionRules.is_overwritten(latest, Ballot { time, ..horizon })
+    }
+
+    fn helps_withdrawal(&self, held: Option<Ballot>, first: Ballot) -> bool {
+        ProductionRules.helps_withdrawal(held, first)
+            || self.is(Mutation::WithdrawnThroughLaterValue)
     }
 
     fn judge(&self, evidence: AttemptEvidence) -> Verdict {

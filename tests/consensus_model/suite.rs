@@ -17,6 +17,7 @@ pub(crate) fn plans() -> Vec<Plan> {
     plans.extend(retries());
     plans.extend(retries_with_interference());
     plans.extend(races());
+    plans.extend(withdrawals());
     plans.extend(purged());
     plans.extend(rebuilt());
     plans.extend(versioned_and_legacy());
@@ -56,6 +57,11 @@ fn expected_states(name: &str) -> Vec<ExpectedState> {
         }
         "create tried again, create on two nodes" => {
             vec![("the create loses and is reported as not applied", |_, world| {
+                world.result(0) == Some((&Outcome::NotBegun, 2))
+            })]
+        }
+        "withdrawn blind put, read" | "withdrawn offer, create" => {
+            vec![("the write is withdrawn", |_, world| {
                 world.result(0) == Some((&Outcome::NotBegun, 2))
             })]
         }
@@ -254,6 +260,26 @@ fn races() -> Vec<Plan> {
     ]
 }
 
+/// Returns plans in which a bucket change interrupts a write (R14).
+fn withdrawals() -> Vec<Plan> {
+    let plan = Plan::new;
+    let (write, later) = (blind(1).at((2, 2)).withdrawn(), blind(2).in_next_epoch());
+    let reader = read().without_round().reaching(0b011);
+    vec![
+        plan("withdrawn blind put, read", &[write, read().in_next_epoch()]),
+        plan("withdrawn blind put, swap", &[blind(1).withdrawn(), swap(1, 2).in_next_epoch()]),
+        plan(
+            "withdrawn blind put, read, blind put",
+            &[write, reader, later.after(1).reaching(0b110)],
+        ),
+        plan(
+            "withdrawn offer, create",
+            &[create(1).offered_by(1).withdrawn(), create(2).in_next_epoch().reaching(0b110)],
+        ),
+        Plan { replays: 1, ..plan("withdrawn blind put, anti-entropy", &[write, reader]) },
+    ]
+}
+
 /// Returns plans with purges (rule 11, R9).
 fn purged() -> Vec<Plan> {
     let plan = Plan::new("purge, put, delete", &[blind(1), delete().at((2, 2))]);
@@ -443,6 +469,7 @@ pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::OverwrittenByEarlier, "race of blind puts"),
     (Mutation::OverwrittenByChange, "race of put, create"),
     (Mutation::ObserverOverlooked, "race of watched put, read, blind put"),
+    (Mutation::WithdrawnThroughLaterValue, "withdrawn blind put, read, blind put"),
     (Mutation::OfferWithoutPromise, "create, offer"),
     (Mutation::OfferIgnoresBase, "two offers"),
     (Mutation::OfferOverOlderValue, "two offered versions"),

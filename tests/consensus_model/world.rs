@@ -199,13 +199,14 @@ impl Plan {
         let twice = self.has_fault(Mutation::BallotComesTwice);
         let name = if twice { 0x10 } else { 0x10 + op as u8 };
         let (time, serial) = (HybridTime(time), 1 + u64::from(attempts));
-        Ballot { era: 1, time, node: node(name), boot: 1, serial }
+        let era = self.ops[op].era + u32::from(self.ops[op].withdraws && attempts > 0);
+        Ballot { era, time, node: node(name), boot: 1, serial }
     }
 
     fn operation_id(&self, op: usize) -> OperationId {
         let is_mislabelled = self.has_fault(Mutation::OverwrittenByChange);
         let kind = if is_mislabelled { OperationKind::Write } else { self.ops[op].intent.kind() };
-        labelled(OperationId::from_bytes([op as u8 + 1; 16]), kind, 1)
+        labelled(OperationId::from_bytes([op as u8 + 1; 16]), kind, self.ops[op].era)
     }
 
     /// Records that a node showed its value to an operation.
@@ -313,7 +314,8 @@ impl Plan {
     }
 
     fn retry(&self, state: &mut ModelState, op: usize, time: u64) {
-        let blindly = self.ops[op].start == Start::Blind;
+        let withdraws = self.ops[op].withdraws;
+        let blindly = self.ops[op].start == Start::Blind && !withdraws;
         state.clients[op].offer = None;
         let Stage::Running { coordinator, read_responses, attempts, ballot_time, pause } =
             &mut state.clients[op].stage
@@ -323,6 +325,9 @@ impl Plan {
         let ballot = self.ballot(op, *attempts, time);
         let again = matches!(pause, Some(Pause::Retry { opening: RetryMode::AsNew, .. }));
         (*read_responses, *attempts, *ballot_time, *pause) = (None, *attempts + 1, time, None);
+        if withdraws {
+            coordinator.withdraw();
+        }
         let step = match again && blindly {
             true => coordinator.write_blind(ballot),
             false => coordinator.prepare(ballot),

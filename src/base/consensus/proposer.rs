@@ -242,6 +242,11 @@ where
                 Phase::Preparing(round),
                 AcceptorResponse::Promised { ballot, accepted, testimony: report },
             ) if round.ballot == ballot => {
+                let held = accepted.as_ref().map(|it| it.ballot);
+                let first = self.attempts.first().filter(|_| self.is_withdrawn);
+                if first.is_some_and(|first| !self.rules.helps_withdrawal(held, first.ballot)) {
+                    return self.record_missing_vote(from);
+                }
                 for attempt in &mut self.attempts {
                     let denied = |ballots: &BTreeSet<Ballot>| ballots.contains(&attempt.ballot);
                     if report.as_ref().is_some_and(|report| denied(&report.denied)) {

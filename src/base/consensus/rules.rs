@@ -2,7 +2,7 @@
 //! `tests/consensus_model/` replaces each rule with a faulty one and checks that it detects the
 //! fault. The exception is [`Rules::acknowledges_again`], which affects only liveness.
 //!
-//! Rule numbers refer to `docs/internals/paxos.md`. R1 to R13 cover retried writes, and take
+//! Rule numbers refer to `docs/internals/paxos.md`. R1 to R14 cover retried writes, and take
 //! precedence where they differ from the other rules. The protocol is based on Rystsov, "CASPaxos:
 //! Replicated State Machines without logs" (2018), and Lamport, "Paxos Made Simple" (2001).
 
@@ -269,6 +269,13 @@ pub trait Rules {
     /// write began, so the write can be ordered directly before such an unconditional write (R12).
     fn is_overwritten(&self, latest: &Lineage, horizon: Ballot) -> bool {
         latest.has_write_since(horizon)
+    }
+
+    /// Returns whether a promise with the value at `held` counts for the withdrawal of a write that
+    /// was first sent at `first`. Only older values prove in any bucket epoch that the write was
+    /// never chosen (R14).
+    fn helps_withdrawal(&self, held: Option<Ballot>, first: Ballot) -> bool {
+        held < Some(first)
     }
 
     /// Determines whether an earlier attempt took effect (R3).

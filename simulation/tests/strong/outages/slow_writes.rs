@@ -108,3 +108,46 @@ fn put_that_a_bucket_change_interrupts_is_repeated_with_the_new_settings() {
         }
     }
 }
+
+/// Node 3 misses the end of `strong`, and then reads a key that the others have overwritten twice.
+#[test]
+fn read_of_a_node_that_missed_the_end_of_strong_does_not_outrank_a_later_write() {
+    with_members(3, Level::Strong, |harness| async move {
+        let time = harness.cluster.world().time();
+        let pause = || time.sleep(Duration::from_millis(50));
+        harness.put(1, "key", "old", WriteCondition::Always).await.unwrap();
+        harness.sleep(1).await;
+        harness.isolate(3);
+        let node = harness.node(1);
+        let race = async {
+            let bucket = loop {
+                pause().await;
+                let bucket = node.registry().bucket("tests").unwrap();
+                if bucket.level == Level::Eventual {
+                    break bucket;
+                }
+            };
+            let changed = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
+            changed.put(1, "key", "first", WriteCondition::Always).await.unwrap();
+            pause().await;
+            harness.isolate(1);
+            changed.put(1, "key", "second", WriteCondition::Always).await.unwrap();
+            pause().await;
+            harness.heal(2, 3);
+
+            assert_eq!(harness.node(3).registry().bucket("tests").unwrap().level, Level::Strong);
+            drop(harness.get(3, "key").await);
+
+            [2, 3].into_iter().for_each(|other| harness.heal(1, other));
+            changed
+        };
+        let change = node.registry().set_level(&harness.bucket, Level::Eventual);
+
+        let (changed, _) = Box::pin(join(race, change)).await;
+
+        harness.sleep(120).await;
+        for via in 1..=3 {
+            assert_eq!(changed.text(via, "key").await.as_deref(), Some("second"));
+        }
+    });
+}

@@ -92,8 +92,8 @@ pub(super) struct ProposerDriver {
     pub(super) restarts: u32,
     /// Whether the operation has continued on a new replica set.
     pub(super) was_reassigned: bool,
-    /// The ballot of the first `Accept`.
-    pub(super) first_sent: Option<Ballot>,
+    /// The latest bucket epoch that a replica has reported to be `strong`.
+    pub(super) strong_era: u32,
     /// The number of rounds that have tried to withdraw the write.
     pub(super) withdrawal_rounds: u32,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
@@ -350,9 +350,9 @@ impl ProposerDriver {
             }
             Request::Accept { ballot, cell } => {
                 let value = cell.content.clone().map_or_else(|| self.absent_value(), Ok)?;
+                self.check_epoch(ballot.era, &value)?;
                 let record = value.with_ballot(&*self.schema, *ballot, &cell.lineage)?;
                 self.sent = Some(*ballot);
-                self.first_sent.get_or_insert(*ballot);
                 if cell.lineage.writer() == Some(self.proposer.operation()) {
                     self.own_record = Some(record.clone());
                 }
@@ -525,7 +525,7 @@ impl ProposerDriver {
                 if let Some(objection) = objection {
                     self.record_objection((from, request), objection);
                 }
-                self.pass_on((from, request), answer)
+                self.proposer.handle(from, answer)
             }
             VoteResult::Declined if is_current => self.proposer.unsent(from),
             VoteResult::Declined => Step::Wait,
@@ -540,23 +540,12 @@ impl ProposerDriver {
         }
     }
 
-    /// Handles a ballot from a later bucket epoch, which means that the bucket was changed. A read
-    /// moves to the new epoch, and a write records an objection.
-    fn observe_bucket_epoch(&mut self, of: (NodeId, u32), seen: Ballot) {
-        if seen.era <= self.operation.era {
-            return;
-        }
-        match self.operation.wanted {
-            OperationKind::Read | OperationKind::Renewed => self.operation.era = seen.era,
-            _ if self.may_withdraw_in(seen) => self.operation.era = seen.era,
-            OperationKind::Write(..) | OperationKind::Change(_) => {
-                self.record_objection(of, Objection::StaleBucket);
-            }
-        }
-    }
-
     /// Records the reason that a replica rejected a request.
-    fn record_objection(&mut self, (from, request): (NodeId, u32), objection: Objection) {
+    pub(super) fn record_objection(
+        &mut self,
+        (from, request): (NodeId, u32),
+        objection: Objection,
+    ) {
         self.objections.push(from, objection.clone().into());
         if request == self.request_number {
             self.objectors.insert(from);

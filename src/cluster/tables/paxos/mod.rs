@@ -24,6 +24,7 @@
 //!   and the gateway sends no value until it has completed a prepare phase (see [`registry_sync`]).
 
 mod batch;
+mod bucket_change;
 mod change;
 mod coordinator;
 mod driver;
@@ -37,7 +38,6 @@ mod silent_replicas;
 mod state;
 mod turns;
 mod voter_recovery;
-mod withdrawal;
 
 pub use change::{ChangeOutcome, NewRow, RowToChange};
 pub(super) use coordinator::CONFLICTS_RESOLVED;

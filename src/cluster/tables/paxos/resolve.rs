@@ -269,7 +269,7 @@ impl Coordinator {
             inquiries: 0,
             watch: CatchUpWatch::default(),
             restarts: 0,
-            first_sent: None,
+            strong_era: 0,
             withdrawal_rounds: 0,
             was_reassigned: false,
             objection: None,
