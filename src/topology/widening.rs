@@ -430,6 +430,18 @@ mod tests {
     }
 
     #[test]
+    fn servers_do_not_start_with_a_ring_that_leaves_no_room_for_their_ranges() {
+        let nodes = first_layout();
+        let members = with_servers(&nodes, &[4, 4, 4]).members().to_vec();
+        let partitions = quorate_base::ring::PartitionCount::new(32_768).unwrap();
+
+        let refused =
+            Layout::first(nodes.cluster(), partitions, members).unwrap().with_server_ranges();
+
+        assert!(refused.unwrap_err().to_string().contains("at most 16384 partitions"));
+    }
+
+    #[test]
     fn each_replication_factor_has_its_own_shared_ranges() {
         let first = first_layout();
         let mut buckets = [new_buckets(&first, 2), new_buckets(&first, 4)].concat();

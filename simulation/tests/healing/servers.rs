@@ -41,12 +41,18 @@ fn content(key: &Key, size: usize) -> Vec<u8> {
 
 /// Runs `test` with one disk for each letter of `names`. The first `nodes` disks are members.
 fn with_servers(names: &str, nodes: u8, test: impl AsyncFnOnce(&Servers)) {
+    with_code(names, (nodes, None), test);
+}
+
+/// Works like [`with_servers`], but can configure a code.
+fn with_code(names: &str, (nodes, code): (u8, Option<Code>), test: impl AsyncFnOnce(&Servers)) {
     simulate(Box::pin(async {
         let world = World::new(Seed(1), WorldOptions::default());
         let options = ClusterOptions {
             nodes,
             spares: names.len() as u8 - nodes,
             partitions: 8,
+            code,
             limits: CatalogLimits::default(),
             upkeep: <_>::default(),
             ..ClusterOptions::default()
@@ -294,6 +300,20 @@ fn fourth_server_is_marked_out_so_that_another_one_may_fail() {
         (5..=6).for_each(|number| harness.cluster.crash(id(number)));
         harness.sleep(15).await;
         servers.assert_serving().await;
+    });
+}
+
+/// A small body has three copies, so a rebuild that skips three sources could miss it.
+#[test]
+fn disk_that_is_out_lets_no_rebuild_skip_more_sources_than_a_configured_code_has_parity() {
+    with_code("aaaaaaaaaaaa", (12, "4+2".parse().ok()), async |servers| {
+        let harness = &servers.harness;
+        servers.enable_healing();
+
+        harness.lose(12).await;
+
+        assert!(harness.is_out(12) && harness.layout().server_replicas() == Some(9));
+        assert_eq!(servers.node().topology.source_rule(&harness.layout()).spare, 2);
     });
 }
 

@@ -39,6 +39,11 @@ pub enum LayoutError {
     /// The version number would overflow.
     #[error("cannot create a layout after layout version {0}: the version number would overflow")]
     NoNextVersion(u64),
+    /// A first layout of servers has more than this many partitions.
+    #[error(
+        "servers start with at most {0} partitions; lower cluster.partitions, and double it later"
+    )]
+    TooManyForServers(usize),
     /// A stored layout violates an invariant.
     #[error("stored layout is invalid: {0}; fetch the layout from another node")]
     Unsound(&'static str),

@@ -100,11 +100,13 @@ impl Layout {
     /// so no replica has to catch up.
     ///
     /// # Errors
-    /// Returns [`LayoutError`] if the result is invalid.
+    /// Returns [`LayoutError`] if the ring leaves no room for the ranges, or the result is invalid.
     pub fn with_server_ranges(self) -> Result<Self, LayoutError> {
-        let parity = self.is_of_servers().then(|| self.automatic_parity());
-        let Some(wanted_replicas) = parity.flatten().and_then(|it| self.server_replicas_needed(it))
-        else {
+        let parity = self.is_of_servers().then(|| self.automatic_parity()).flatten();
+        if parity.is_some() && self.ring_size().get() as usize >= RANGES_MAX {
+            return Err(LayoutError::TooManyForServers(RANGES_MAX / 2));
+        }
+        let Some(wanted_replicas) = parity.and_then(|it| self.server_replicas_needed(it)) else {
             return Ok(self);
         };
         let mut splits = Splits::default();
