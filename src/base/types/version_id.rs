@@ -3,6 +3,9 @@
 //! A migrated version also answers to its ID at the source, its *foreign ID*. Its salt is derived from
 //! that ID, so a request finds it among the key's versions without an index. A UUID is split between
 //! the salt and the tail, so responses can show it again. Any other ID is hashed.
+//!
+//! Policies name a version by the ID that responses show. A client's ID therefore never selects a
+//! version with a UUID by its internal name, which only marks a position in a listing.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -32,6 +35,9 @@ pub struct VersionName {
     /// Zero unless the version has a foreign ID. Comparisons and row keys omit it.
     #[serde(rename = "u", default, skip_serializing_if = "is_zero")]
     tail: u64,
+    /// Whether a client has sent this name as an ID.
+    #[serde(skip)]
+    is_from_client: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
@@ -70,7 +76,7 @@ impl VersionName {
 
     /// Returns a name without a foreign ID.
     pub const fn new(order: u64, salt: u64) -> Self {
-        Self { order, salt, tail: 0 }
+        Self { order, salt, tail: 0, is_from_client: false }
     }
 
     /// Returns the position among the key's versions.
@@ -115,10 +121,10 @@ impl VersionName {
     fn foreign(order: u64, text: &str) -> Self {
         // Any other spelling of a UUID is hashed, because a response could not reproduce it.
         let uuid = Uuid::try_parse(text).ok().filter(|it| it.to_string() == text);
-        match uuid.map(|it| it.as_u128()).filter(|uuid| *uuid as u64 > HASHED_TAIL) {
-            Some(uuid) => Self { order, salt: (uuid >> 64) as u64, tail: uuid as u64 },
-            None => Self { order, salt: murmur128(text.as_bytes()) as u64, tail: HASHED_TAIL },
-        }
+        let halves = uuid.map(|it| it.as_u64_pair()).filter(|(_, tail)| *tail > HASHED_TAIL);
+        let (salt, tail) =
+            halves.unwrap_or_else(|| (murmur128(text.as_bytes()) as u64, HASHED_TAIL));
+        Self { tail, ..Self::new(order, salt) }
     }
 
     /// Returns the name of a migrated version with the ID `id`, which follows the version `previous`.
@@ -181,6 +187,19 @@ impl VersionId {
     pub fn foreign(text: &str) -> Option<Self> {
         let is_valid = (1..=FOREIGN_BYTES_MAX).contains(&text.len());
         is_valid.then(|| Self::Named(VersionName::foreign(UNRESOLVED_ORDER, text)))
+    }
+
+    /// Marks this ID as the text of a client's request. See [`VersionId::is_alias_for`].
+    #[must_use]
+    pub const fn sent_by_client(self) -> Self {
+        let Self::Named(name) = self else { return self };
+        Self::Named(VersionName { is_from_client: true, ..name })
+    }
+
+    /// Returns whether a client has sent the internal name of a version whose `tail` makes it a UUID.
+    /// Such a request must not find the version.
+    pub fn is_alias_for(self, tail: Option<u64>) -> bool {
+        matches!(self, Self::Named(it) if it.is_from_client && tail > Some(HASHED_TAIL))
     }
 
     /// Returns whether a Quorate cluster can have issued this ID.
@@ -254,6 +273,19 @@ mod tests {
                 previous = name;
             }
         }
+    }
+
+    #[test]
+    fn a_client_cannot_name_a_version_with_a_uuid_by_its_internal_name() {
+        let is_alias = |id: &str| {
+            let name = VersionName::migrated(id, VersionName::FIRST, 9);
+            let internal: VersionId = VersionId::Named(name).to_string().parse().unwrap();
+            assert!(!internal.is_alias_for(name.tail()));
+            internal.sent_by_client().is_alias_for(name.tail())
+        };
+
+        assert!(is_alias("01234567-89ab-4def-8000-000000000000"));
+        assert!(!is_alias("3HL4kqtJlcpXroDTDmJ") && !is_alias("00000000000000070123456789abcdef"));
     }
 
     #[test]

@@ -129,7 +129,10 @@ impl Catalog {
                     None => return Err(not_found()),
                 }
             };
-            let VersionContents { object, is_null, written, inline, .. } = stored;
+            let VersionContents { object, is_null, written, inline, tail, .. } = stored;
+            if requested.is_some_and(|id| id.is_alias_for(tail)) {
+                return Err(not_found());
+            }
             let id = if is_null { VersionId::Null } else { VersionId::Named(name) };
             let Some(object) = object else {
                 let modified = UnixMillis(written.millis());
@@ -178,6 +181,11 @@ impl Catalog {
         };
         match read {
             VersionRead::Absent | VersionRead::Copied => Ok(None),
+            VersionRead::Marker(it) | VersionRead::Object(it, ..)
+                if asked.is_some_and(|id| id.is_alias_for(it.name.tail())) =>
+            {
+                Err(CatalogError::NoSuchVersion)
+            }
             VersionRead::Marker(it) => {
                 Err(CatalogError::DeleteMarker { version: it.id(), modified: it.modified, asked })
             }

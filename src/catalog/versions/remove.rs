@@ -192,6 +192,9 @@ impl Catalog {
             self.finish_current_deletion(bucket, key).await?;
             return remove_absent().await.map(|()| absent);
         };
+        if version.is_alias_for(stored.tail) {
+            return Ok(absent);
+        }
         if let Some(object) = &stored.object
             && let Some(upload) = object.upload
         {

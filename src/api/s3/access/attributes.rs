@@ -240,6 +240,7 @@ impl ConditionContext for ConditionKeyValues<'_> {
             ConditionKey::CopySource => known_values(copy_source.as_deref()),
             ConditionKey::Version => match self.object_view {
                 ObjectView::NoKey => None,
+                _ if self.has_hashed_version() => None,
                 _ => Some(self.version.map(|id| id.shown()).into_iter().collect()),
             },
             ConditionKey::CreatesObject => {
@@ -271,6 +272,12 @@ impl ConditionContext for ConditionKeyValues<'_> {
         }
     }
 
+    /// Returns whether the request uses a foreign ID that responses do not show, so that the ID in
+    /// policies is unknown.
+    fn has_hashed_version(&self) -> bool {
+        self.version.is_some_and(|id| id.is_unresolved() && !id.is_uuid())
+    }
+
     /// MinIO reads most keys from the headers and the query of the current request only.
     fn minio_values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
         let request = &self.attributes.request;
@@ -282,7 +289,7 @@ impl ConditionContext for ConditionKeyValues<'_> {
             ConditionKey::RequestObjectTagKeys => {
                 Some(self.minio_tags()?.iter().map(|(key, _)| key.to_owned()).collect())
             }
-            ConditionKey::Version => {
+            ConditionKey::Version if !self.has_hashed_version() => {
                 let of_source =
                     source().and_then(|it| it.split_once("?versionId=")).map(|(_, id)| id);
                 client_values(request.query.get("versionId").or(of_source))

@@ -56,7 +56,8 @@ impl ListObjectVersions {
         if let Some((key, version)) = page.next {
             let key = String::from_utf8_lossy(&key);
             xml.text("NextKeyMarker", &listing.encoding.encode(&key));
-            // Unlike a foreign ID, the internal name keeps its position after the version is deleted.
+            // Unlike a UUID, the internal name keeps its position after the version is deleted. It
+            // does not select that version in other requests.
             if let Some(version) = version {
                 xml.text("NextVersionIdMarker", &version.to_string());
             }

@@ -33,7 +33,7 @@ pub(super) fn parse(text: &str, syntax: VersionSyntax) -> Result<VersionId, S3Er
         .parse::<VersionId>()
         .ok()
         .filter(|id| id.is_plausible() || syntax == VersionSyntax::Shown);
-    own.or_else(foreign).ok_or_else(invalid)
+    own.map(VersionId::sent_by_client).or_else(foreign).ok_or_else(invalid)
 }
 
 /// Rejects the `versionId` parameter, for operations that do not accept it.
