@@ -94,11 +94,7 @@ pub fn ensure(edit: &mut AccountEdit<'_>, kind: IdentityKind, name: &str) -> Res
     if let Ok(existing) = edit.identity(kind, name) {
         return check_case(kind.noun(), &existing.name, name);
     }
-    match kind {
-        IdentityKind::Group => edit.create_group(name, "/")?,
-        _ => edit.create_user(name, "/")?,
-    };
-    Ok(())
+    Ok(edit.create_like_minio(kind, name)?)
 }
 
 /// Enables or disables a user or a group.

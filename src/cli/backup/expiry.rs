@@ -41,7 +41,7 @@ async fn tags_of(
     if !filters.any(|it| key.starts_with(it.prefix.as_deref().unwrap_or_default())) {
         return Ok(Tags::default());
     }
-    Ok(Tags::new(client.get_tags(key, Some(&version.version_id)).await?, Tags::STORED_MAX)?)
+    Ok(Tags::imported(client.get_tags(key, Some(&version.version_id)).await?)?)
 }
 
 /// Evaluates `rules` at `now`, unless there are none.

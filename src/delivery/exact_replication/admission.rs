@@ -190,7 +190,7 @@ fn validate(object: &SourceObject) -> Result<(), ReplicaError> {
         (is_token(&object.etag), "its ETag is malformed"),
         (header_bytes.sum::<usize>() <= HEADER_BYTES_MAX, "its headers are too large"),
         (object.headers.iter().all(is_stored_header), "it has a header that is not stored"),
-        (Tags::new(tags, Tags::STORED_MAX).is_ok(), "its tags are not allowed"),
+        (Tags::imported(tags).is_ok(), "its tags are not allowed"),
         (object.lock.retention.is_none_or(|it| it.until <= DATE_MAX), "its lock never ends"),
         (has_checksums, "a checksum is malformed"),
         (is_layout, "its parts do not add up to the object"),

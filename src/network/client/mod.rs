@@ -134,6 +134,7 @@ where
         let connections = Connections::builder(TokioExecutor::new())
             .retry_canceled_requests(false)
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
+            .http1_max_headers(crate::headers::HEADER_COUNT_MAX)
             .build(connection::connector(HttpConnector::new(), trust.tls_config()?, None));
         Ok(Self { connections, authorization, clock, timeout })
     }

@@ -287,6 +287,7 @@ impl HyperOutbound {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .pool_max_idle_per_host(POOL_IDLE_MAX)
+            .http1_max_headers(crate::headers::HEADER_COUNT_MAX)
             // hyper retries only a request of which it has written nothing.
             .retry_canceled_requests(true)
             .build(connector(tcp, tls, proxy.clone()));

@@ -10,6 +10,10 @@ use std::option;
 use http::header::GetAll;
 use http::{HeaderMap, HeaderValue};
 
+/// The maximum number of headers in a request or a response. S3 allows 2 KiB of user metadata, which
+/// can be about 700 entries.
+pub(crate) const HEADER_COUNT_MAX: usize = 768;
+
 /// The largest number of header values that a lookup scans. It hashes the name for a larger map.
 const SCANNED_MAX: usize = 24;
 

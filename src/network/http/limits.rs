@@ -52,7 +52,7 @@ impl Default for Limits {
         Self {
             connections_max: 4096,
             requests_max: 512,
-            header_count_max: 128,
+            header_count_max: crate::headers::HEADER_COUNT_MAX,
             // This is several times the size of a presigned URL with 2 KiB of user metadata.
             header_bytes_max: 32 << 10,
             header_timeout: Duration::from_secs(30),

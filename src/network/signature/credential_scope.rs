@@ -1,6 +1,8 @@
 //! Parser for the fields of a Version 4 signature: the credential scope, the list of signed
 //! headers, and the signature itself.
 
+use crate::headers::HEADER_COUNT_MAX;
+
 use super::error::{AuthCode, AuthError};
 use super::request_parts::RequestParts;
 
@@ -9,9 +11,9 @@ pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The service in the scope of an S3 signature.
 pub(super) const S3_SERVICE: &str = "s3";
 
-/// Maximum number of signed headers. It exceeds what any client sends and bounds the work that a
-/// malicious request can cause.
-const SIGNED_HEADERS_MAX: usize = 128;
+/// Maximum length of a list of signed headers that is not strictly sorted. Each repetition of a name
+/// copies its value, so this bounds the work that a malicious request can cause.
+const UNSORTED_HEADERS_MAX: usize = 128;
 
 /// A parsed credential scope, such as `AKID/20130524/us-east-1/s3/aws4_request`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,8 +128,10 @@ pub fn signed_region(request: &RequestParts) -> Option<&str> {
 }
 
 fn split_signed(list: &str) -> Option<Vec<&str>> {
-    let names: Vec<&str> = list.split(';').take(SIGNED_HEADERS_MAX + 1).collect();
-    (names.len() <= SIGNED_HEADERS_MAX).then_some(names)
+    let names: Vec<&str> = list.split(';').take(HEADER_COUNT_MAX + 1).collect();
+    let is_bounded = names.len() <= UNSORTED_HEADERS_MAX
+        || (names.len() <= HEADER_COUNT_MAX && names.is_sorted_by(|one, next| one < next));
+    is_bounded.then_some(names)
 }
 
 #[cfg(test)]

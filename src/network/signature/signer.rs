@@ -95,7 +95,18 @@ impl Signer {
     /// Returns an error if the path or query cannot be decoded, or if the access key ID is not
     /// valid in a header.
     pub fn sign<B>(&self, request: Request<B>, now: UnixMillis) -> Result<Request<B>, AuthError> {
-        let Credentials { access_key_id, region, .. } = &self.credentials;
+        self.sign_in(None, request, now)
+    }
+
+    /// Works like [`Signer::sign`], for `region` instead of the region of the credentials.
+    pub(crate) fn sign_in<B>(
+        &self,
+        region: Option<&str>,
+        request: Request<B>,
+        now: UnixMillis,
+    ) -> Result<Request<B>, AuthError> {
+        let access_key_id = &self.credentials.access_key_id;
+        let region = region.unwrap_or(&self.credentials.region);
         let date = dates::basic(dates::seconds(now)).unwrap_or_default();
         let day = date.get(..8).unwrap_or_default();
         let value = |text: &str| {

@@ -12,7 +12,7 @@ use super::limits::{
     GROUPS_MAX, GROUPS_PER_USER_MAX, ROLE_SESSION_SECONDS_DEFAULT, ROLE_SESSION_SECONDS_MAX,
     ROLES_MAX, USERS_MAX,
 };
-use super::names::{check_description, check_name, check_path, check_tags};
+use super::names::{check_description, check_minio_name, check_name, check_path, check_tags};
 
 /// Maximum number of names that a user had before.
 const FORMER_NAMES_MAX: usize = 50;
@@ -73,8 +73,12 @@ impl AccountEdit<'_> {
     }
 
     fn insert(&mut self, identity: Identity) -> Result<Arc<Identity>, IamError> {
+        check_name(identity.kind.noun(), &identity.name, rules(identity.kind).name_length_max)?;
+        self.insert_with_any_name(identity)
+    }
+
+    fn insert_with_any_name(&mut self, identity: Identity) -> Result<Arc<Identity>, IamError> {
         let (kind, name) = (identity.kind, &identity.name);
-        check_name(kind.noun(), name, rules(kind).name_length_max)?;
         check_path(&identity.path)?;
         if kind == IdentityKind::User && name.eq_ignore_ascii_case(self.root_name) {
             return Err(IamError::EntityAlreadyExists(format!(
@@ -123,6 +127,15 @@ impl AccountEdit<'_> {
     /// See [`AccountEdit::create_user`].
     pub fn create_group(&mut self, name: &str, path: &str) -> Result<Arc<Identity>, IamError> {
         self.insert(self.new_identity(IdentityKind::Group, name, path))
+    }
+
+    /// Creates a user or a group under the wider rules that MinIO has for names.
+    ///
+    /// # Errors
+    /// See [`AccountEdit::create_user`].
+    pub fn create_like_minio(&mut self, kind: IdentityKind, name: &str) -> Result<(), IamError> {
+        check_minio_name(kind.noun(), name)?;
+        self.insert_with_any_name(self.new_identity(kind, name, "/")).map(drop)
     }
 
     /// Creates a role without rights.
@@ -180,7 +193,11 @@ impl AccountEdit<'_> {
             let earlier = identity.former_names.len().saturating_sub(1);
             IamError::check_room(earlier, FORMER_NAMES_MAX, "former names of a user")?;
         }
-        let new = self.insert(identity)?.name.to_ascii_lowercase();
+        let inserted = match new_name {
+            Some(_) => self.insert(identity)?,
+            None => self.insert_with_any_name(identity)?,
+        };
+        let new = inserted.name.to_ascii_lowercase();
         self.redirect_references(kind, &old, Some(&new));
         Ok(())
     }

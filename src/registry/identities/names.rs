@@ -7,6 +7,8 @@ use super::account::TagMap;
 use super::error::IamError;
 use super::limits::TAGS_MAX;
 
+/// The length of a file name, under which MinIO stores each entity.
+const MINIO_NAME_BYTES_MAX: usize = 255;
 const PATH_BYTES_MAX: usize = 512;
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
 const TAG_KEY_CHARS_MAX: usize = 128;
@@ -21,6 +23,22 @@ pub(super) fn check_name(noun: &str, name: &str, length_max: usize) -> Result<()
         false => Err(IamError::ValidationError(format!(
             "The name of a {noun} must have 1 to {length_max} letters, digits or characters of +=,.@_-"
         ))),
+    }
+}
+
+/// Checks a name that MinIO's admin API gives to a user, a group or a policy. It is the last segment
+/// of an ARN, so only a slash, a wildcard or the separator of a pinned ID could change its meaning.
+/// Commas separate names in lists, and commands take a text that starts with `arn:` for an ARN.
+pub(super) fn check_minio_name(noun: &str, name: &str) -> Result<(), IamError> {
+    let is_reserved =
+        |c: char| c.is_control() || "/*?,".contains(c) || (c == '#' && noun == "user");
+    let is_valid = (1..=MINIO_NAME_BYTES_MAX).contains(&name.len())
+        && name.trim() == name
+        && !name.starts_with("arn:")
+        && !name.contains(is_reserved);
+    match is_valid {
+        true => Ok(()),
+        false => check_name(noun, name, MINIO_NAME_BYTES_MAX),
     }
 }
 

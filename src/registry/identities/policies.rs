@@ -11,7 +11,7 @@ use super::account::{IdentityKind, InlinePolicy, ManagedPolicy, PolicyId, Policy
 use super::edit::AccountEdit;
 use super::error::IamError;
 use super::limits::{POLICIES_MAX, POLICIES_PER_IDENTITY_MAX, POLICY_VERSIONS_MAX};
-use super::names::{check_description, check_name, check_path, check_tags};
+use super::names::{check_description, check_minio_name, check_name, check_path, check_tags};
 
 const NAME_LENGTH_MAX: usize = 128;
 
@@ -101,6 +101,16 @@ impl AccountEdit<'_> {
         document: IdentityPolicy,
     ) -> Result<Arc<ManagedPolicy>, IamError> {
         check_name("policy", name, NAME_LENGTH_MAX)?;
+        self.insert_policy(name, path, description, document)
+    }
+
+    fn insert_policy(
+        &mut self,
+        name: &str,
+        path: &str,
+        description: &str,
+        document: IdentityPolicy,
+    ) -> Result<Arc<ManagedPolicy>, IamError> {
         check_path(path)?;
         check_description(description)?;
         if self.account.policies.contains_key(&name.to_ascii_lowercase()) {
@@ -123,14 +133,16 @@ impl AccountEdit<'_> {
         Ok(policy)
     }
 
-    /// Creates a managed policy, or makes `document` the only version of an existing one.
+    /// Creates a managed policy, or makes `document` the only version of an existing one. The name
+    /// follows the wider rules of MinIO.
     ///
     /// # Errors
     /// See [`AccountEdit::create_policy`].
     pub fn put_policy(&mut self, name: &str, document: IdentityPolicy) -> Result<(), IamError> {
         let reference = PolicyId::Custom(name.to_ascii_lowercase());
         let Ok(policy) = self.policy_mut(&reference) else {
-            return self.create_policy(name, "/", "", document).map(drop);
+            check_minio_name("policy", name)?;
+            return self.insert_policy(name, "/", "", document).map(drop);
         };
         policy.versions.clear();
         let number = self.create_policy_version(&reference, document)?.number;

@@ -38,6 +38,13 @@ pub enum InvalidTag {
     Reserved,
 }
 
+/// The rules that a set of tags must satisfy.
+#[derive(Clone, Copy)]
+enum Rules {
+    NewWrite,
+    SizesOnly,
+}
+
 impl Tags {
     /// The maximum number of tags that a request may give an object or a rule, as in Amazon S3.
     pub const OBJECT_MAX: usize = 10;
@@ -56,15 +63,36 @@ impl Tags {
         pairs: impl IntoIterator<Item = (String, String)>,
         most: usize,
     ) -> Result<Self, InvalidTag> {
+        Self::build(&mut pairs.into_iter(), most, Rules::NewWrite)
+    }
+
+    /// Builds a set from the tags that another store has accepted. Only their sizes are limited, so
+    /// they may have any character and the prefix `aws:`.
+    ///
+    /// # Errors
+    /// Returns [`InvalidTag`] for an empty or repeated key, and for tags that exceed a limit.
+    pub fn imported(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, InvalidTag> {
+        Self::build(&mut pairs.into_iter(), Self::STORED_MAX, Rules::SizesOnly)
+    }
+
+    fn build(
+        pairs: &mut dyn Iterator<Item = (String, String)>,
+        most: usize,
+        rules: Rules,
+    ) -> Result<Self, InvalidTag> {
+        let is_new = matches!(rules, Rules::NewWrite);
+        let is_valid = |text: &str, max_chars: usize| {
+            text.chars().count() <= max_chars && (!is_new || text.chars().all(is_tag_char))
+        };
         let mut tags = Self::default();
         for (key, value) in pairs {
-            if key.is_empty() || !is_valid_tag_text(&key, MAX_KEY_CHARS) {
+            if key.is_empty() || !is_valid(&key, MAX_KEY_CHARS) {
                 return Err(InvalidTag::Key);
             }
-            if !is_valid_tag_text(&value, MAX_VALUE_CHARS) {
+            if !is_valid(&value, MAX_VALUE_CHARS) {
                 return Err(InvalidTag::Value);
             }
-            if key.to_ascii_lowercase().starts_with("aws:") {
+            if is_new && key.to_ascii_lowercase().starts_with("aws:") {
                 return Err(InvalidTag::Reserved);
             }
             if tags.get(&key).is_some() {
@@ -138,14 +166,9 @@ impl<'de> Visitor<'de> for OrderedTagsVisitor {
     }
 }
 
-/// Returns whether `text` has at most `max_chars` characters, all of which are letters, digits or
-/// spaces of any script, or one of `_.:/=+-@`.
-fn is_valid_tag_text(text: &str, max_chars: usize) -> bool {
-    let is_valid_char = |c: char| {
-        let is_space = c.is_whitespace() && !c.is_control();
-        c.is_alphanumeric() || is_space || "_.:/=+-@".contains(c)
-    };
-    text.chars().all(is_valid_char) && text.chars().count() <= max_chars
+/// Returns whether `c` is a letter, a digit or a space of any script, or one of `_.:/=+-@`.
+fn is_tag_char(c: char) -> bool {
+    c.is_alphanumeric() || (c.is_whitespace() && !c.is_control()) || "_.:/=+-@".contains(c)
 }
 
 #[cfg(test)]
@@ -181,6 +204,14 @@ mod tests {
         let map = BTreeMap::from([("a", "1"), ("b", "2")]);
 
         assert_eq!(encode_message(&tags).unwrap(), encode_message(&map).unwrap());
+    }
+
+    #[test]
+    fn imported_tags_are_limited_only_in_size() {
+        let odd = [("aws:cloudformation:stack-id", "a,b"), ("<é&>", "50%\t")];
+
+        assert_eq!(Tags::imported(odd.map(owned)).unwrap().iter().collect::<Vec<_>>(), odd);
+        assert_eq!(Tags::imported([owned(("k", &"v".repeat(257)))]), Err(InvalidTag::Value));
     }
 
     #[test]

@@ -59,12 +59,25 @@ pub(crate) fn from_document(document: &[u8], count_max: usize) -> Result<Tags, S
 /// # Errors
 /// Returns the same errors as [`from_document`].
 pub(crate) fn from_tag_set(set: &Element, count_max: usize) -> Result<Tags, S3Error> {
+    validate(&pairs_of(set)?, count_max).map_err(|(_, error)| *error)
+}
+
+/// Parses a `Tagging` document that another store has accepted.
+///
+/// # Errors
+/// Returns the same errors as [`from_document`].
+pub(crate) fn from_other_store(document: &[u8]) -> Result<Tags, S3Error> {
+    let root = xml::parse(document, &SCHEMA)?;
+    let pairs = pairs_of(root.all("TagSet").next().ok_or(Code::MalformedXml)?)?;
+    Tags::imported(pairs).map_err(|cause| S3Error::with(Code::InvalidTag, cause.to_string()))
+}
+
+fn pairs_of(set: &Element) -> Result<Vec<(String, String)>, S3Error> {
     let pair = |tag: &Element| {
         let text = |name: &str| tag.child(name).map(str::to_owned).ok_or(Code::MalformedXml);
-        Ok::<_, S3Error>((text("Key")?, text("Value")?))
+        Ok((text("Key")?, text("Value")?))
     };
-    let pairs = set.children.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
-    validate(&pairs, count_max).map_err(|(_, error)| *error)
+    set.children.iter().map(pair).collect()
 }
 
 /// Builds a set of tags, or returns the violated rule and an error that names the offending tag.

@@ -1,12 +1,12 @@
 //! Bucket configurations from another store, parsed as the body of the corresponding PUT.
 
 use quorate_registry::settings::policy::Policy;
-use quorate_registry::settings::{NotificationRule, SettingsChange, SmallObjectRule, Tags};
+use quorate_registry::settings::{NotificationRule, SettingsChange, SmallObjectRule};
 use quorate_registry::{LockRule, Versioning};
 
 use super::{
     bucket_cors, bucket_encryption, bucket_notification, bucket_website, lock_configuration,
-    public_access_block, versioning,
+    ownership_controls, public_access_block, versioning,
 };
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::event_filters::to_stored;
@@ -54,9 +54,12 @@ fn parse(bucket: &str, resource: &str, document: &[u8]) -> Result<BucketConfigur
             SettingsChange::Lifecycle(lifecycle::parse(document)?, SmallObjectRule::default())
         }
         "encryption" => SettingsChange::Encryption(Some(bucket_encryption::parse(document)?)),
-        "tagging" => SettingsChange::Tags(tagging::from_document(document, Tags::BUCKET_MAX)?),
+        "tagging" => SettingsChange::Tags(tagging::from_other_store(document)?),
         "publicAccessBlock" => {
             SettingsChange::PublicAccess(Some(public_access_block::parse(document)?))
+        }
+        "ownershipControls" => {
+            SettingsChange::Ownership(Some(ownership_controls::parse(document)?))
         }
         "cors" => SettingsChange::Cors(bucket_cors::parse(document)?),
         "website" => SettingsChange::Website(Some(bucket_website::parse(document)?)),

@@ -189,6 +189,8 @@ pub struct S3Client {
     archive: Option<Arc<ArchiveView>>,
     /// The version that every request for an object names.
     version: Option<String>,
+    /// The region for which requests are signed, unless it is that of the credentials.
+    region: Option<String>,
 }
 
 impl S3Client {
@@ -225,6 +227,7 @@ impl S3Client {
             headers,
             archive: None,
             version: None,
+            region: None,
         }
     }
 
@@ -251,6 +254,13 @@ impl S3Client {
     #[must_use]
     pub fn for_bucket(&self, bucket: &str) -> Self {
         Self { bucket: bucket.to_owned(), ..self.clone() }
+    }
+
+    /// Returns a client for a bucket in another region. Only an endpoint of Amazon S3 changes.
+    #[must_use]
+    pub fn in_region(&self, region: &str) -> Self {
+        let endpoint = self.endpoint.of_amazon_in(region).unwrap_or_else(|| self.endpoint.clone());
+        Self { endpoint, region: Some(region.to_owned()), ..self.clone() }
     }
 
     /// Returns the name of the remote bucket.
@@ -424,7 +434,8 @@ impl S3Client {
         let built = builder.header(header::HOST, self.endpoint.host()).body(request.body);
         let built = built.map_err(|error| TransportError::Odd(error.to_string()))?;
         // Malformed credentials are no reason to give up on the object.
-        let mut signed = signer.sign(built, self.clock.wall()).map_err(|error| {
+        let signed = signer.sign_in(self.region.as_deref(), built, self.clock.wall());
+        let mut signed = signed.map_err(|error| {
             TransportError::Unreached(format!("cannot sign the request: {error}"))
         })?;
         signed.headers_mut().extend(unsigned.map(|value| (header::CACHE_CONTROL, value)));
