@@ -14,6 +14,41 @@ use crate::xl_meta::{Contents, Layout, Part};
 
 const INTERNAL: &str = "x-minio-internal-";
 const SEAL_ALGORITHM: &str = "DAREv2-HMAC-SHA256";
+/// The starts of the internal names that this module interprets, or that only MinIO's replication,
+/// healing and caches need.
+const KNOWN_INTERNAL: [&str; 17] = [
+    "actual-",
+    "archive-",
+    "compression",
+    "crc",
+    "data-mov",
+    "encrypted-multipart",
+    "erasure-upgraded",
+    "free-version",
+    "healing",
+    "inline-data",
+    "objectlock-",
+    "purgestatus",
+    "replica",
+    "server-side-encryption-",
+    "tagging-timestamp",
+    "tier-",
+    "transition",
+];
+/// The starts of the other names that are not the client's headers, or that other attributes cover.
+const NOT_HEADERS: [&str; 10] = [
+    INTERNAL,
+    "etag",
+    "md5sum",
+    "purgestatus",
+    "x-amz-checksum-",
+    "x-amz-meta-x-amz-unencrypted-content-",
+    "x-amz-replication-status",
+    "x-amz-server-side-encryption",
+    "x-amz-tagging",
+    "x-minio-multipart-checksum",
+];
+const COMPRESSIONS: [&[u8]; 2] = [b"klauspost/compress/s2", b"golang/snappy/LZ77"];
 /// The flags of a stored checksum's type that name its algorithm.
 const ALGORITHMS: [(u64, ChecksumAlgorithm); 5] = [
     (1 << 1, ChecksumAlgorithm::Sha256),
@@ -53,6 +88,8 @@ pub struct Attributes {
     pub encryption: Option<Encryption>,
     /// Whether MinIO has compressed the data.
     pub is_compressed: bool,
+    /// The names of MinIO's internal metadata whose meaning is not known.
+    pub unknown: Vec<String>,
 }
 
 /// The steps that turn the stored parts into the object.
@@ -142,8 +179,9 @@ impl Version {
         if self.sse("seal-algorithm") != Some(SEAL_ALGORITHM.as_bytes()) {
             return Err(unsupported("its key is sealed with an algorithm from 2018"));
         }
-        let given = serde_json::from_slice::<serde_json::Map<_, _>>(&binary("context")?)
-            .unwrap_or_default();
+        // A copy with SSE-S3 inherits the context of an SSE-KMS original, but is not bound to it.
+        let stored = if domain == "SSE-KMS" { binary("context")? } else { Vec::new() };
+        let given = serde_json::from_slice::<serde_json::Map<_, _>>(&stored).unwrap_or_default();
         let text =
             |(name, value): (String, serde_json::Value)| Some((name, value.as_str()?.to_owned()));
         let mut context: Context = given.into_iter().filter_map(text).collect();
@@ -187,6 +225,9 @@ impl Version {
                 "its data is in a remote tier; migrate from the running server",
             ));
         }
+        if self.internal("compression").is_some_and(|it| !COMPRESSIONS.contains(&it)) {
+            return Err(unsupported("its compression is unknown; migrate from the running server"));
+        }
         Ok(Decoding {
             sizes: self.sizes(layout).ok_or_else(|| damaged("its size is not recorded"))?,
             key: self.object_key()?,
@@ -225,9 +266,11 @@ impl Version {
             Some(key) => checksum_of(&dare::decrypt(derive(&key, &[b"object-checksum"]), stored)?),
             None => checksum_of(stored),
         });
-        let is_public =
-            |name: &str| !name.starts_with(INTERNAL) && !name.contains("-unencrypted-content-");
-        let headers = self.record.metadata.iter().filter(|(name, _)| is_public(name));
+        let is_among = |starts: &[&str], name: &str| starts.iter().any(|it| name.starts_with(it));
+        let headers = self.record.metadata.iter().filter(|it| !is_among(&NOT_HEADERS, it.0));
+        let unknown = self.record.metadata.keys().filter(|name| {
+            name.strip_prefix(INTERNAL).is_some_and(|it| !is_among(&KNOWN_INTERNAL, it))
+        });
         Ok(Attributes {
             size,
             parts: if etag.contains('-') || sizes.len() > 1 { sizes } else { Vec::new() },
@@ -237,6 +280,7 @@ impl Version {
             checksum,
             encryption: self.encryption(),
             is_compressed,
+            unknown: unknown.cloned().collect(),
         })
     }
 }

@@ -43,6 +43,17 @@ const KINDS: [Kind; 7] = [
     Kind { file: "stsuser_mappings.json", key: ("policydb/sts-users/", ".json"), convert: |it| it },
 ];
 
+impl Kind {
+    /// Returns the name of the entity, if `key` is a document of this kind.
+    fn name_in<'a>(&self, key: &'a str) -> Option<&'a str> {
+        key.strip_prefix(PREFIX)?.strip_prefix(self.key.0)?.strip_suffix(self.key.1)
+    }
+}
+
+pub(crate) fn is_identity(key: &str) -> bool {
+    KINDS.iter().any(|kind| kind.name_in(key).is_some())
+}
+
 /// Newer releases wrap a policy in a document with its dates.
 fn policy(stored: Value) -> Value {
     stored.get("Policy").cloned().unwrap_or(stored)
@@ -73,8 +84,7 @@ impl Drives {
         let (prefix, mut entities) = (format!("{PREFIX}{}", kind.key.0), Map::new());
         for found in self.walk(METADATA_DIRECTORY, &prefix, b"") {
             let (key, _) = found?;
-            if let Some(name) = key.strip_prefix(&prefix).and_then(|it| it.strip_suffix(kind.key.1))
-            {
+            if let Some(name) = kind.name_in(&key) {
                 entities
                     .extend(self.read_json(&key)?.map(|it| (name.to_owned(), (kind.convert)(it))));
             }

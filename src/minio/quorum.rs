@@ -4,6 +4,7 @@
 //! many drives have it as a read needs. With fewer copies, it is *undecided* if the drives that cannot
 //! be read could complete a write quorum, and otherwise a remnant that no client could see.
 
+use std::cell::OnceCell;
 use std::fs::File;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use quorate_base::types::{SortSmall as _, SortedMap, SortedSet};
 use crate::drives::{Drives, Set, path_of};
 use crate::error::{DriveError, is_absence};
 use crate::kms::StaticKey;
+use crate::removal::MARKER;
 use crate::xl_meta::{self, Contents, Record, legacy_record};
 
 /// The location of one drive's shard of a version.
@@ -31,6 +33,7 @@ pub struct Version {
     pub(crate) record: Record,
     pub(crate) shards: Vec<Shard>,
     pub(crate) is_undecided: bool,
+    pub(crate) spare: usize,
     /// The bucket and the key, joined by a slash.
     pub(crate) path: String,
     pub(crate) kms: Option<Arc<StaticKey>>,
@@ -47,6 +50,13 @@ impl Version {
     #[must_use]
     pub const fn modified(&self) -> u64 {
         self.record.modified / 1_000_000
+    }
+
+    /// Returns the number of drives that the version could lose if no drive of its set were missing
+    /// or incomplete.
+    #[must_use]
+    pub const fn spare(&self) -> usize {
+        self.spare
     }
 
     /// Returns whether the version is certain to be a delete marker.
@@ -99,8 +109,8 @@ fn records_in(directory: &Path) -> Result<Vec<Record>, DriveError> {
     }
 }
 
-/// The copies of one version, each with the directory of its key.
-type Copies = Vec<(Record, PathBuf)>;
+/// The copies of one version, each with the position of its drive in the set.
+type Copies = Vec<(Record, usize)>;
 
 /// Returns the record whose metadata most drives have, because a stale drive has older tags or locks.
 fn most_common(copies: &Copies) -> Option<&Record> {
@@ -124,8 +134,8 @@ impl Drives {
         for set in &self.sets {
             versions.extend(self.versions_in(set, &relative, &path)?);
         }
-        versions.sort_small_by_key(|it| std::cmp::Reverse(it.record.modified));
-        // An overwritten `null` version may remain in another pool.
+        versions.sort_small_by_key(|it| (std::cmp::Reverse(it.record.modified), it.is_undecided));
+        // Another pool may have an overwritten `null` version, or a version that was being moved.
         let mut seen = SortedSet::new();
         versions.retain(|it| seen.insert(it.record.id) && !it.record.is_hidden());
         Ok(versions)
@@ -138,45 +148,48 @@ impl Drives {
         path: &str,
     ) -> Result<Vec<Version>, DriveError> {
         let mut groups: SortedMap<([u8; 16], u64), Vec<Copies>> = SortedMap::new();
-        let (mut unknown, mut fault, mut lacking) = (set.size - set.drives.len(), None, Vec::new());
-        for drive in &set.drives {
-            let directory = drive.path.join(relative);
-            let records = records_in(&directory).map_err(|error| fault = Some(error));
-            unknown += usize::from(records.is_err());
-            lacking.extend(records.as_ref().is_ok_and(Vec::is_empty).then_some(drive));
+        let mut faults = Vec::new();
+        for (index, drive) in set.drives.iter().enumerate() {
+            let records = records_in(&drive.path.join(relative));
+            faults.push(records.as_ref().err().cloned());
             for record in records.unwrap_or_default() {
                 let variants = groups.entry((record.id, record.modified)).or_default();
-                let is_same = |it: &&mut Copies| it[0].0.contents == record.contents;
-                match variants.iter_mut().find(is_same) {
-                    Some(copies) => copies.push((record, directory.clone())),
-                    None => variants.push(vec![(record, directory.clone())]),
+                match variants.iter_mut().find(|it| it[0].0.contents == record.contents) {
+                    Some(copies) => copies.push((record, index)),
+                    None => variants.push(vec![(record, index)]),
                 }
             }
         }
-        if !groups.is_empty() || fault.is_some() {
-            unknown +=
-                lacking.iter().filter(|drive| drive.is_healing || !drive.is_mounted()).count();
+        // A drive is examined after the read, because it may have been erased in the meantime.
+        let states = vec![OnceCell::new(); set.drives.len()];
+        let is_lost = |it: usize| *states[it].get_or_init(|| !set.drives[it].is_complete());
+        let is_unknown = |it: usize| faults[it].is_some() || is_lost(it);
+        let count_without = |copies: &[(Record, usize)], counts: &dyn Fn(usize) -> bool| {
+            let others = (0..set.drives.len()).filter(|it| copies.iter().all(|copy| copy.1 != *it));
+            set.size - set.drives.len() + others.filter(|it| counts(*it)).count()
+        };
+        if let Some(fault) = faults.iter().flatten().next()
+            && count_without(&[], &is_unknown) > set.size / 2
+        {
+            return Err(fault.clone());
         }
-        if let Some(fault) = fault.filter(|_| unknown > set.size / 2) {
-            return Err(fault);
-        }
+        let is_freed = || set.drives.iter().any(|it| it.path.join(relative).join(MARKER).is_file());
         let version = |copies: Copies| {
             let record = most_common(&copies)?.clone();
-            let needed = match &record.contents {
-                Contents::Object(layout) => layout.data_shards,
-                Contents::DeleteMarker | Contents::Legacy => set.size.div_ceil(2),
-            };
+            let (needed, unknown) = (record.needed(set.size), count_without(&copies, &is_unknown));
             let verdict =
                 Votes { drives: set.size, needed, copies: copies.len(), unknown }.verdict();
-            let shard = |(it, directory): (Record, PathBuf)| Shard {
+            let is_undecided = verdict == Verdict::Undecided && !is_freed();
+            let shard = |(it, index): (Record, usize)| Shard {
                 number: it.shard,
-                directory,
+                directory: set.drives[index].path.join(relative),
                 inline: it.inline,
             };
-            (verdict != Verdict::Remnant).then(|| Version {
+            (verdict == Verdict::Exists || is_undecided).then(|| Version {
                 record,
+                spare: (copies.len() + count_without(&copies, &is_lost)).saturating_sub(needed),
                 shards: copies.into_iter().map(shard).collect(),
-                is_undecided: verdict == Verdict::Undecided,
+                is_undecided,
                 path: path.to_owned(),
                 kms: self.kms.clone(),
             })

@@ -9,7 +9,7 @@ use crate::admin_cipher::{self, Header, Suite};
 use crate::drives::{Drives, METADATA_DIRECTORY};
 use crate::error::{DriveError, damaged, unsupported};
 use crate::kms::{Context, StaticKey, binary_field};
-use crate::message_pack::{bytes, decode, field};
+use crate::message_pack::{bytes, decode, entries, field};
 
 /// The maximum size of one of MinIO's own objects, in bytes.
 const DOCUMENT_BYTES_MAX: u64 = 32 << 20;
@@ -26,10 +26,31 @@ const RESOURCES: [(&str, &str); 9] = [
     ("ReplicationConfigXML", "replication"),
 ];
 
-/// The configurations of a bucket, each with the name of its S3 resource.
-pub type BucketDocuments = Vec<(&'static str, Vec<u8>)>;
+/// The fields that hold no setting of their own, apart from the times of the updates.
+const OTHER_FIELDS: [&str; 4] = ["Name", "Created", "LockEnabled", "BucketTargetsConfigMetaJSON"];
+const TARGETS_FIELD: &str = "BucketTargetsConfigJSON";
 
-pub(crate) fn parse_bucket_metadata(file: &[u8]) -> Option<BucketDocuments> {
+/// The metadata of a bucket.
+#[derive(Default)]
+pub struct BucketSettings {
+    /// The configurations, each with the name of its S3 resource.
+    pub documents: Vec<(&'static str, Vec<u8>)>,
+    /// Whether the bucket has remote targets for replication.
+    pub has_targets: bool,
+    /// The names of the fields that are set, but whose meaning is not known.
+    pub unknown: Vec<String>,
+}
+
+fn is_set(value: &ValueRef<'_>) -> bool {
+    match value {
+        ValueRef::Nil | ValueRef::Boolean(false) => false,
+        ValueRef::Array(elements) => !elements.is_empty(),
+        ValueRef::Map(entries) => !entries.is_empty(),
+        _ => value.as_u64() != Some(0) && bytes(value).is_none_or(|it| !it.is_empty()),
+    }
+}
+
+pub(crate) fn parse_bucket_metadata(file: &[u8]) -> Option<BucketSettings> {
     let root = decode(&mut file.strip_prefix(&[1, 0, 1, 0])?)?;
     bytes(field(&root, "Name"))?;
     let is_locked = *field(&root, "LockEnabled") == ValueRef::Boolean(true);
@@ -43,7 +64,20 @@ pub(crate) fn parse_bucket_metadata(file: &[u8]) -> Option<BucketDocuments> {
         let stored = bytes(field(&root, name)).filter(|it| !it.is_empty()).unwrap_or(implied);
         (!stored.is_empty()).then(|| (resource, stored.to_vec()))
     };
-    Some(RESOURCES.into_iter().filter_map(document).collect())
+    let is_known = |name: &str| {
+        let mut known = RESOURCES.iter().map(|it| it.0).chain(OTHER_FIELDS);
+        name == TARGETS_FIELD || name.ends_with("UpdatedAt") || known.any(|it| it == name)
+    };
+    let names = entries(&root).iter().filter(|it| is_set(&it.1)).filter_map(|it| bytes(&it.0));
+    let names = names.map(|it| String::from_utf8_lossy(it).into_owned());
+    // The list stays after its last target was removed. With a KMS, it is encrypted.
+    let targets = bytes(field(&root, TARGETS_FIELD)).unwrap_or_default();
+    let listed = serde_json::from_slice::<Value>(targets).map(|it| !it["targets"][0].is_null());
+    Some(BucketSettings {
+        documents: RESOURCES.into_iter().filter_map(document).collect(),
+        has_targets: listed.unwrap_or(!targets.is_empty()),
+        unknown: names.filter(|it| !is_known(it)).collect(),
+    })
 }
 
 /// Splits a document that the KMS has encrypted into its JSON header and its fragments.
@@ -51,16 +85,6 @@ fn split_envelope(stored: &[u8]) -> Option<(Value, &[u8])> {
     let (length, rest) = stored.strip_prefix(&[1])?.split_first_chunk::<4>()?;
     let (header, fragments) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     Some((serde_json::from_slice(header).ok()?, fragments))
-}
-
-/// Returns whether a subsystem of the server's configuration is turned on.
-fn is_enabled(settings: &Value) -> bool {
-    let value = |key: &str| {
-        let pair = settings.as_array()?.iter().find(|it| it["key"] == key)?;
-        pair["value"].as_str().filter(|it| !it.is_empty())
-    };
-    let is_configured = ["server_addr", "config_url", "url", "endpoint", "region"].map(value);
-    value("enable").map_or(is_configured.iter().any(Option::is_some), |it| it != "off")
 }
 
 impl Drives {
@@ -129,40 +153,10 @@ impl Drives {
     ///
     /// # Errors
     /// Returns an error if they exist but cannot be read.
-    pub fn bucket_documents(&self, bucket: &str) -> Result<BucketDocuments, DriveError> {
+    pub fn bucket_settings(&self, bucket: &str) -> Result<BucketSettings, DriveError> {
         let Some(file) = self.read_own(&format!("buckets/{bucket}/.metadata.bin"))? else {
-            return Ok(Vec::new());
+            return Ok(BucketSettings::default());
         };
         parse_bucket_metadata(&file).ok_or_else(|| damaged("the bucket's settings are malformed"))
-    }
-
-    /// Returns the names of the optional subsystems that the server's stored configuration enables,
-    /// such as `compression` or `identity_ldap`.
-    ///
-    /// # Errors
-    /// Returns an error if the configuration cannot be read.
-    pub fn enabled_subsystems(&self) -> Result<Vec<String>, DriveError> {
-        let config = self.read_json("config/config.json")?.unwrap_or_default();
-        let kinds = [
-            "identity_",
-            "notify_",
-            "audit_",
-            "logger_",
-            "lambda_",
-            "policy_",
-            "compression",
-            "site",
-        ];
-        let subsystems = config.as_object().into_iter().flatten().filter(|(name, targets)| {
-            kinds.iter().any(|kind| name.starts_with(kind))
-                && targets.as_object().is_some_and(|it| it.values().any(is_enabled))
-        });
-        let mut names: Vec<String> = subsystems.map(|(name, _)| name.clone()).collect();
-        for (key, name) in
-            [("tier-config.bin", "tiers"), ("site-replication/state.json", "site replication")]
-        {
-            names.extend(self.read_own(&format!("config/{key}"))?.map(|_| name.to_owned()));
-        }
-        Ok(names)
     }
 }

@@ -3,15 +3,19 @@
 use std::fs;
 use std::io::Cursor;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use proptest::prelude::*;
 use ring::digest::{SHA256, digest};
 
 use crate::quorum::{Verdict, Votes};
-use crate::{DriveError, Drives, Encryption, Secrets, kms, remove_installation, xl_meta};
+use crate::removal::MARKER;
+use crate::{
+    Cleanup, DriveError, Drives, Encryption, Secrets, kms, remove_installation, settings, xl_meta,
+};
 
 pub(crate) const RELEASES: [&[u8]; 3] = [
     include_bytes!("../../tests/fixtures/minio-2023.zip"),
@@ -58,6 +62,35 @@ impl Fixture {
         files
     }
 
+    fn write(&self, path: &str, bytes: &[u8]) {
+        let path = self.0.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+    }
+
+    /// Returns the files below `directory`, in ascending order.
+    fn tree(directory: &Path) -> Vec<PathBuf> {
+        let paths = fs::read_dir(directory).unwrap().map(|it| it.unwrap().path());
+        let expand =
+            |it: PathBuf| if it.is_dir() && !it.is_symlink() { Self::tree(&it) } else { vec![it] };
+        let mut files: Vec<PathBuf> = paths.flat_map(expand).collect();
+        files.sort();
+        files
+    }
+
+    /// Runs the removal, and returns the remaining files after checking that it reported them all.
+    fn finish(&self, id: &str) -> Vec<PathBuf> {
+        self.paths().iter().for_each(|it| fs::create_dir_all(it.join("own")).unwrap());
+        let (buckets, mut reported) = (&[BUCKET.to_owned()], Vec::new());
+        let cleanup =
+            Cleanup { own_directory: "own", buckets, keeps_metadata: false, compared: compared() };
+        remove_installation(&self.paths(), id, &cleanup, &mut |it, _| reported.push(it.to_owned()))
+            .unwrap();
+        reported.sort();
+        assert_eq!(reported, self.paths().iter().flat_map(|it| Self::tree(it)).collect::<Vec<_>>());
+        reported
+    }
+
     fn flip(&self, drive: usize, key: &str, choice: usize) {
         let files = self.files(drive, key);
         let path = &files[choice % files.len()];
@@ -66,6 +99,11 @@ impl Fixture {
         bytes[position] ^= 1;
         fs::write(path, bytes).unwrap();
     }
+}
+
+/// Returns a time in the year 2096.
+fn compared() -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_secs(4_000_000_000)
 }
 
 fn pattern(range: Range<u64>) -> Vec<u8> {
@@ -93,7 +131,7 @@ fn every_release_is_read_without_any_two_drives() {
         for (key, size) in SIZES {
             assert!(read(&drives, key, 0..size).unwrap() == pattern(0..size), "{key}");
             let attributes = drives.versions(BUCKET, key).unwrap()[0].attributes().unwrap();
-            assert_eq!(attributes.size, size);
+            assert_eq!((attributes.size, attributes.unknown), (size, Vec::new()));
             assert_eq!(attributes.tags, [("a".to_owned(), "b c".to_owned())]);
             assert_eq!(attributes.is_compressed, size == 1_200_000);
             let encryption = key.starts_with("encrypted").then_some(Encryption::Managed);
@@ -102,8 +140,9 @@ fn every_release_is_read_without_any_two_drives() {
         let history = drives.versions(BUCKET, "inline").unwrap();
         let markers: Vec<bool> = history.iter().map(crate::Version::is_delete_marker).collect();
         assert_eq!(markers, [false, true, false]);
-        let documents = drives.bucket_documents(BUCKET).unwrap();
-        assert!(documents.iter().any(|(resource, _)| *resource == "object-lock"));
+        let settings = drives.bucket_settings(BUCKET).unwrap();
+        assert!(settings.unknown.is_empty() && !settings.has_targets);
+        assert!(settings.documents.iter().any(|(resource, _)| *resource == "object-lock"));
         assert_eq!(drives.identities().unwrap().service_accounts.len(), 1);
     }
 }
@@ -124,20 +163,124 @@ fn missing_drives_and_keys_are_named() {
 }
 
 #[test]
-fn a_removal_spares_other_keys_and_foreign_files() {
+fn a_removal_leaves_exactly_the_files_that_no_version_accounts_for() {
     let fixture = Fixture::of(RELEASES[2]);
     let (drives, paths) = (fixture.open().unwrap(), fixture.paths());
-    let foreign = paths[0].join(BUCKET).join("striped/notes");
-    fs::write(&foreign, "mine").unwrap();
+    let before = Fixture::tree(fixture.0.path());
+    for foreign in [
+        "d1/photos/striped/notes",
+        "d1/photos/encrypted.txt/00000000-0000-4000-8000-000000000001/part.1",
+        "d2/@eaDir/thumbnail",
+        "d2/.minio.sys/multipart/a/b/00000000-0000-4000-8000-000000000001/part.1",
+        "d3/.minio.sys/config/unknown/xl.meta",
+    ] {
+        fixture.write(foreign, b"mine");
+    }
+    std::os::unix::fs::symlink(paths[0].join("photos/striped"), paths[3].join("photos/link"))
+        .unwrap();
+    let mut expected = Fixture::tree(fixture.0.path());
+    expected.retain(|it| !before.contains(it));
+    // The metadata of this key is below its quorum, and all its parts are intact.
+    paths[1..].iter().for_each(|it| fs::remove_file(it.join("photos/striped/xl.meta")).unwrap());
+    expected.extend((0..4).flat_map(|drive| fixture.files(drive, "striped")));
+    expected.sort();
+    expected.dedup();
 
-    drives.remove(BUCKET, "inline").unwrap();
+    let mut announced = Vec::new();
+    for bucket in ["", BUCKET] {
+        drives.leftovers(bucket, "own", &mut |it, _| announced.push(it.to_owned())).unwrap();
+    }
+    announced.sort();
+    assert_eq!(announced, expected);
+    assert_eq!(drives.buckets().unwrap(), [BUCKET]);
+    for key in ["inline", "striped", "link", "encrypted.txt"] {
+        drives.remove(BUCKET, key).unwrap();
+    }
     assert_eq!(keys(&drives, "inline", ""), ["inline/hidden"]);
-    remove_installation(&paths, "another", &[BUCKET.to_owned()], &[]).unwrap();
+    fixture.finish("another");
     assert_eq!(read(&drives, "inline/hidden", 0..7).unwrap(), pattern(0..7));
-    remove_installation(&paths, drives.id(), &[BUCKET.to_owned()], &[]).unwrap();
+    assert_eq!(fixture.finish(drives.id()), expected);
+    assert_eq!(fixture.finish(drives.id()), expected);
+}
 
-    assert_eq!(fixture.files(0, "striped"), [foreign]);
-    assert!(paths[1..].iter().all(|it| fs::read_dir(it).unwrap().next().is_none()));
+#[test]
+fn an_interrupted_removal_leaves_nothing_behind() {
+    for step in 0..12 {
+        let fixture = Fixture::of(RELEASES[step % 3]);
+        let (drives, paths) = (fixture.open().unwrap(), fixture.paths());
+        let key = |drive: usize| paths[drive].join("photos/striped");
+        for drive in 0..step.min(4) {
+            fs::rename(key(drive).join("xl.meta"), key(drive).join(MARKER)).unwrap();
+        }
+        for drive in 0..step.saturating_sub(4).min(4) {
+            fs::remove_file(&fixture.files(drive, "striped")[0]).unwrap();
+        }
+        (8..step).for_each(|it| fs::remove_file(key(it - 8).join(MARKER)).unwrap());
+
+        assert!(fixture.finish(drives.id()).is_empty(), "{step}");
+        assert!(paths.iter().all(|it| fs::read_dir(it).unwrap().count() == 1), "{step}");
+    }
+}
+
+#[test]
+fn a_removal_is_repeated_with_one_format_file_left() {
+    let fixture = Fixture::of(RELEASES[2]);
+    let id = fixture.open().unwrap().id().to_owned();
+    let format = fs::read(fixture.paths()[3].join(".minio.sys/format.json")).unwrap();
+    fixture.finish(&id);
+    fixture.write("d4/.minio.sys/format.json", &format);
+
+    assert!(fixture.finish(&id).is_empty());
+}
+
+#[test]
+fn a_key_that_was_written_after_the_comparison_stays_readable() {
+    let fixture = Fixture::of(RELEASES[2]);
+    let file = fs::File::open(fixture.paths()[2].join("photos/striped/xl.meta")).unwrap();
+    file.set_modified(compared()).unwrap();
+
+    fixture.finish(fixture.open().unwrap().id());
+
+    let drives = fixture.open().unwrap();
+    assert_eq!(keys(&drives, "", ""), ["striped"]);
+    assert_eq!(read(&drives, "striped", 0..9).unwrap(), pattern(0..9));
+}
+
+#[test]
+fn only_an_unfinished_healing_counts_as_a_lost_drive() {
+    let fixture = Fixture::of(RELEASES[2]);
+    let heal = |drive: u8, finished: u8| {
+        let tracker = [&b"\x81\xa8Finished"[..], &[0xc2 + finished]].concat();
+        fixture.write(&format!("d{drive}/.minio.sys/buckets/.healing.bin"), &tracker);
+    };
+    (1..=4).for_each(|drive| heal(drive, 1));
+    let (drives, paths) = (fixture.open().unwrap(), fixture.paths());
+    let spare = || drives.versions(BUCKET, "striped").unwrap()[0].spare();
+    assert_eq!((drives.losses(&|_| true), spare()), ((0, 0), 2));
+
+    heal(1, 0);
+    fs::remove_dir_all(paths[0].join(BUCKET)).unwrap();
+    fs::remove_dir_all(&paths[1]).unwrap();
+    assert_eq!((drives.losses(&|it| it == paths[0]), spare()), ((2, 1), 2));
+
+    fs::remove_dir_all(&paths[2]).unwrap();
+    assert!(drives.check_mounted().is_err());
+    assert!(read(&drives, "striped", 0..1).is_err());
+}
+
+#[test]
+fn drives_that_rustfs_has_used_are_refused() {
+    let fixture = Fixture::of(RELEASES[2]);
+    fixture.write("d3/.rustfs.sys/format.json", b"{}");
+
+    let message = fixture.open().err().unwrap().to_string();
+    assert!(message.contains("RustFS") && message.contains("running server"), "{message}");
+}
+
+#[test]
+fn unknown_bucket_settings_are_named() {
+    let file = b"\x01\0\x01\0\x83\xa4Name\xa1b\xa4Cors\xc4\x01x\xa5Empty\xc4\0";
+    assert_eq!(settings::parse_bucket_metadata(file).unwrap().unknown, ["Cors"]);
 }
 
 #[test]

@@ -16,6 +16,8 @@ use crate::message_pack::{bytes, decode, elements, entries, field};
 
 /// The name of the file.
 pub(crate) const FILE_NAME: &str = "xl.meta";
+/// The name of the copy that MinIO keeps while it replaces the file.
+pub(crate) const BACKUP_NAME: &str = "xl.meta.bkp";
 /// The maximum size of the versions of one key, in bytes.
 const VERSIONS_BYTES_MAX: u64 = 64 << 20;
 /// The maximum size of a stripe, in bytes. MinIO has used 1 and 10 MiB.
@@ -76,7 +78,19 @@ pub(crate) fn uuid(id: [u8; 16]) -> String {
     uuid::Uuid::from_bytes(id).to_string()
 }
 
+pub(crate) fn is_uuid(name: &str) -> bool {
+    name.parse::<uuid::fmt::Hyphenated>().is_ok()
+}
+
 impl Record {
+    /// Returns the number of copies that a read needs in a set of this many `drives`.
+    pub(crate) const fn needed(&self, drives: usize) -> usize {
+        match &self.contents {
+            Contents::Object(layout) => layout.data_shards,
+            Contents::DeleteMarker | Contents::Legacy => drives.div_ceil(2),
+        }
+    }
+
     /// Returns the version ID that clients use.
     pub(crate) fn version_id(&self) -> String {
         if self.id == [0; 16] { "null".to_owned() } else { uuid(self.id) }

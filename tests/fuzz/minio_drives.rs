@@ -48,7 +48,8 @@ fn object_metadata() {
             let (directory, inline) = (directory(&fixtures[2], "encrypted"), record.inline.clone());
             let shards = vec![Shard { number: record.shard, directory, inline }];
             let (path, kms) = (format!("{BUCKET}/encrypted"), drives.kms.clone());
-            let version = Arc::new(Version { record, shards, is_undecided: false, path, kms });
+            let version =
+                Arc::new(Version { record, shards, is_undecided: false, spare: 0, path, kms });
             let size = version.summary().0;
             assert!(version.attributes().ok().is_none_or(|it| it.size == size));
             version.read(size / 2..size).ok().map(|mut pieces| pieces.all(|it| it.is_ok()))
