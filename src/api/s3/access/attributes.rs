@@ -90,6 +90,12 @@ pub(super) struct ConditionKeyValues<'a> {
 }
 
 impl ConditionKeyValues<'_> {
+    /// Returns whether the request uses a foreign ID that responses do not show, so that the ID in
+    /// policies is unknown.
+    fn has_hashed_version(&self) -> bool {
+        self.version.is_some_and(|id| id.is_unresolved() && !id.is_uuid())
+    }
+
     /// Returns the client's address, or `None` if a proxy hides it.
     fn source_ip(&self) -> Option<Vec<String>> {
         match self.attributes.peer {
@@ -270,12 +276,6 @@ impl ConditionContext for ConditionKeyValues<'_> {
             | ConditionKey::LockRemainingDays
             | ConditionKey::LockLegalHold => self.lock_values(condition_key),
         }
-    }
-
-    /// Returns whether the request uses a foreign ID that responses do not show, so that the ID in
-    /// policies is unknown.
-    fn has_hashed_version(&self) -> bool {
-        self.version.is_some_and(|id| id.is_unresolved() && !id.is_uuid())
     }
 
     /// MinIO reads most keys from the headers and the query of the current request only.
