@@ -139,7 +139,9 @@ def assert_same(actual: Answers, expected: Answers) -> None:
         if isinstance(one, dict) and isinstance(other, dict):
             return {name: unequal(it, other.get(name)) for name, it in one.items() if it != other.get(name)}
         if isinstance(one, list) and isinstance(other, list):
-            return [it for it in one if it not in other][:3] or [it.get("Key") for it in one]
+            return [it for it in one if it not in other][:3] or [
+                it.get("Key") if isinstance(it, dict) else it for it in one
+            ]
         return one
 
     names = [name for name in {**expected, **actual} if actual.get(name) != expected.get(name)]

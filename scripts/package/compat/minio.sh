@@ -4,7 +4,7 @@
 set -euo pipefail
 shopt -s nullglob
 
-arguments=() command='' directory=''
+arguments=() command='' directory='' take_over=${QUORATE_TAKE_OVER:-}
 s3=${MINIO_ADDRESS:-${QUORATE_S3__LISTEN:-}}
 console=${MINIO_CONSOLE_ADDRESS:-}
 unset MINIO_ADDRESS MINIO_CONSOLE_ADDRESS
@@ -15,7 +15,8 @@ while (($#)); do
         --address) s3=${2:?--address needs a value} && shift ;;
         --console-address) console=${2:?--console-address needs a value} && shift ;;
         --quiet | --anonymous | --json | --compat | --no-compat | --rebuild | --dev | -*=*) arguments+=("$1") ;;
-        --take-over | --free-old-files | --skip-unsupported) arguments+=("$1") ;;
+        --free-old-files | --skip-unsupported) arguments+=("$1") ;;
+        --take-over) arguments+=("$1") take_over=true ;;
         -*)
             arguments+=("${@:1:2}")
             (($# == 1)) || shift
@@ -39,13 +40,19 @@ avoid_conflict QUORATE_KV__LISTEN 9004
 [[ -z $s3 ]] || export QUORATE_S3__LISTEN=$s3
 [[ -z $console ]] || export QUORATE_ADMIN__LISTEN=$console
 
+# MinIO would serve HTTPS with this certificate. A takeover finds it, and any other start must reject it.
+certificates=${HOME:-/root}/.minio/certs
+if [[ -f $certificates/public.crt && -z ${QUORATE_S3__TLS_CERT:-} && ${take_over,,} =~ ^(0|n|no|f|false|off)?$ ]]; then
+    [[ " ${arguments[*]}" =~ \ (--certs-dir|--config-dir|-S|-C) ]] || arguments+=(--certs-dir "$certificates")
+fi
+
 # The node rejects two different lists of buckets, so the names join the list that is already in use.
 list=MINIO_DEFAULT_BUCKETS
 [[ -z ${QUORATE_BUCKETS:-} ]] || list=QUORATE_BUCKETS
 for path in "${MINIO_VOLUMES:-${directory:-${QUORATE_NODE__DATA_DIR:-/data}}}"/*/; do
     path=${path%/} name=${path##*/}
-    # A takeover creates the buckets of MinIO's drive.
-    [[ ! -d ${path%/*}/.minio.sys && ! -d ${path%/*}/.quorate ]] || continue
+    # A takeover creates the buckets of MinIO's drive, and the server rejects a drive of RustFS.
+    [[ ! -d ${path%/*}/.minio.sys && ! -d ${path%/*}/.rustfs.sys && ! -d ${path%/*}/.quorate ]] || continue
     [[ ! $name =~ ^(meta|segments|tls)$ && ${QUORATE_NODE__DISKS:-} != *"$path"* ]] || continue
     [[ $name =~ ^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$ ]] || continue
     export "$list=${!list:-} $name"

@@ -40,3 +40,13 @@ services:
     healthcheck:
       test: [CMD-SHELL, "mc config host add health http://127.0.0.1:9000 ada correct-horse --api S3v4 && mc ready health"]
     x-buckets: [made]
+  seeded:
+    entrypoint: >
+      /bin/sh -ec "minio server /data & trap 'kill $$!; wait; exit 0' TERM;
+      mc ping local --exit; mc alias set local http://localhost:9000 ada correct-horse;
+      mc ls local/assets || mc mb --with-lock local/assets; mc anonymous set download local/assets/public;
+      mc cp --recursive /usr/share/doc/quorate/ local/assets/public; mc mb -p local/done; wait"
+    environment: *environment
+    healthcheck:
+      test: mc ping local --count 1 && curl -f http://localhost:9000/assets/public/copyright >/dev/null
+    x-buckets: [assets, done]
