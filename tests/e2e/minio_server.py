@@ -8,6 +8,7 @@ import json
 import pathlib
 import random
 import signal
+import ssl
 import subprocess
 import urllib.request
 from collections.abc import Callable
@@ -36,10 +37,12 @@ BUCKETS = ("encrypted", "locked", "plain", "suspended", "versioned")
 KEYS = ("a", "b.txt", "c.txt", "dir/x", "dir/sub/y.txt", "dir-1", "folder/", "public/p", "sp ace+&%é<>", "z" * 200)
 IDENTITIES = {name: (name, f"{name}-secret-key") for name in ("reader", "writer", "member", "off", "service", "narrow")}
 UNTIL = datetime.datetime(2040, 1, 1, tzinfo=datetime.UTC)
+UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
 
 
-def s3_client(endpoint: str, key: tuple[str, str] | None) -> Any:
-    """Returns a client without retries, which is anonymous without a key."""
+def s3_client(endpoint: str, key: tuple[str, str] | None, region: str = "us-east-1") -> Any:
+    """Returns a client without retries, which is anonymous without a key, and accepts any certificate."""
     config = Config(
         signature_version="s3v4" if key else UNSIGNED,
         retries={"total_max_attempts": 1},
@@ -47,7 +50,7 @@ def s3_client(endpoint: str, key: tuple[str, str] | None) -> Any:
         proxies={},
     )
     access, secret = key or ("none", "none")
-    options = {"aws_access_key_id": access, "aws_secret_access_key": secret, "region_name": "us-east-1"}
+    options = {"aws_access_key_id": access, "aws_secret_access_key": secret, "region_name": region, "verify": False}
     client = boto3.client("s3", endpoint_url=endpoint, config=config, **options)
     client.meta.events.register("before-sign.s3", add_content_md5)
     return client
@@ -65,13 +68,13 @@ def add_content_md5(request: Any, **_: object) -> None:
 class Minio:
     """A server on loopback. As a context manager, it runs from entry to exit, and can be entered again."""
 
-    def __init__(self, release: str, arguments: list[str], home: pathlib.Path) -> None:
+    def __init__(self, release: str, arguments: list[str], home: pathlib.Path, root: tuple[str, str] = ROOT) -> None:
         self.release, self.arguments, self.home, self.port = release, arguments, home, free_port()
         self.endpoint = f"http://127.0.0.1:{self.port}"
         self.variables = dict(VARIABLES)
-        self.s3 = s3_client(self.endpoint, ROOT)
+        self.s3 = s3_client(self.endpoint, root)
         home.mkdir(exist_ok=True)
-        self.mc = Shell(self.port, ROOT, home)
+        self.mc = Shell(self.port, root, home)
 
     def __enter__(self) -> Self:
         # With `CI`, MinIO accepts directories of the root file system as drives.
@@ -99,7 +102,8 @@ class Minio:
         self.process.wait()
 
     def is_ready(self) -> bool:
-        with contextlib.suppress(OSError), urllib.request.urlopen(f"{self.endpoint}/minio/health/cluster", timeout=5):
+        url = f"{self.endpoint}/minio/health/cluster"
+        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=5, context=UNVERIFIED):
             return True
         return False
 
