@@ -176,16 +176,6 @@ impl StoredObject for DriveObject {
         Ok(Box::new(self.0.read(range).map_err(import_error)?.map(|it| it.map_err(import_error))))
     }
 
-    fn has_digest(&self) -> bool {
-        self.0.attributes().is_ok_and(|it| {
-            let (digest, count) = it.etag.split_once('-').unwrap_or((&it.etag, "0"));
-            let has_parts = it.parts.len() != 1 && count == it.parts.len().to_string();
-            let is_plain = it.encryption.is_none()
-                || (it.encryption == Some(Encryption::Managed) && count == "0");
-            digest.len() == 32 && has_parts && is_plain
-        })
-    }
-
     fn dropped_attributes(&self) -> Vec<&'static str> {
         let Ok(attributes) = self.0.attributes() else { return Vec::new() };
         let kept = self.convert(&attributes).headers;
