@@ -5,9 +5,11 @@ use serde_json::{Value, json};
 use quorate_api::s3::BucketConfiguration;
 use quorate_network::client::s3::XmlElement;
 use quorate_registry::settings::policy::Policy;
-use quorate_registry::settings::{KvMode, NotificationRule, Quota, SettingsChange};
-use quorate_registry::{BucketName, LockRule, Versioning, parse_target_arn};
+use quorate_registry::settings::{BucketSettings, KvMode, NotificationRule, Quota, SettingsChange};
+use quorate_registry::{BucketName, LockRule, OwnerId, Versioning, parse_target_arn};
+use quorate_sync::bucket_import::migration::LossKind;
 
+use super::inventory::digest;
 use super::salvaged::SalvagedBucket;
 
 /// The rules by which a source has evaluated bucket policies.
@@ -27,7 +29,11 @@ pub(super) struct BucketPlan {
     pub(super) changes: Vec<SettingsChange>,
     pub(super) notifications: Vec<NotificationRule>,
     /// The settings that it does not get, each with the reason.
-    pub(super) not_kept: Vec<String>,
+    pub(super) not_kept: Vec<(LossKind, String)>,
+    /// The sum of the hashes of the source's documents, which shows later changes to them.
+    pub(super) digest: u64,
+    /// The account that owned the bucket, if the source was a cluster that may have had several.
+    pub(super) owner: Option<OwnerId>,
 }
 
 /// Returns the positions of the first element `name`. A server wrote the document, so a user's text in
@@ -44,56 +50,108 @@ fn take_elements(document: &mut String, name: &str) -> Vec<String> {
 
 /// Restricts each statement of a policy to anonymous requests.
 fn for_anonymous(document: &str) -> Option<String> {
+    const KEY: &str = "aws:PrincipalType";
     let mut policy: Value = serde_json::from_str(document).ok()?;
     for statement in policy.get_mut("Statement")?.as_array_mut()? {
         let conditions = statement.as_object_mut()?.entry("Condition").or_insert_with(|| json!({}));
-        let equalities =
-            conditions.as_object_mut()?.entry("StringEquals").or_insert_with(|| json!({}));
-        let keys = equalities.as_object_mut()?;
-        if !keys.keys().any(|key| key.eq_ignore_ascii_case("aws:PrincipalType")) {
-            keys.insert("aws:PrincipalType".to_owned(), "Anonymous".into());
-        }
+        // An operator holds each key once, and the statement's own condition must remain.
+        let operator = ["StringEquals", "StringEqualsIgnoreCase"].into_iter().find(|it| {
+            let mut keys = conditions[*it].as_object().into_iter().flatten();
+            !keys.any(|(key, _)| key.eq_ignore_ascii_case(KEY))
+        })?;
+        let keys = conditions.as_object_mut()?.entry(operator).or_insert_with(|| json!({}));
+        keys.as_object_mut()?.insert(KEY.to_owned(), "Anonymous".into());
     }
     Some(policy.to_string())
+}
+
+/// Returns whether a document says only what holds for a bucket without that configuration.
+fn is_default(resource: &str, root: &XmlElement) -> bool {
+    let is_private = || {
+        let grants = root.all("AccessControlList").flat_map(|it| it.all("Grant"));
+        let parties = root.all("Owner").chain(grants.flat_map(|it| it.all("Grantee")));
+        // Some servers omit the owner's ID. A group has a URI instead of an ID.
+        let mut names = parties.flat_map(|it| &it.children).filter(|it| {
+            !it.text.is_empty() && !matches!(it.name.as_str(), "DisplayName" | "Type")
+        });
+        names.next().is_none_or(|first| first.name == "ID" && names.all(|it| it == first))
+    };
+    root.children.iter().all(|it| match (resource, it.name.as_str(), it.text.as_str()) {
+        (_, "IsTruncated", "false")
+        | ("versioning", "MfaDelete", "Disabled")
+        | ("versioning", "Status", "")
+        | ("requestPayment", "Payer", "BucketOwner")
+        | ("accelerate", "Status", "Suspended") => true,
+        ("ownershipControls", "Rule", _) => it.children.iter().all(|it| it.text.is_empty()),
+        ("acl", "Owner" | "AccessControlList", _) => is_private(),
+        _ => false,
+    })
 }
 
 impl BucketPlan {
     pub(super) fn new(name: BucketName) -> Self {
         let ((versioning, lock), kv) = (<_>::default(), KvMode::Strong);
-        let (changes, notifications, not_kept) = <_>::default();
-        Self { name, versioning, lock, kv, changes, notifications, not_kept }
+        let (notifications, not_kept, digest, owner) = <_>::default();
+        // An existing bucket may heed the ACLs of uploads, which most sources ignore.
+        let changes = vec![SettingsChange::Ownership(None)];
+        Self { name, versioning, lock, kv, changes, notifications, not_kept, digest, owner }
     }
 
-    pub(super) fn drop_setting(&mut self, setting: &str, reason: &str) {
-        self.not_kept.push(format!("the {setting} of the bucket '{}': {reason}", self.name));
+    pub(super) fn drop_setting(&mut self, kind: LossKind, setting: &str, reason: &str) {
+        self.not_kept
+            .push((kind, format!("the {setting} of the bucket '{}': {reason}", self.name)));
+    }
+
+    /// Lists the whole document of a resource as lost. An unknown resource may govern access.
+    pub(super) fn drop_resource(&mut self, resource: &str, reason: &str) {
+        let kind = match resource {
+            "accelerate"
+            | "analytics"
+            | "intelligent-tiering"
+            | "inventory"
+            | "lifecycle"
+            | "metrics"
+            | "notification"
+            | "quota"
+            | "replication"
+            | "tagging"
+            | "website" => LossKind::Settings,
+            _ => LossKind::Access,
+        };
+        self.drop_setting(kind, &format!("{resource} configuration"), reason);
     }
 
     /// Adds the document of an S3 resource, such as `lifecycle`, or of MinIO's `quota`.
     pub(super) fn add(&mut self, resource: &str, document: &[u8], dialect: Dialect) {
-        let mut text = String::from_utf8_lossy(document).into_owned();
-        let is_empty = XmlElement::parse(document).is_ok_and(|root| root.children.is_empty());
-        let result = match resource {
-            _ if is_empty => Ok(()),
-            "quota" => self.add_quota(&text),
-            "policy" => self.add_policy(text, dialect),
-            "lifecycle" => return self.add_lifecycle(text),
-            "acl" if !text.contains("acs.amazonaws.com/groups/global") => Ok(()),
-            "versioning" => {
-                let folders =
-                    take_elements(&mut text, "ExcludeFolders").iter().any(|it| it.contains("true"));
-                if !take_elements(&mut text, "ExcludedPrefixes").is_empty() || folders {
-                    self.drop_setting(
-                        "exclusions from versioning",
-                        "expire those versions with a lifecycle rule instead",
-                    );
-                }
-                self.add_parsed(resource, &text)
-            }
+        let named = format!("{resource} {}", digest(document));
+        self.digest = self.digest.wrapping_add(digest(named.as_bytes()));
+        let text = String::from_utf8_lossy(document).into_owned();
+        let root = XmlElement::parse(document);
+        let result = match (resource, root) {
+            _ if text.trim().is_empty() => Ok(()),
+            (_, Ok(root)) if is_default(resource, &root) => Ok(()),
+            ("quota", _) => self.add_quota(&text),
+            ("policy", _) => self.add_policy(text, dialect),
+            ("lifecycle", Ok(root)) => self.add_lifecycle(text, &root),
+            ("versioning", _) => self.add_versioning(text),
+            ("acl", _) => Err("it has grants to groups or to other accounts".to_owned()),
             _ => self.add_parsed(resource, &text),
         };
         if let Err(reason) = result {
-            self.drop_setting(&format!("{resource} configuration"), &reason);
+            self.drop_resource(resource, &reason);
         }
+    }
+
+    fn add_versioning(&mut self, mut document: String) -> Result<(), String> {
+        let folders = take_elements(&mut document, "ExcludeFolders");
+        let prefixes = take_elements(&mut document, "ExcludedPrefixes");
+        if !prefixes.is_empty() || folders.iter().any(|it| it.contains("true")) {
+            let remedy = "expire those versions with a lifecycle rule instead";
+            self.drop_setting(LossKind::Settings, "exclusions from versioning", remedy);
+        }
+        // If the document is rejected, this state still keeps the history.
+        self.versioning = Versioning::Enabled;
+        self.add_parsed("versioning", &document)
     }
 
     fn parse(&self, resource: &str, document: &str) -> Result<BucketConfiguration, String> {
@@ -116,16 +174,19 @@ impl BucketPlan {
         let limit = |name: &str| quota[name].as_u64().filter(|limit| *limit > 0);
         let bytes = limit("size").or_else(|| limit("quota"));
         self.changes.extend(bytes.map(|_| SettingsChange::Quota(Quota { bytes, objects: None })));
-        match limit("rate").or_else(|| limit("requests")) {
-            Some(_) => Err("its rate limits need 'quorate bucket set'".to_owned()),
+        let mut names = quota.as_object().into_iter().flatten().map(|it| it.0.as_str());
+        match names.find(|it| !matches!(*it, "size" | "quota") && limit(it).is_some()) {
+            Some(name) => Err(format!("its limit '{name}' needs 'quorate bucket set'")),
             None => Ok(()),
         }
     }
 
     fn add_policy(&mut self, document: String, dialect: Dialect) -> Result<(), String> {
-        let restricted = for_anonymous(&document).filter(|_| dialect == Dialect::Minio);
-        let policy = Policy::parse(restricted.as_ref().unwrap_or(&document), self.name.as_str());
-        let policy = policy.map_err(|error| error.to_string())?;
+        let effective = match dialect {
+            Dialect::Aws => document.clone(),
+            Dialect::Minio => for_anonymous(&document).ok_or("it is not a policy of MinIO")?,
+        };
+        let policy = Policy::parse(&effective, self.name.as_str()).map_err(|it| it.to_string())?;
         let unknown = |_: quorate_registry::settings::policy::PrincipalRef<'_>| None;
         policy
             .with_owner_ids(&unknown)
@@ -137,21 +198,32 @@ impl BucketPlan {
     }
 
     /// Adds the rules that are supported.
-    fn add_lifecycle(&mut self, mut document: String) {
+    fn add_lifecycle(&mut self, mut document: String, root: &XmlElement) -> Result<(), String> {
         let wrap =
             |rules: &str| format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
-        let mut kept = String::new();
-        for (number, rule) in (1..).zip(take_elements(&mut document, "Rule")) {
+        let (mut kept, rules) = (String::new(), take_elements(&mut document, "Rule"));
+        if rules.len() != root.all("Rule").count() {
+            return Err("its rules have an unknown form".to_owned());
+        }
+        for (number, rule) in (1..).zip(rules) {
             match self.parse("lifecycle", &wrap(&rule)) {
                 Ok(_) => kept += &rule,
-                Err(reason) => self.drop_setting(&format!("lifecycle rule {number}"), &reason),
+                Err(reason) => {
+                    self.drop_setting(
+                        LossKind::Settings,
+                        &format!("lifecycle rule {number}"),
+                        &reason,
+                    );
+                }
             }
         }
-        if let Some(Err(reason)) =
-            (!kept.is_empty()).then(|| self.add_parsed("lifecycle", &wrap(&kept)))
+        for other in
+            root.children.iter().filter(|it| it.name != "Rule" && it.name != "ExpiryUpdatedAt")
         {
-            self.drop_setting("lifecycle configuration", &reason);
+            let setting = format!("lifecycle element '{}'", other.name);
+            self.drop_setting(LossKind::Settings, &setting, "it is unknown");
         }
+        if kept.is_empty() { Ok(()) } else { self.add_parsed("lifecycle", &wrap(&kept)) }
     }
 
     /// Drops the notification rules whose target is not among `targets`.
@@ -163,6 +235,7 @@ impl BucketPlan {
             match is_known(&rule.arn) {
                 true => self.notifications.push(rule),
                 false => self.drop_setting(
+                    LossKind::Settings,
                     &format!("notifications to {}", rule.arn),
                     "the cluster has no such target",
                 ),
@@ -170,78 +243,156 @@ impl BucketPlan {
         }
     }
 
-    /// Adds the settings that do not refer to anything in the salvaged cluster.
-    pub(super) fn add_salvaged(
-        &mut self,
-        SalvagedBucket { versioning, lock, settings, .. }: SalvagedBucket,
-    ) {
-        (self.versioning, self.lock, self.kv) = (versioning, lock, settings.kv);
+    /// Adds the settings that do not refer to anything in the salvaged cluster, and lists the others.
+    pub(super) fn add_salvaged(&mut self, bucket: SalvagedBucket) {
+        let SalvagedBucket { name: _, versioning, lock, owner, settings } = bucket;
+        let BucketSettings {
+            tags,
+            cors,
+            website,
+            policy,
+            policy_as_given,
+            acl,
+            lifecycle,
+            small_objects,
+            public_access,
+            ownership,
+            grants,
+            class,
+            encryption,
+            quota,
+            rate_limits,
+            logging,
+            subscriptions,
+            placement,
+            kv,
+            // These give meaning to the ACLs and owners of objects, which are listed separately.
+            object_acls_opt_in: _,
+            former_owners: _,
+            // Each cluster derives these itself.
+            site_access: _,
+            codes: _,
+        } = settings;
+        (self.versioning, self.lock, self.owner, self.kv) = (versioning, lock, owner, kv);
         self.changes.extend([
-            SettingsChange::Tags(settings.tags),
-            SettingsChange::Cors(settings.cors),
-            SettingsChange::Website(settings.website),
-            SettingsChange::PublicAccess(settings.public_access),
-            SettingsChange::Ownership(settings.ownership),
-            SettingsChange::Lifecycle(settings.lifecycle, settings.small_objects),
-            SettingsChange::Class(settings.class),
-            SettingsChange::Encryption(settings.encryption),
-            SettingsChange::Quota(settings.quota),
-            match (settings.policy, settings.policy_as_given) {
+            SettingsChange::Tags(tags),
+            SettingsChange::Cors(cors),
+            SettingsChange::Website(website),
+            SettingsChange::PublicAccess(public_access),
+            SettingsChange::Ownership(ownership),
+            SettingsChange::Lifecycle(lifecycle, small_objects),
+            SettingsChange::Class(class),
+            SettingsChange::Encryption(encryption),
+            SettingsChange::Quota(quota),
+            match (policy, policy_as_given) {
                 (Some(policy), Some(given)) => SettingsChange::PolicyAsGiven(policy, given),
                 (policy, _) => SettingsChange::Policy(policy),
             },
         ]);
         let others = [
-            ("ACL and grants", settings.acl.is_some() || !settings.grants.is_empty()),
-            ("rate limits", settings.rate_limits != <_>::default()),
-            ("access logging", settings.logging.is_some()),
-            ("notifications and replication", settings.subscriptions.iter().next().is_some()),
+            (LossKind::Access, "ACL and grants", acl.is_some() || !grants.is_empty()),
+            (LossKind::Access, "access logging", logging.is_some()),
+            (LossKind::Settings, "rate limits", rate_limits != <_>::default()),
+            (LossKind::Settings, "notifications and replication", !subscriptions.is_empty()),
         ];
-        for (setting, _) in others.into_iter().filter(|it| it.1) {
-            self.drop_setting(setting, "only 'quorate cluster import' restores this");
+        for (kind, setting, _) in others.into_iter().filter(|it| it.2) {
+            self.drop_setting(kind, setting, "only 'quorate cluster import' restores this");
+        }
+        if placement.is_some() {
+            self.drop_setting(LossKind::Settings, "placement on sites", "set it again");
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BucketPlan, Dialect, SettingsChange, Versioning};
+    use super::{BucketPlan, Dialect, LossKind, SettingsChange, Versioning, for_anonymous};
+
+    fn plan_with(resource: &str, document: &str) -> BucketPlan {
+        let mut plan = BucketPlan::new("photos".parse().unwrap());
+        plan.add(resource, document.as_bytes(), Dialect::Minio);
+        plan
+    }
+
+    fn losses(plan: &BucketPlan) -> Vec<LossKind> {
+        plan.not_kept.iter().map(|it| it.0).collect()
+    }
 
     #[test]
     fn unsupported_parts_are_reported_and_the_rest_is_kept() {
-        let mut plan = BucketPlan::new("photos".parse().unwrap());
         let rule = |id: &str, action: &str| {
             format!("<Rule><ID>{id}</ID><Status>Enabled</Status><Filter></Filter>{action}</Rule>")
         };
         let rules = rule("a", "<Expiration><Days>3</Days></Expiration>")
             + &rule("b", "<DelMarkerExpiration><Days>1</Days></DelMarkerExpiration>");
         let lifecycle = format!(
-            "<LifecycleConfiguration>{rules}<ExpiryUpdatedAt>x</ExpiryUpdatedAt></LifecycleConfiguration>"
+            "<LifecycleConfiguration>{rules}<ExpiryUpdatedAt>x</ExpiryUpdatedAt><New/></LifecycleConfiguration>"
         );
         let versioning = "<VersioningConfiguration><Status>Enabled</Status><ExcludedPrefixes><Prefix>t/</Prefix></ExcludedPrefixes></VersioningConfiguration>";
+        let replication = b"<ReplicationConfiguration><Rule/></ReplicationConfiguration>";
 
-        plan.add("lifecycle", lifecycle.as_bytes(), Dialect::Minio);
+        let mut plan = plan_with("lifecycle", &lifecycle);
         plan.add("versioning", versioning.as_bytes(), Dialect::Minio);
         plan.add("notification", b"<NotificationConfiguration/>", Dialect::Minio);
-        plan.add(
-            "replication",
-            b"<ReplicationConfiguration><Rule/></ReplicationConfiguration>",
-            Dialect::Minio,
-        );
+        plan.add("replication", replication, Dialect::Minio);
 
         assert_eq!(plan.versioning, Versioning::Enabled);
-        assert!(
-            matches!(&plan.changes[..], [SettingsChange::Lifecycle(rules, _)] if rules.len() == 1)
-        );
+        assert!(matches!(
+            &plan.changes[..],
+            [SettingsChange::Ownership(None), SettingsChange::Lifecycle(rules, _)] if rules.len() == 1
+        ));
         let subjects: Vec<_> =
-            plan.not_kept.iter().filter_map(|it| it.split(" of the bucket").next()).collect();
+            plan.not_kept.iter().filter_map(|it| it.1.split(" of the bucket").next()).collect();
         assert_eq!(
             subjects,
             [
                 "the lifecycle rule 2",
+                "the lifecycle element 'New'",
                 "the exclusions from versioning",
                 "the replication configuration"
             ]
         );
+    }
+
+    #[test]
+    fn a_grant_to_anyone_but_the_owner_is_a_loss_of_access() {
+        for (grantee, expected) in [
+            ("<ID>owner</ID>", &[][..]),
+            ("<ID>other</ID>", &[LossKind::Access]),
+            ("<URI>http://acs.amazonaws.com/groups/s3/LogDelivery</URI>", &[LossKind::Access]),
+        ] {
+            let acl = format!(
+                "<AccessControlPolicy><Owner><ID>owner</ID></Owner><AccessControlList><Grant><Grantee>{grantee}</Grantee></Grant></AccessControlList></AccessControlPolicy>"
+            );
+
+            assert_eq!(losses(&plan_with("acl", &acl)), expected, "{grantee}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_part_of_the_versioning_state_costs_no_versions() {
+        let document = "<VersioningConfiguration><Status>Enabled</Status><New>1</New></VersioningConfiguration>";
+
+        let plan = plan_with("versioning", document);
+
+        assert_eq!((plan.versioning, losses(&plan)), (Versioning::Enabled, vec![LossKind::Access]));
+    }
+
+    #[test]
+    fn a_statement_for_signed_callers_stays_without_effect() {
+        let policy =
+            r#"{"Statement":[{"Condition":{"StringEquals":{"aws:principaltype":"User"}}}]}"#;
+
+        let restricted = for_anonymous(policy).unwrap();
+
+        assert!(restricted.contains("User") && restricted.contains("Anonymous"), "{restricted}");
+    }
+
+    #[test]
+    fn the_digest_of_a_policy_ignores_only_the_order_of_lists() {
+        let digest = |document: &str| plan_with("policy", document).digest;
+
+        assert_eq!(digest(r#"{"a":["x","y"],"b":"z"}"#), digest(r#"{"b":"z","a":["y","x"]}"#));
+        assert_ne!(digest(r#"{"a":["x","y"],"b":"z"}"#), digest(r#"{"a":["x","z"],"b":"y"}"#));
     }
 }

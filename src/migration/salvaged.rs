@@ -13,16 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::decode_message;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::SortedMap;
+use quorate_base::types::{SortedMap, SortedSet, counted};
 use quorate_catalog::{Checksum, ChecksumAlgorithm, ChecksumHasher, OriginObject};
 use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_network::signature::dates;
-use quorate_registry::settings::{BucketSettings, Tags};
-use quorate_registry::{LockRule, Versioning};
+use quorate_registry::settings::{BucketSettings, Exposure, Tags};
+use quorate_registry::{LockRule, OwnerId, Versioning};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    Directory, Listed, Pieces, StoredObject, StoredVersion, Visit,
+    Directory, Listed, LossKind, Pieces, StoredObject, StoredVersion, Visit,
 };
+
+use super::inventory::Inventory;
 
 /// The directory of an export that holds the indexes, as `BUCKET.jsonl`.
 pub const INDEX_DIRECTORY: &str = "index";
@@ -30,6 +32,8 @@ pub const INDEX_DIRECTORY: &str = "index";
 pub const BUCKETS_FILE: &str = "buckets.msgpack";
 /// The file whose presence shows that an export is complete.
 pub(super) const SUMMARY_FILE: &str = "summary.json";
+/// The file with one line for each item, including those that no index has.
+const REPORT_FILE: &str = "report.jsonl";
 /// The maximum size of a line or of one of these files, in bytes.
 const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 const PIECE_BYTES: u64 = 1 << 20;
@@ -43,6 +47,9 @@ pub struct SalvagedBucket {
     pub versioning: Versioning,
     /// The object lock configuration.
     pub lock: Option<LockRule>,
+    /// The account that owns the bucket. An export of release 0.4.0 lacks it.
+    #[serde(default)]
+    pub owner: Option<OwnerId>,
     /// The other settings.
     pub settings: BucketSettings,
 }
@@ -77,6 +84,7 @@ struct Metadata {
 struct Line {
     status: String,
     kind: String,
+    bucket: String,
     key: String,
     version: Option<String>,
     size: u64,
@@ -153,6 +161,27 @@ impl SalvagedDirectory {
         Ok(Self { root: root.to_owned(), buckets })
     }
 
+    fn bucket(&self, name: &str) -> Option<&SalvagedBucket> {
+        self.buckets.iter().find(|bucket| bucket.name == name)
+    }
+
+    /// Returns the reason why a copy of a version would be open to callers who could not read it.
+    fn protection(&self, bucket: &str, metadata: &Metadata) -> Option<&'static str> {
+        // A bucket's policy does not apply to the objects of other accounts.
+        let is_exempt = |SalvagedBucket { settings, .. }: &SalvagedBucket| {
+            settings.heeds_object_acls() && settings.exposure() == Exposure::Public
+        };
+        if metadata.has_client_key {
+            Some("it needs a client's key (SSE-C); upload its file from the export with that key")
+        } else if metadata.owner.is_some() && self.bucket(bucket).is_none_or(is_exempt) {
+            Some(
+                "it belongs to another account, and its bucket is public; upload its file from the export",
+            )
+        } else {
+            None
+        }
+    }
+
     fn version(&self, mut line: Line) -> StoredVersion {
         let (id, modified) =
             (line.version.take().unwrap_or_else(|| "null".to_owned()), UnixMillis(line.modified));
@@ -161,19 +190,21 @@ impl SalvagedDirectory {
             let listed = Listed { size: line.size, etag: metadata.etag.clone() };
             let is_inside =
                 |path: &&PathBuf| path.components().all(|it| matches!(it, Component::Normal(_)));
+            let path = line.path.as_ref().filter(is_inside).filter(|_| line.status != "lost");
             let object: Arc<dyn StoredObject> =
-                match line.path.as_ref().filter(is_inside).filter(|_| line.status != "lost") {
-                    Some(path) => {
+                match (path, self.protection(&line.bucket, &metadata)) {
+                    (Some(path), None) => {
                         Arc::new(SalvagedObject { path: self.root.join(path), line, metadata })
                     }
-                    None => Arc::new(ImportError::Invalid(format!(
+                    (Some(_), Some(reason)) => Arc::new(ImportError::Invalid(reason.to_owned())),
+                    (None, _) => Arc::new(ImportError::Invalid(format!(
                         "it could not be salvaged: {}",
                         line.reason.unwrap_or_default()
                     ))),
                 };
             (listed, object)
         });
-        StoredVersion { id, modified, object }
+        StoredVersion { id, modified, object, spare: u8::MAX }
     }
 
     fn scan(
@@ -201,6 +232,80 @@ impl SalvagedDirectory {
                 Visit::Stop => break,
             }
         }
+        Ok(())
+    }
+}
+
+/// The names of the buckets that have items of which a load omits something.
+#[derive(Default)]
+struct Omissions {
+    without_record: SortedSet<String>,
+    with_entries: SortedSet<String>,
+    with_acls: SortedSet<String>,
+}
+
+impl Omissions {
+    fn read(directory: &SalvagedDirectory, report: &Path) -> io::Result<Self> {
+        let (mut found, mut report) = (Self::default(), Index(BufReader::new(File::open(report)?)));
+        while let Some(Line { kind, bucket: name, metadata, .. }) = report.next()? {
+            let has_acl = metadata.is_some_and(|it| it.owner.is_some() || !it.grants.is_empty());
+            let names = match directory.bucket(&name) {
+                _ if kind == "unreferenced" => continue,
+                None => &mut found.without_record,
+                Some(_) if kind == "entry" => &mut found.with_entries,
+                Some(it) if has_acl && it.settings.heeds_object_acls() => &mut found.with_acls,
+                Some(_) => continue,
+            };
+            names.insert(name);
+        }
+        Ok(found)
+    }
+}
+
+impl Inventory {
+    /// Reads the buckets of an export, and lists the parts of it that a load omits.
+    pub(super) fn read_salvaged(
+        &mut self,
+        directory: &SalvagedDirectory,
+    ) -> Result<(), ImportError> {
+        let report = directory.root.join(REPORT_FILE);
+        let omissions =
+            Omissions::read(directory, &report).map_err(|it| unreadable(&report, it))?;
+        for bucket in &directory.buckets {
+            let Some(mut plan) = self.plan_of(&bucket.name) else { continue };
+            if omissions.with_entries.contains(&bucket.name) {
+                let remedy = "load them from the export with 'quorate kv import'";
+                plan.drop_setting(LossKind::Entries, "key-value entries", remedy);
+            }
+            if omissions.with_acls.contains(&bucket.name) {
+                let reason = "the bucket's owner and policy govern every copy";
+                plan.drop_setting(LossKind::Access, "ACLs and owners of the objects", reason);
+            }
+            if bucket.owner.is_none() && directory.buckets.len() > 1 {
+                let remedy = "the export does not name it; repeat 'quorate salvage export'";
+                plan.drop_setting(LossKind::Access, "owner", remedy);
+            }
+            plan.add_salvaged(bucket.clone());
+            self.buckets.push(plan);
+        }
+        for name in omissions.without_record {
+            // A substitute is never a valid name, so this lists the bucket as lost.
+            self.plan_of(&name);
+            self.notes.push(format!(
+                "The name, owner and settings of '{name}' are lost. Upload its files from the export."
+            ));
+        }
+        let summary: serde_json::Value =
+            serde_json::from_slice(&read_file(&directory.root.join(SUMMARY_FILE))?)
+                .unwrap_or_default();
+        let gaps = summary["incomplete"].as_array().into_iter().flatten();
+        let gaps = gaps.filter_map(|it| it.as_str());
+        self.notes.extend(gaps.map(|reason| format!("Keys may be missing: {reason}.")));
+        let uncertain = summary["uncertain"].as_u64().filter(|count| *count > 0);
+        self.notes.extend(uncertain.map(|it| {
+            format!("The export has {} that may be outdated or deleted.", counted(it, "item"))
+        }));
+        self.notes.push("Identities need 'quorate cluster import'.".to_owned());
         Ok(())
     }
 }
@@ -266,7 +371,7 @@ impl StoredObject for SalvagedObject {
         }
         Ok(OriginObject {
             headers,
-            tags: Tags::new(self.metadata.tags.clone(), Tags::STORED_MAX)
+            tags: Tags::imported(self.metadata.tags.clone())
                 .map_err(|error| unreadable(&self.path, error))?,
             checksums: self.metadata.checksums.clone(),
             parts,
@@ -305,16 +410,11 @@ impl StoredObject for SalvagedObject {
         })))
     }
 
-    fn has_digest(&self) -> bool {
-        false
-    }
-
     fn dropped_attributes(&self) -> Vec<&'static str> {
-        let Metadata { storage_class, owner, grants, has_client_key, .. } = &self.metadata;
+        let Metadata { storage_class, owner, grants, .. } = &self.metadata;
         let kinds = [
             (storage_class != "STANDARD", "a storage class"),
             (owner.is_some() || !grants.is_empty(), "an owner or an ACL"),
-            (*has_client_key, "a client's key, which SSE-S3 replaces"),
         ];
         kinds.into_iter().filter_map(|(applies, kind)| applies.then_some(kind)).collect()
     }

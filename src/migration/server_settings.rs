@@ -2,20 +2,22 @@
 
 use std::io::Cursor;
 
-use http::Method;
+use http::{Method, header};
 
 use quorate_macros::boxed;
 use quorate_minio::iam_export::Export;
 use quorate_network::client::outbound::read_body;
-use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
+use quorate_network::client::s3::{RemoteError, S3Client, S3Request, XmlElement};
+use quorate_registry::settings::{Ownership, SettingsChange};
 use quorate_sync::bucket_import::ImportError;
-use quorate_sync::bucket_import::migration::Source;
+use quorate_sync::bucket_import::migration::{LossKind, Source};
+use quorate_sync::bucket_replication::exact::{ExactPeer, survey_entries};
 
-use super::bucket_plan::Dialect;
+use super::bucket_plan::{BucketPlan, Dialect};
 use super::inventory::Inventory;
 
 /// The resources of a bucket that are read. The block follows the policy, which would lift it.
-const RESOURCES: [&str; 13] = [
+const RESOURCES: [&str; 20] = [
     "versioning",
     "object-lock",
     "policy",
@@ -29,18 +31,88 @@ const RESOURCES: [&str; 13] = [
     "replication",
     "logging",
     "acl",
+    "ownershipControls",
+    "requestPayment",
+    "accelerate",
+    "analytics",
+    "intelligent-tiering",
+    "inventory",
+    "metrics",
 ];
 /// The maximum size of a response, in bytes.
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 
+/// The kinds of servers that need their own treatment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Product {
+    Minio,
+    /// It has MinIO's layout and admin API, but applies a bucket policy to signed requests too.
+    Rustfs,
+    Quorate,
+    Other,
+}
+
+fn admin_request(operation: &str) -> S3Request {
+    S3Request::new(Method::GET, &format!("admin/v3/{operation}"))
+}
+
+/// Returns whether the server has given a final answer, which another attempt would not change.
+fn is_refusal(error: &RemoteError) -> bool {
+    error.status().is_some_and(|it| (300..500).contains(&it) && !matches!(it, 408 | 429))
+}
+
 /// Returns a document, or `None` if the server has none or does not support it.
 #[boxed]
 async fn read(client: &S3Client, request: S3Request) -> Result<Option<Vec<u8>>, RemoteError> {
-    match client.send(request).await {
-        Ok(response) => Ok(Some(read_body(response.into_body(), DOCUMENT_BYTES_MAX).await?.into())),
-        Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => Ok(None),
-        Err(error) => Err(error),
+    let document = match client.send(request).await {
+        Ok(response) => read_body(response.into_body(), DOCUMENT_BYTES_MAX).await?,
+        Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    // SeaweedFS answers with a listing if it does not know the resource.
+    let is_listing = XmlElement::parse(&document).is_ok_and(|it| it.name == "ListBucketResult");
+    Ok((!is_listing).then(|| document.into()))
+}
+
+/// Requests the identities. Returns `None` without an admin API, and no bytes if that denies them.
+#[boxed]
+async fn export_iam(admin: &S3Client) -> Result<Option<Vec<u8>>, RemoteError> {
+    let (parts, body) = admin.send_unchecked(admin_request("export-iam")).await?.into_parts();
+    let is_json =
+        parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/json");
+    // A response with an ETag is an object, which any writer can have stored under that path.
+    if !parts.status.is_success() || parts.headers.contains_key(header::ETAG) {
+        return Ok((parts.status == 403 && is_json).then(Vec::new));
     }
+    let zip = read_body(body, DOCUMENT_BYTES_MAX).await?;
+    Ok(zip.starts_with(b"PK").then(|| zip.into()))
+}
+
+/// Returns the region of a bucket that rejects requests for the region of `client`.
+#[boxed]
+async fn region_of(client: &S3Client, headers: &http::HeaderMap) -> Option<String> {
+    if let Some(region) = headers.get("x-amz-bucket-region") {
+        return region.to_str().ok().map(str::to_owned);
+    }
+    let request = S3Request::bucket(Method::GET).query("prefix", client.bucket());
+    let (_, root) = client.for_bucket("").document(request, "ListAllMyBucketsResult").await.ok()?;
+    let mut buckets = root.all("Buckets").flat_map(|it| it.all("Bucket"));
+    let bucket = buckets.find(|it| it.text_of("Name") == Some(client.bucket()))?;
+    bucket.text_of("BucketRegion").map(str::to_owned)
+}
+
+/// Lists the entries of a bucket of another Quorate cluster as lost, unless it has none.
+async fn judge_entries(plan: &mut BucketPlan, client: &S3Client) {
+    let survey = survey_entries(&ExactPeer::over_s3(client.clone())).await;
+    plan.kv = survey.map_or(plan.kv, |(mode, _)| mode);
+    let reason = match survey {
+        Some((_, false)) => return,
+        Some((_, true)) => "copy them with 'quorate kv export'",
+        None => {
+            "the server does not tell whether there are any; copy them with 'quorate kv export'"
+        }
+    };
+    plan.drop_setting(LossKind::Entries, "key-value entries", reason);
 }
 
 impl Inventory {
@@ -50,85 +122,129 @@ impl Inventory {
         &mut self,
         source: &Source,
         root: &str,
+        secret_key: &str,
     ) -> Result<(), ImportError> {
         let names = source.bucket_names().await?;
         let Some(admin) = source.client("minio") else { return Ok(()) };
-        let admin_request =
-            |operation: &str| S3Request::new(Method::GET, &format!("admin/v3/{operation}"));
-        let probe = admin.send_unchecked(admin_request("export-iam")).await?;
-        let export = probe.status().is_success().then(|| probe.into_body());
-        let dialect = self.read_identities(source, export, root).await?;
+        // A proxy may replace the header with which MinIO names itself.
+        let export = export_iam(&admin).await?;
+        let product = match export {
+            _ if source.is_minio().await => Product::Minio,
+            _ if export_iam(&admin.for_bucket("rustfs")).await?.is_some() => Product::Rustfs,
+            Some(_) => Product::Minio,
+            None => Product::Other,
+        };
+        self.read_identities(product, &export.unwrap_or_default(), root);
+        match product {
+            Product::Minio => self.read_server_config(&admin, secret_key).await,
+            Product::Rustfs => self.lose(
+                LossKind::Access,
+                "the server's own configuration, such as its identity providers and audit targets: \
+                 it cannot be read; set it up again in Quorate"
+                    .to_owned(),
+            ),
+            Product::Quorate | Product::Other => {}
+        }
         for name in names {
-            let (Some(mut plan), Some(client)) = (self.plan_of(&name), source.client(&name)) else {
-                continue;
-            };
-            let quota = (dialect == Dialect::Minio).then(|| {
-                ("quota", &admin, admin_request("get-bucket-quota").query("bucket", &name))
-            });
-            let requests =
-                RESOURCES.map(|it| (it, &client, S3Request::bucket(Method::GET).query(it, "")));
-            for (resource, client, request) in requests.into_iter().chain(quota) {
-                match read(client, request).await {
-                    Ok(document) => document.iter().for_each(|it| plan.add(resource, it, dialect)),
-                    // Without these two, the copy would lack versions or locks.
-                    Err(error)
-                        if error.status() == Some(403) && !RESOURCES[..2].contains(&resource) =>
-                    {
-                        plan.drop_setting(
-                            &format!("{resource} configuration"),
-                            "the access key may not read it",
-                        );
-                    }
-                    Err(error) if error.status() == Some(400) && resource != "versioning" => {
-                        plan.drop_setting(&format!("{resource} configuration"), &error.to_string());
-                    }
-                    Err(error) => {
-                        return Err(ImportError::Invalid(format!(
-                            "cannot read the {resource} configuration of the bucket '{name}': {error}"
-                        )));
-                    }
+            let Some(mut plan) = self.plan_of(&name) else { continue };
+            match self.read_bucket(&mut plan, &admin, product).await {
+                Ok(()) => self.buckets.push(plan),
+                Err(error) if is_refusal(&error) => {
+                    let text = format!("the bucket '{name}' with its objects: {error}");
+                    self.lose(LossKind::Buckets, text);
+                    self.omitted.push(name);
+                }
+                Err(error) => {
+                    let reason =
+                        format!("cannot read the settings of the bucket '{name}': {error}");
+                    return Err(ImportError::Invalid(reason));
                 }
             }
-            self.buckets.push(plan);
         }
         Ok(())
     }
 
-    /// Adds the identities from the body of an IAM export, and finds out whether the server is MinIO.
-    async fn read_identities(
+    /// Finds the region of a bucket, and adds its settings to `plan`.
+    #[boxed]
+    async fn read_bucket(
         &mut self,
-        source: &Source,
-        export: Option<quorate_network::client::outbound::OutboundBody>,
-        root: &str,
-    ) -> Result<Dialect, ImportError> {
-        let zip = match export {
-            Some(body) => {
-                Some(read_body(body, DOCUMENT_BYTES_MAX).await.map_err(RemoteError::from)?)
+        plan: &mut BucketPlan,
+        admin: &S3Client,
+        mut product: Product,
+    ) -> Result<(), RemoteError> {
+        let (name, head) = (plan.name.to_string(), || S3Request::bucket(Method::HEAD));
+        let mut client = admin.for_bucket(&name);
+        let (parts, _) = client.send_unchecked(head()).await?.into_parts();
+        let mut headers = parts.headers;
+        if !parts.status.is_success() {
+            let region = region_of(&client, &headers).await;
+            client = region.as_ref().map_or(client.clone(), |it| client.in_region(it));
+            headers = client.execute(head()).await?;
+            self.regions.extend(region.map(|it| (name.clone(), it)));
+        }
+        let mut admin = admin.clone();
+        if headers.contains_key("x-quorate-level") {
+            // With any other region, the request would go to a bucket named `minio`.
+            (product, admin) = (Product::Quorate, admin.in_region(""));
+            judge_entries(plan, &client).await;
+        }
+        let dialect = if product == Product::Minio { Dialect::Minio } else { Dialect::Aws };
+        let quota = (product != Product::Other)
+            .then(|| ("quota", &admin, admin_request("get-bucket-quota").query("bucket", &name)));
+        let requests =
+            RESOURCES.map(|it| (it, &client, S3Request::bucket(Method::GET).query(it, "")));
+        for (resource, client, request) in requests.into_iter().chain(quota) {
+            let document = match read(client, request).await {
+                Ok(Some(document)) => document,
+                Ok(None) => continue,
+                // Without its versioning state, the copy of a bucket could lack versions.
+                Err(error) if is_refusal(&error) && resource != "versioning" => {
+                    plan.drop_resource(resource, &error.to_string());
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            plan.add(resource, &document, dialect);
+            let text = || String::from_utf8_lossy(&document).to_ascii_lowercase();
+            if (product, resource) == (Product::Other, "policy") && text().contains("s3:versionid")
+            {
+                let reason = "the versions get new IDs; update the policy after the migration";
+                plan.drop_setting(LossKind::Access, "version IDs in the policy", reason);
             }
-            None => None,
-        };
-        let zip = zip.filter(|it| it.starts_with(b"PK"));
-        if zip.is_none() && !source.is_minio().await {
+        }
+        let with_acls = [Ownership::BucketOwnerPreferred, Ownership::ObjectWriter];
+        if with_acls.iter().any(|it| plan.changes.contains(&SettingsChange::Ownership(Some(*it)))) {
+            let reason = "the bucket's owner and policy govern every copy";
+            plan.drop_setting(LossKind::Access, "ACLs and owners of the objects", reason);
+        }
+        Ok(())
+    }
+
+    /// Adds the identities from an IAM export, and lists what the server does not reveal.
+    fn read_identities(&mut self, product: Product, zip: &[u8], root: &str) {
+        if product == Product::Other {
             self.notes.push(
-                "The server is not MinIO, so its users, access keys and quotas stay behind."
+                "Only the buckets that this access key lists are migrated. Other accounts, users, \
+                 access keys, and the grants and limits that the S3 API does not show stay behind."
                     .to_owned(),
             );
-            return Ok(Dialect::Aws);
+            return;
         }
-        match zip.map(|zip| Export::from_zip(Cursor::new(zip))) {
-            Some(Ok(export)) => self.add_identities(export, root),
-            Some(Err(error)) => self.not_kept.push(format!("all identities: {error:#}")),
-            None => self.not_kept.push("all identities: MinIO does not export them to this access key; use its root credential".to_owned()),
+        match Export::from_zip(Cursor::new(zip)) {
+            Ok(export) => self.add_identities(export, root),
+            Err(_) if zip.is_empty() => self.lose(
+                LossKind::Access,
+                "all identities: the server does not export them to this access key; use its root \
+                 credential"
+                    .to_owned(),
+            ),
+            Err(error) => self.lose(LossKind::Access, format!("all identities: {error:#}")),
         }
-        self.notes.push(
-            "MinIO does not list a key such as 'report/page' while 'report' exists. Only a migration \
-             from its drives finds such keys."
+        self.lose(
+            LossKind::HiddenKeys,
+            "any key such as 'report/page' while 'report' exists: the server may not list it; only \
+             a migration from MinIO's drives finds such keys"
                 .to_owned(),
         );
-        self.notes.push(
-            "MinIO's own configuration, such as its targets and identity providers, stays behind."
-                .to_owned(),
-        );
-        Ok(Dialect::Minio)
     }
 }

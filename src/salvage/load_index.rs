@@ -55,6 +55,7 @@ impl Salvager<'_> {
                 name,
                 versioning: bucket.versioning,
                 lock: bucket.lock,
+                owner: Some(bucket.owner.clone()),
                 settings,
             });
         }

@@ -4,13 +4,15 @@ use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
 use quorate_catalog::Catalog;
-use quorate_delivery::{DigestScope, ReplicaOutcome};
+use quorate_delivery::{DigestQuery, DigestScope, ReplicaOutcome};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
+use quorate_registry::settings::{KvMode, ReplicationRule};
 use quorate_values::{EntryDelivery, LostEntry, OutgoingEntry};
 
+use super::frame::{decode_response, encode_request};
 use super::messages::{Reply, Request};
-use super::peer::{ExactError, ExactPeer};
+use super::peer::{ExactError, ExactPeer, ExactRequest};
 
 /// The reason that a destination cannot receive key-value entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -61,6 +63,27 @@ pub(crate) async fn probe_entries(
     let request = Request::InspectEntries { scope, entries: Vec::new(), known: None };
     let reply = peer.call(catalog, &request, None).await?;
     Ok(matches!(reply, Reply::EntriesDenied).then_some(EntryObstacle::Denied))
+}
+
+/// Returns the key-value mode of a remote bucket, and whether the bucket has entries. The result is
+/// `None` if the peer does not tell.
+#[boxed]
+pub async fn survey_entries(peer: &ExactPeer) -> Option<(KvMode, bool)> {
+    let rules = Some(vec![ReplicationRule { enabled: true, ..ReplicationRule::default() }]);
+    let scope = DigestScope { prefix: String::new(), rules };
+    let mut query = DigestQuery { scope, after: None, leaves: Vec::new() };
+    loop {
+        let (token, body, length) =
+            encode_request(&Request::DigestEntries(query.clone()), None).ok()?;
+        let request = ExactRequest { token, key: None, length, body };
+        let response = decode_response(&peer.transport.exchange(request).await.ok()?)?;
+        let Reply::Digest { count, next, .. } = response.reply else { return None };
+        if count > 0 || next.is_none() {
+            return Some((response.kv?, count > 0));
+        }
+        // A cursor that does not advance would never end the scan.
+        query.after = Some(next.filter(|it| Some(it) > query.after.as_ref())?);
+    }
 }
 
 /// Sends the current state of an entry.

@@ -36,7 +36,7 @@ mod sender;
 pub use comparison::{CompareOptions, Comparison, Difference, DifferenceKind, compare};
 pub(crate) use comparison::{compare_available, count_unreplicated};
 pub(crate) use entries::probe_entries;
-pub use entries::{EntryObstacle, SentEntry, send_entry};
+pub use entries::{EntryObstacle, SentEntry, send_entry, survey_entries};
 pub use entry_history::{ENTRY_HISTORY_TAG, entry_history_name, entry_history_position};
 pub use exposure::Exposure;
 pub use frame::{RequestKind, RequestToken};
