@@ -17,6 +17,7 @@ use quorate_admin::admin_api::{
 use quorate_base::env::{Clock, OsClock};
 use quorate_cluster::membership::Liveness;
 use quorate_macros::boxed;
+use quorate_node::drive_of;
 use quorate_topology::{DangerPolicy, StagedChange};
 
 use super::OutputFormat;
@@ -73,7 +74,7 @@ fn kind_of(error: &anyhow::Error) -> Option<ErrorKind> {
 }
 
 fn absolute(path: &str) -> anyhow::Result<String> {
-    Ok(std::path::absolute(path)?.components().as_path().display().to_string())
+    Ok(drive_of(std::path::absolute(path)?.components().as_path()).display().to_string())
 }
 
 /// Repeats an idempotent request that gets no response, because the node that serves the admin port
@@ -116,7 +117,8 @@ impl<'a> Server<'a> {
     fn disk(&self, name: &str) -> anyhow::Result<ServerDisk> {
         let (path, server) = (absolute(name)?, &self.report.name);
         let mut disks = self.report.disks.iter().filter(|disk| !disk.node.is_empty());
-        let found = disks.find(|it| Path::new(&it.path) == Path::new(&path) || it.node == name);
+        let found =
+            disks.find(|it| drive_of(Path::new(&it.path)) == Path::new(&path) || it.node == name);
         found.cloned().ok_or_else(|| {
             let next = "check the path with 'quorate disk list', and run this command on the \
                         server that has the disk";

@@ -71,7 +71,7 @@ pub use meta::{
 };
 pub use offline_meta::{OfflineMeta, RowPage};
 pub use os_disk::{OsDisk, OsMounts, inherit_directory_locks};
-pub use private_directory::create_private_directory;
+pub use private_directory::{create_durable_directory, create_private_directory};
 pub use rocks::RocksMeta;
 pub use rocks_opener::REBUILD_ADVICE;
 pub use rocks_options::{InlineStorage, MetaOptions};

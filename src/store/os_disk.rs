@@ -20,7 +20,7 @@ use super::error::StoreError;
 use super::file_system::FileSystem;
 use super::metrics::BYTES_STAGED;
 use super::page_cache::{self, DiskActivity};
-use super::private_directory::close_to_others;
+use super::private_directory::{close_to_others, create_durable_directory};
 use super::record_reads::{Misses, RecordReads, are_large};
 use quorate_base::env::note_disk_call;
 use quorate_base::types::SortSmall;
@@ -59,7 +59,7 @@ impl OsDisk {
     /// Returns [`StoreError::Io`] if the directory cannot be created, is not writable or is locked
     /// by another process.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
-        std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
+        create_durable_directory(path).map_err(|error| StoreError::io("create", path, &error))?;
         Self::open_existing(path)
     }
 

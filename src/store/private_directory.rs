@@ -1,9 +1,9 @@
-//! The permissions of directories with stored data. RocksDB's files are readable by everybody under the
-//! usual umask, so their directory must keep other users out.
+//! The creation and the permissions of directories with stored data. RocksDB's files are readable by
+//! everybody under the usual umask, so their directory must keep other users out.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use quorate_base::env::log;
@@ -12,6 +12,32 @@ const OWNER: u32 = 0o700;
 const GROUP: u32 = 0o070;
 const GROUP_WRITE: u32 = 0o020;
 const OTHERS: u32 = 0o007;
+
+/// Creates a directory with its ancestors, and syncs the path to it, without which a power failure
+/// could drop the directory with all its synced files. An empty directory counts as new, because a crash
+/// may have interrupted this function.
+///
+/// # Errors
+/// Returns an error if the directory cannot be created or synced.
+pub fn create_durable_directory(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+
+    fs::create_dir_all(path)?;
+    if fs::read_dir(path)?.next().is_some() {
+        return Ok(());
+    }
+    let (path, device) = (fs::canonicalize(path)?, fs::metadata(path)?.dev());
+    let is_on_device = |it: &&Path| fs::metadata(it).is_ok_and(|it| it.dev() == device);
+    for parent in path.ancestors().skip(1).take_while(is_on_device) {
+        // A sandbox may hide or protect an ancestor, and some file systems cannot sync a directory.
+        let excuses = [InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported];
+        match File::open(parent).and_then(|it| it.sync_all()) {
+            Err(error) if !excuses.contains(&error.kind()) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
 
 /// Creates a directory that only its owner can enter, or closes an existing one to other users.
 ///

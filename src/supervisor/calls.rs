@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use quorate_admin::admin_api::{AdminError, ErrorKind, ServerDiskChange, ServerDiskState};
 use quorate_base::env::{NodeSlot, log, metrics};
 use quorate_base::types::{SortedMap, with_causes};
+use quorate_node::drive_of;
 use quorate_node::server_metrics::{self, DiskPage};
 use quorate_node::supervision::{Fitness, MetricsPage, SupervisorCall};
 
@@ -40,7 +41,8 @@ impl PendingCalls {
 }
 
 fn conflict(path: &Path, cause: &str) -> AdminError {
-    AdminError::new(ErrorKind::Conflict, format!("cannot use '{}': {cause}", path.display()))
+    let drive = drive_of(path).display();
+    AdminError::new(ErrorKind::Conflict, format!("cannot use '{drive}': {cause}"))
 }
 
 impl EventLoop {
@@ -84,7 +86,7 @@ impl EventLoop {
             let node = self.slots.get(&number).and_then(|slot| slot.node.as_ref());
             let has_started = node.is_some_and(|node| node.condition.fitness > Fitness::Starting);
             let text = has_started.then(|| self.machine.slot_of(number).enter(render));
-            DiskPage { disk: entry.path.display().to_string(), text }
+            DiskPage { disk: drive_of(&entry.path).display().to_string(), text }
         };
         let pages: Vec<DiskPage> = self.inventory.record.active().map(of_disk).collect();
         match page {
@@ -108,6 +110,7 @@ impl EventLoop {
             let message = format!("'{text}' must be an absolute path without '..'");
             return Err(AdminError::new(ErrorKind::Invalid, message));
         }
+        let path = self.inventory.directory_of(path);
         if self.calls.claims.contains_key(&path) {
             return Err(conflict(&path, "an earlier command is still waiting for this disk"));
         }
@@ -115,7 +118,7 @@ impl EventLoop {
         match (change, expected) {
             (ServerDiskChange::Add(_), Some(_)) => Ok(None),
             (ServerDiskChange::Add(_), None) => {
-                if record.active().any(|(_, disk)| path.starts_with(&disk.path)) {
+                if record.active().any(|(_, disk)| path.starts_with(drive_of(&disk.path))) {
                     return Err(conflict(&path, "it is inside another disk of this server"));
                 }
                 let last = record.disks.keys().chain(self.calls.claims.values()).max();
@@ -175,7 +178,7 @@ impl EventLoop {
         self.calls.claims.remove(path);
         match (result.map_err(|error| with_causes(error.as_ref())), caller) {
             (Ok(label), caller) => {
-                log::info!(disk = %path.display(), "labelled a new disk");
+                log::info!(disk = %drive_of(path).display(), "labelled a new disk");
                 self.forget_failures(label.disk);
                 // A visit of the previous disk may never end.
                 self.visits.remove(path);
@@ -186,7 +189,7 @@ impl EventLoop {
             }
             (Err(error), Some(caller)) => caller.reply(Err(conflict(path, &error))),
             (Err(error), None) => {
-                log::error!(disk = %path.display(), %error, "failed to replace an empty disk");
+                log::error!(disk = %drive_of(path).display(), %error, "failed to replace an empty disk");
             }
         }
     }

@@ -19,6 +19,7 @@ use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_migration::OWN_DIRECTORY;
 use quorate_node::config::{GeneratedSettings, Node};
 use quorate_node::{drive_of, minio_drive_fault};
+use quorate_store::create_durable_directory;
 
 use super::label::{Label, ServerRecord, Stage};
 use super::mounts::reject_unmounted;
@@ -28,6 +29,8 @@ use super::state_files::{Certificate, Directory, LABEL_COPY_FILE, LABEL_FILE};
 const PROBE_FILE: &str = ".server.probe";
 /// A file that exists once a node has opened its metadata store.
 const METADATA_FILE: &str = "meta/CURRENT";
+/// The starts of the names that a file system or a NAS puts on an empty disk.
+const SYSTEM_NAMES: [&str; 5] = [".", "lost+found", "@eaDir", "#recycle", "#snapshot"];
 /// The shortest pause between two checks of a disk that has not responded yet.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
@@ -100,8 +103,8 @@ fn contents_of(path: &Path) -> io::Result<Contents> {
     for entry in fs::read_dir(path)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         // A node whose disk is erased may save its identity once more before it is stopped.
-        let ignored = [".", "lost+found", LABEL_FILE, IDENTITY_FILE];
-        if !ignored.iter().any(|prefix| name.starts_with(prefix)) {
+        let own = [LABEL_FILE, IDENTITY_FILE];
+        if !SYSTEM_NAMES.iter().chain(&own).any(|prefix| name.starts_with(prefix)) {
             return Ok(Contents::Other(name));
         }
     }
@@ -136,7 +139,11 @@ pub(super) fn inspect(path: &Path) -> Inspection {
         })
     });
     inspected.unwrap_or_else(|error| {
+        let is_new_drive = || contents_of(drive_of(path)).is_ok_and(|it| it == Contents::Empty);
         let contents = match error.kind() {
+            ErrorKind::NotFound if path.ends_with(OWN_DIRECTORY) && is_new_drive() => {
+                Contents::Empty
+            }
             ErrorKind::NotFound => Contents::Missing,
             _ => Contents::Unreadable(error.to_string()),
         };
@@ -183,7 +190,7 @@ pub(super) fn check_node_location(node: &Node) -> anyhow::Result<()> {
 
 /// Labels a disk at the first start of its server.
 pub(super) fn initialize(path: &Path, label: &Label) -> io::Result<()> {
-    fs::create_dir_all(path)?;
+    create_durable_directory(path)?;
     Directory::open(path)?.write_label(label)
 }
 
@@ -191,14 +198,9 @@ pub(super) fn initialize(path: &Path, label: &Label) -> io::Result<()> {
 pub(super) fn claim(path: &Path, label: &Label) -> anyhow::Result<()> {
     let disks: Vec<PathBuf> = label.server.active().map(|(_, it)| it.path.clone()).collect();
     check_location(path, &disks)?;
-    if path.ends_with(OWN_DIRECTORY)
-        && !path.exists()
-        && inspect(drive_of(path)).contents == Contents::Empty
-    {
-        fs::create_dir(path).context("cannot write to the directory")?;
-    }
-    let contents = inspect(path).contents;
+    let contents = inspect(if path.exists() { path } else { drive_of(path) }).contents;
     ensure!(contents == Contents::Empty, "{}; mount an empty disk there", contents.describe());
+    create_durable_directory(path).context("cannot write to the directory")?;
     let directory = Directory::open(path)?;
     // An update of the label can coincide with the erasure of the disk.
     let is_same = |it: Label| it.server.id == label.server.id && it.disk == label.disk;
@@ -220,7 +222,7 @@ pub(super) fn prepare_for_node(path: &Path, stage: Stage) -> anyhow::Result<()> 
         stage == Stage::New,
         "the disk has lost {IDENTITY_FILE} or {METADATA_FILE}; put the file back, or if 'quorate \
          status' shows that all data is readable, empty the disk and run: quorate disk replace {}",
-        path.display()
+        drive_of(path).display()
     );
     // The node rejects the remains of a store.
     if ["meta", "segments"].iter().any(|name| path.join(name).exists()) {
@@ -260,11 +262,12 @@ pub(super) fn reject_server_disk(path: &Path) -> anyhow::Result<()> {
     let Some(label) = inspect(path).label.filter(|it| it.server.generation > 0) else {
         return Ok(());
     };
-    let disks: Vec<_> = label.server.active().map(|(_, it)| it.path.to_string_lossy()).collect();
+    let disks: Vec<_> =
+        label.server.active().map(|(_, it)| drive_of(&it.path).to_string_lossy()).collect();
     bail!(
         "'{}' is one disk of the server {}; list all of its disks, as arguments or in \
          node.volumes: {}",
-        path.display(),
+        drive_of(path).display(),
         label.server.name,
         disks.join(" ")
     )

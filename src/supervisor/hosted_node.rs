@@ -63,7 +63,9 @@ impl HostedNode {
         now: Monotonic,
     ) -> Self {
         let (scope, link) = (TaskScope::new(tasks, machine.slot_of(number)), Link::new(server));
-        scope.slot().enter(|| node_log::set_disk(disk.path.display().to_string()));
+        scope
+            .slot()
+            .enter(|| node_log::set_disk(quorate_node::drive_of(&disk.path).display().to_string()));
         let first_write = scope.disk_wait();
         let launch = NodeLaunch {
             record: record.clone(),

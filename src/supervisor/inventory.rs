@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_admin::admin_api::ServerDiskState;
 use quorate_base::types::SortedMap;
+use quorate_node::drive_of;
 
 use super::directory::{Contents, Inspection, LabelEvidence};
 use super::label::{DiskEntry, Label, ServerRecord};
@@ -31,6 +32,15 @@ impl Inventory {
         let recorded = self.record.active().map(|(_, entry)| &entry.path);
         let added = recorded.filter(|path| !self.configured.contains(path));
         self.configured.iter().chain(added).cloned().collect()
+    }
+
+    /// Returns the directory of the disk that an operator calls `path`. The node of a drive that was
+    /// taken over runs in a subdirectory.
+    pub(super) fn directory_of(&self, path: PathBuf) -> PathBuf {
+        let active = self.record.active().map(|(_, entry)| &entry.path);
+        let former = self.record.disks.values().map(|entry| &entry.path);
+        let mut known = active.chain(&self.configured).chain(former);
+        known.find(|it| drive_of(it) == drive_of(&path)).cloned().unwrap_or(path)
     }
 
     pub(super) fn observe(&mut self, path: PathBuf, found: Inspection) {
@@ -116,7 +126,7 @@ impl Inventory {
             Some((Contents::Empty, None)) => ServerDiskState::Empty,
             Some(_) => ServerDiskState::Foreign,
         };
-        let (cause, path) = (self.describe(&entry.path), entry.path.display());
+        let (cause, path) = (self.describe(&entry.path), drive_of(&entry.path).display());
         let remedy = "mount the disk, or mount an empty one and run: quorate disk replace";
         Some((state, format!("{cause}; {remedy} {path}")))
     }

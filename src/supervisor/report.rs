@@ -8,6 +8,7 @@ use anyhow::bail;
 
 use quorate_admin::admin_api::{ServerDisk, ServerDiskState, ServerReport};
 use quorate_base::env::log;
+use quorate_node::drive_of;
 use quorate_node::supervision::{Fitness, Progress};
 
 use super::event_loop::{EventLoop, Slot, VISIT_TIME_MAX};
@@ -65,7 +66,8 @@ impl EventLoop {
     }
 
     pub(super) fn update_report(&self) {
-        let (inventory, text) = (&self.inventory, |path: &Path| path.display().to_string());
+        let inventory = &self.inventory;
+        let text = |path: &Path| drive_of(path).display().to_string();
         let used = inventory.record.active().map(|(number, entry)| {
             let (state, reason) = self.diagnose(number, entry);
             ServerDisk {

@@ -139,7 +139,7 @@ impl ServerPlan {
         }
         for (_, entry) in self.record.active() {
             self.check_new_disk(entry, existing).with_context(|| {
-                format!("cannot start a new server on '{}'", entry.path.display())
+                format!("cannot start a new server on '{}'", drive_of(&entry.path).display())
             })?;
         }
         let is_relative = self.volumes.own.is_none()

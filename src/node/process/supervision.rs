@@ -273,7 +273,7 @@ impl NodeProcess {
 
     /// Fails if the cluster may still count on the data of the disk at `path`.
     fn reject_member_disk(&self, report: &ServerReport, path: &str) -> Result<(), AdminError> {
-        let wanted = std::path::Path::new(path);
+        let wanted = crate::drive_of(std::path::Path::new(path));
         let disk = report.disks.iter().find(|disk| std::path::Path::new(&disk.path) == wanted);
         let Some(disk) = disk else { return Ok(()) };
         let (layout, names) = (self.node.admin().current_layout()?, self.node.admin().names());

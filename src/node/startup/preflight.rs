@@ -67,7 +67,7 @@ pub(crate) fn check_ports_and_directory(config: &Config) -> anyhow::Result<()> {
     let ports = port_faults(config, PreflightMode::Start).into_iter().next();
     // If the directory cannot be created, the nearest existing ancestor usually shows the cause.
     let fault = ports.or_else(|| {
-        let created = std::fs::create_dir_all(directory);
+        let created = quorate_store::create_durable_directory(directory);
         let reason = |error: Error| format!("cannot create '{}': {error}", directory.display());
         directory_fault(directory)
             .or_else(|| Some(Fault { key: "node.data_dir", reason: reason(created.err()?) }))

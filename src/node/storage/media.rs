@@ -56,7 +56,8 @@ impl MediaSettings {
         }
         if let Some(server) = &self.server {
             gossip.publish(facts::SERVER, server.clone());
-            gossip.publish(facts::DATA_DIR, data_dir.to_owned());
+            let drive = crate::drive_of(std::path::Path::new(data_dir));
+            gossip.publish(facts::DATA_DIR, drive.display().to_string());
         }
     }
 }
