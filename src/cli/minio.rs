@@ -4,11 +4,12 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use anyhow::bail;
+use anyhow::ensure;
 use clap::Args;
 
 use quorate_base::env::log;
-use quorate_migration::MIGRATION_GUIDE;
+use quorate_migration::{MIGRATION_GUIDE, https_remedy};
+use quorate_node::config::{Config, minio_certificates};
 use quorate_supervisor::ConfigSource;
 
 /// MinIO's flags that may precede `server`.
@@ -34,10 +35,10 @@ pub(super) struct MinioFlags {
     /// Log in JSON format, and print no banner
     #[arg(long, hide = true)]
     json: bool,
-    /// Fail if this directory contains public.crt; set s3.tls_cert instead
+    /// Require s3.tls_cert if this directory contains public.crt
     #[arg(long, short = 'S', hide = true)]
     certs_dir: Option<PathBuf>,
-    /// Fail if this directory contains certs/public.crt; set s3.tls_cert instead
+    /// Require s3.tls_cert if this directory contains certs/public.crt
     #[arg(long, short = 'C', hide = true)]
     config_dir: Option<PathBuf>,
     /// Ignored, because ETags are always S3-compatible
@@ -53,21 +54,7 @@ pub(super) struct MinioFlags {
 
 impl MinioFlags {
     /// Applies the flags that have a Quorate equivalent.
-    ///
-    /// # Errors
-    /// Returns an error if MinIO would have served HTTPS with these flags. The node would otherwise
-    /// serve plain HTTP on the same port.
-    pub(super) fn apply(&self, mut source: ConfigSource) -> anyhow::Result<ConfigSource> {
-        let legacy = self.config_dir.as_ref().map(|directory| directory.join("certs"));
-        let certificate = self.certs_dir.clone().or(legacy).map(|it| it.join("public.crt"));
-        if let Some(certificate) = certificate.filter(|file| file.exists()) {
-            bail!(
-                "cannot apply --certs-dir: Quorate serves HTTPS on a separate port. Remove the \
-                 flag, and set QUORATE_S3__TLS_LISTEN, QUORATE_S3__TLS_CERT={} and \
-                 QUORATE_S3__TLS_KEY (see {MIGRATION_GUIDE})",
-                certificate.display()
-            );
-        }
+    pub(super) fn apply(&self, mut source: ConfigSource) -> ConfigSource {
         if let Some(address) = &self.address {
             source = source.with_variable("QUORATE_S3__LISTEN", address);
         }
@@ -77,7 +64,31 @@ impl MinioFlags {
         if self.json {
             source = source.with_variable("QUORATE_LOG__FORMAT", "json");
         }
-        Ok(source)
+        source
+    }
+
+    fn certificate_directory(&self) -> Option<PathBuf> {
+        self.certs_dir.clone().or_else(|| Some(self.config_dir.as_ref()?.join("certs")))
+    }
+
+    /// Returns the directory of the certificate with which MinIO would serve HTTPS.
+    pub(super) fn certificates(&self) -> Option<PathBuf> {
+        minio_certificates(self.certificate_directory())
+    }
+
+    /// Fails if the flags ask for HTTPS, but the node would serve only plain HTTP. A certificate in
+    /// MinIO's default directory may belong to another server, so it causes only a warning.
+    pub(super) fn check_https(&self, config: &Config) -> anyhow::Result<()> {
+        let Some(directory) = self.certificates().filter(|_| !config.has_own_https()) else {
+            return Ok(());
+        };
+        let remedy = https_remedy(&directory);
+        ensure!(
+            self.certificate_directory().is_none(),
+            "cannot apply --certs-dir: Quorate serves HTTPS on a separate port; {remedy} (see {MIGRATION_GUIDE})"
+        );
+        log::warn!(remedy, "ignored MinIO's certificate");
+        Ok(())
     }
 
     /// Returns whether the banner, which contains the root credential, may be printed.

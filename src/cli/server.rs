@@ -18,6 +18,7 @@ use quorate_base::env::{
     log, mark_async_thread,
 };
 use quorate_base::types::with_causes;
+use quorate_migration::TakeOver;
 use quorate_node::config::{Config, FilelessMode, Log, LogFormat, MinioVariables, RootCredential};
 use quorate_node::supervision::Supervision;
 use quorate_node::{InitialSetup, Reloader, SegmentLoss, ServeOptions};
@@ -75,8 +76,12 @@ impl ServerArgs {
                  argument"
             );
         }
-        let source = self.minio.apply(self.config.source().with_data(self.folders.clone()))?;
-        let (source, take_over) = self.take_over.apply(source)?;
+        let source = self.minio.apply(self.config.source().with_data(self.folders.clone()));
+        let (source, mut take_over) = self.take_over.apply(source)?;
+        if let Some(settings) = take_over.as_mut().map(TakeOver::settings_mut) {
+            settings.certificates = self.minio.certificates();
+            source.read(std::env::vars_os())?.describe_for_take_over(settings);
+        }
         let file =
             self.setup.as_deref().filter(|it| !it.as_os_str().is_empty()).map(super::apply::read);
         Ok(NodeOptions {
@@ -99,6 +104,8 @@ impl ServerArgs {
         if let Some(take_over) = &options.take_over {
             let now = OsClock::new().wall();
             take_over.check(initial_resources.minio_root(), now)?;
+        } else {
+            self.minio.check_https(config)?;
         }
         for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(

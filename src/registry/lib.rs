@@ -21,6 +21,7 @@ mod cache;
 mod changes;
 mod compression;
 mod credentials;
+mod default_cors;
 mod deleted_credentials;
 mod deletion;
 mod documents;
@@ -65,6 +66,7 @@ pub use cache::RegistryCache;
 pub use changes::REGISTRY_SERVICE;
 pub use compression::CompressionMode;
 pub use credentials::check_credential;
+pub use default_cors::DefaultCors;
 pub use deleted_credentials::DeletedCredentials;
 pub use deletion::EmptinessCheck;
 pub use entries::{

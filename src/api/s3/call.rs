@@ -8,8 +8,7 @@ use quorate_catalog::Catalog;
 use quorate_cluster::tables::Level;
 use quorate_network::http::Caller as Peer;
 use quorate_network::signature::Authenticator;
-use quorate_registry::settings::CorsRule;
-use quorate_registry::{BucketRecord, Registry};
+use quorate_registry::{BucketRecord, DefaultCors, Registry};
 use quorate_sync::events::{Notifier, WatchHub};
 use quorate_sync::sites::Placements;
 
@@ -56,8 +55,8 @@ pub(crate) struct FrontendState {
     pub(crate) limiter: RateLimiter,
     /// The headers that are removed from a request after its signature has been verified.
     pub(crate) ignored_headers: Vec<IgnoredHeader>,
-    /// The CORS rule of the buckets that have no CORS configuration.
-    pub(crate) default_cors: Option<CorsRule>,
+    /// The configured CORS rule of the buckets that have no CORS configuration.
+    pub(crate) default_cors: Option<Arc<DefaultCors>>,
     /// The feed of changes.
     pub(crate) watch_hub: WatchHub,
     /// The sender of `s3:ObjectAccessed` events.

@@ -18,6 +18,7 @@ use quorate_network::http::Caller as Peer;
 use quorate_network::signature::{
     self, Address, Authenticated, Authenticator, Payload, RequestParts,
 };
+use quorate_registry::DefaultCors;
 use quorate_sync::bucket_replication::exact::SUPPORT_HEADER;
 use quorate_sync::events::{Notifier, WatchHub};
 use quorate_sync::sites::{Forwarded, Placements};
@@ -121,13 +122,18 @@ impl S3Frontend {
             entropy: config.entropy,
             admission: pools.get_or_create(|| Admission::new(requests_max, bodies_max)),
             ignored_headers: config.ignored_headers,
-            default_cors: origins.map(|origins| cors::default_rule(origins)),
+            default_cors: origins.map(|origins| Arc::new(DefaultCors::allowing(origins))),
             watch_hub: config.watch_hub,
             deletion_slots: tokio::sync::Semaphore::new(super::call::DELETION_SLOTS),
             notifier: config.notifier,
             placements: config.placements,
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns the CORS rules of `s3.cors_origins`, or else those that a migration has kept.
+    fn default_cors(&self) -> Option<Arc<DefaultCors>> {
+        self.shared.default_cors.clone().or_else(|| self.shared.catalog.registry().default_cors())
     }
 
     /// Changes the limits that derive from the maximum number of in-flight requests.
@@ -228,7 +234,8 @@ impl S3Frontend {
         reply::insert(&mut reply, reply::REQUEST_ID, &ids.request);
         reply::insert(&mut reply, reply::HOST_ID, &ids.host);
         let record = self.shared.catalog.registry().bucket(&bucket);
-        let rules = cors::rules_of(record.as_deref(), self.shared.default_cors.as_ref());
+        let default_cors = self.default_cors();
+        let rules = cors::rules_of(record.as_deref(), default_cors.as_deref());
         cors::add_headers(rules, cors_request.as_ref(), &mut reply);
         if let Some(record) = record {
             BucketTraffic::of(&record).count_request(status_class(&reply));
@@ -345,7 +352,7 @@ impl S3Frontend {
         if cors::is_preflight(&request) {
             let reply = cors::preflight(
                 self.shared.catalog.registry(),
-                self.shared.default_cors.as_ref(),
+                self.default_cors().as_deref(),
                 &request,
             )?;
             return Ok(Dispatch::Responded("Preflight", reply));

@@ -15,18 +15,21 @@ use std::path::{Path, PathBuf};
 
 use quorate_base::types::{decode_text, trim_value};
 use quorate_cluster::membership::IDENTITY_FILE;
-use quorate_migration::MIGRATION_GUIDE;
+use quorate_migration::{
+    COMPRESSION_SWITCHES, MIGRATION_GUIDE, MinioSettings, minio_remedy, parse_switch,
+    requests_feature,
+};
 
+use super::Config;
 use super::minio_audit;
 use super::minio_notify;
 use super::minio_settings;
-use super::root::{CREDENTIAL_VARIABLES, secret_path};
+use super::root::{CREDENTIAL_VARIABLES, InitialResources, secret_path};
 use super::values::Secret;
 
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
 const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";
 const KEY_FILE: &str = "MINIO_KMS_SECRET_KEY_FILE";
-const ROOT_ACCESS: &str = "MINIO_API_ROOT_ACCESS";
 const DOMAIN: &str = "MINIO_DOMAIN";
 /// The variables that name the drives, in order of precedence.
 const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
@@ -40,40 +43,28 @@ const SAMPLE_KEYS: [&str; 2] = ["OSMM+vkKUTCv", "IyqsU3kMFloC"];
 const KEY_VARIETY_MIN: usize = 10;
 /// The length of 32 bytes in Base64.
 const KEY_CHARACTERS: usize = 44;
-const COMPRESSION: [&str; 3] =
-    ["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"];
+const SET_SIZE: &str = "MINIO_ERASURE_SET_DRIVE_COUNT";
 
-/// The variables of invariant 1 that have no equivalent in Quorate, each with a remedy. A name that
-/// ends in `_` is a prefix.
-const UNSUPPORTED: [(&[&str], &str); 11] = [
-    (&[ROOT_ACCESS], "the root credential stays enabled, so give it a long random secret"),
-    (
-        &["MINIO_POLICY_PLUGIN_URL", "MINIO_POLICY_OPA_URL", "MINIO_IAM_OPA_URL"],
-        "no external authorizer is consulted, so express its rules as IAM policies",
-    ),
-    (&["MINIO_STS_DURATION"], "set the maximum session duration of each role"),
-    (
-        &["MINIO_AUDIT_KAFKA_ENABLE", "MINIO_AUDIT_KAFKA_ENABLE_"],
-        "set audit.webhook_url or audit.file",
-    ),
-    (
-        &["MINIO_KMS_", "MINIO_SSE_"],
-        "Quorate protects its encryption keys with QUORATE_CLUSTER__SECRET, or stores them in \
-         Vault (QUORATE_VAULT__URL)",
-    ),
-    (
-        &["MINIO_STORAGE_CLASS_", "MINIO_ERASURE_SET_DRIVE_COUNT"],
-        "Quorate stores replicas or erasure-coded fragments on different nodes, as \
-         QUORATE_CLASSES__STANDARD specifies",
-    ),
-    (&COMPRESSION, "run 'quorate bucket set NAME --compression on' instead"),
-    (&["MINIO_WORM"], "create buckets with object lock instead"),
-    (&["MINIO_ETCD_", "MINIO_DNS_WEBHOOK_ENDPOINT"], "Quorate does not federate buckets"),
-    (&["MINIO_CONFIG"], "Quorate reads its own configuration file, from QUORATE_CONFIG"),
-    (
-        &["MINIO_ROOTDRIVE_THRESHOLD_SIZE", "MINIO_ROOTDISK_THRESHOLD_SIZE"],
-        "Quorate recognizes an unmounted disk by its missing identity file, not by its size",
-    ),
+/// The variables of invariant 1 that have no equivalent in Quorate, apart from the switches for
+/// compression. A name that ends in `_` is a prefix.
+const UNSUPPORTED: [&str; 17] = [
+    "MINIO_API_ROOT_ACCESS",
+    "MINIO_POLICY_PLUGIN_URL",
+    "MINIO_POLICY_OPA_URL",
+    "MINIO_IAM_OPA_URL",
+    "MINIO_STS_DURATION",
+    "MINIO_AUDIT_KAFKA_ENABLE",
+    "MINIO_AUDIT_KAFKA_ENABLE_",
+    "MINIO_KMS_",
+    "MINIO_SSE_",
+    "MINIO_STORAGE_CLASS_",
+    SET_SIZE,
+    "MINIO_WORM",
+    "MINIO_ETCD_",
+    "MINIO_DNS_WEBHOOK_ENDPOINT",
+    "MINIO_CONFIG",
+    "MINIO_ROOTDRIVE_THRESHOLD_SIZE",
+    "MINIO_ROOTDISK_THRESHOLD_SIZE",
 ];
 
 /// The error for a MinIO variable that Quorate cannot apply.
@@ -113,33 +104,67 @@ impl MinioVariables {
     /// Returns a [`MinioError`] that names all variables of the first unsupported feature, or the
     /// variable of a webhook that cannot be used.
     pub fn check(&self) -> Result<(), MinioError> {
-        for (patterns, remedy) in UNSUPPORTED {
-            let is_listed = |name: &str| patterns.iter().any(|pattern| is_match(pattern, name));
-            let set =
-                self.0.iter().filter(|(name, it)| is_listed(name) && enables_feature(name, it));
-            let names: Vec<&str> = set.map(|(name, _)| name.as_str()).collect();
-            if !names.is_empty() {
-                return Err(rejected(&names.join(", "), format!("{remedy}. Remove the setting")));
-            }
+        if let Some(remedy) = self.unsupported().next().map(minio_remedy) {
+            let names: Vec<_> =
+                self.unsupported().filter(|it| minio_remedy(it) == remedy).collect();
+            return Err(rejected(&names.join(", "), format!("{remedy}. Remove the setting")));
         }
         self.webhooks()?;
         minio_audit::translate(&self.0).map(drop)
     }
 
+    /// Returns the variables that request a feature that Quorate does not provide.
+    fn unsupported(&self) -> impl Iterator<Item = &str> {
+        let is_listed = |name: &str| {
+            let mut patterns = UNSUPPORTED.iter().chain(&COMPRESSION_SWITCHES);
+            patterns.any(|it| name == *it || (it.ends_with('_') && name.starts_with(it)))
+                && !SUPPORTED.contains(&name)
+                && name != "MINIO_STORAGE_CLASS_COMMENT"
+        };
+        let set =
+            self.0.iter().filter(move |(name, it)| is_listed(name) && requests_feature(name, it));
+        set.map(|(name, _)| name.as_str())
+    }
+
     /// Removes the variables that describe MinIO's drives, which a takeover reads.
     #[must_use]
     pub fn after_take_over(mut self) -> Self {
-        let describes_drives =
-            |name: &str| name == "MINIO_ERASURE_SET_DRIVE_COUNT" || COMPRESSION.contains(&name);
-        self.0.retain(|name, _| !describes_drives(name));
+        self.0.retain(|name, _| name != SET_SIZE && !COMPRESSION_SWITCHES.contains(&name.as_str()));
         self
     }
 
-    /// Returns whether MinIO compressed objects.
-    pub(crate) fn compresses(&self) -> bool {
-        COMPRESSION
-            .iter()
-            .any(|name| self.0.get(*name).is_some_and(|it| parse_switch(it) == Some(true)))
+    /// Returns the environment in which MinIO ran, for a node that the variables of this process
+    /// configure.
+    ///
+    /// # Errors
+    /// Returns an error if the key of the KMS or a webhook is invalid.
+    pub fn for_take_over(&self) -> anyhow::Result<MinioSettings> {
+        use quorate_registry::identities::Secret;
+
+        let texts = std::env::vars_os()
+            .filter_map(|(name, it)| name.into_string().ok().zip(it.into_string().ok()));
+        let own: Vec<_> = texts.filter(|it| it.0.starts_with("QUORATE_")).collect();
+        let file = own.iter().find(|it| it.0 == "QUORATE_CONFIG").map(|it| Path::new(&it.1));
+        // The server reports an invalid configuration, and passes the one that it resolves.
+        let config = Config::load(file, self.defaults().into_iter().chain(own.clone())).ok();
+        let root = InitialResources::read(own.iter().cloned().chain(self.0.clone()));
+        let read = Self(self.0.clone()).after_take_over();
+        let ignored: Vec<String> = read.ignored_by_remedy().into_values().flatten().collect();
+        let failures = [minio_audit::translate(&self.0).err(), self.encrypts_all().err()];
+        let unsupported = read.unsupported().map(|it| rejected(it, minio_remedy(it)));
+        let rejected = unsupported.chain(failures.into_iter().flatten());
+        let mut settings = MinioSettings {
+            kms_key: self.kms_key()?.map(Secret),
+            targets: self.webhooks()?.into_iter().map(|target| target.name).collect(),
+            variables: self.0.iter().map(|(name, it)| (name.clone(), Secret(it.clone()))).collect(),
+            applied: self.0.keys().filter(|it| !ignored.contains(it)).cloned().collect(),
+            rejected: rejected.map(|it| (it.variable, it.reason)).collect(),
+            has_default_root: root.is_ok_and(|it| it.root.is_none()),
+            certificates: minio_certificates(None),
+            ..MinioSettings::default()
+        };
+        config.iter().for_each(|it| it.describe_for_take_over(&mut settings));
+        Ok(settings)
     }
 
     /// Returns the file with the static key of MinIO's KMS.
@@ -218,7 +243,7 @@ impl MinioVariables {
         let unknown = ignored_minio_variables(self.0.keys().cloned());
         let mut groups: BTreeMap<&'static str, Vec<String>> = BTreeMap::new();
         for name in unusable.map(|(name, _)| name.clone()).chain(unknown) {
-            groups.entry(minio_settings::remedy(&name)).or_default().push(name);
+            groups.entry(minio_remedy(&name)).or_default().push(name);
         }
         groups
     }
@@ -263,26 +288,32 @@ impl MinioVariables {
     }
 }
 
-fn is_match(pattern: &str, name: &str) -> bool {
-    name == pattern || (pattern.ends_with('_') && name.starts_with(pattern))
-}
+impl Config {
+    /// Records which of MinIO's settings this configuration replaces.
+    pub fn describe_for_take_over(&self, settings: &mut MinioSettings) {
+        let s3 = &self.s3;
+        let equivalents: [(bool, &[&str]); 3] = [
+            (s3.listen != super::S3::default().listen, &["MINIO_ADDRESS", "MINIO_INTERFACE"]),
+            (s3.region.is_some(), &["MINIO_REGION", "MINIO_REGION_NAME", "MINIO_SITE_REGION"]),
+            (!s3.abort_uploads_after.is_zero(), &["MINIO_API_STALE_UPLOADS_EXPIRY"]),
+        ];
+        settings.replaced =
+            equivalents.iter().filter(|it| it.0).flat_map(|it| it.1).copied().collect();
+        settings.serves_https = self.has_own_https();
+    }
 
-/// Returns whether a variable in [`UNSUPPORTED`] enables its feature. The value `EC:0` counts as
-/// disabled, because it requests no redundancy.
-fn enables_feature(name: &str, value: &str) -> bool {
-    match name {
-        AUTO_ENCRYPTION | KEY | KEY_FILE | "MINIO_STORAGE_CLASS_COMMENT" => false,
-        ROOT_ACCESS => parse_switch(value) == Some(false),
-        _ => parse_switch(value) != Some(false) && trim_value(value) != "EC:0",
+    /// Returns whether the node serves S3 over HTTPS with a certificate of the operator.
+    #[must_use]
+    pub const fn has_own_https(&self) -> bool {
+        self.s3.tls_listen.is_some() && self.s3.tls_cert.is_some()
     }
 }
 
-pub(super) fn parse_switch(value: &str) -> Option<bool> {
-    match trim_value(value).to_ascii_lowercase().as_str() {
-        "on" | "true" | "t" | "1" | "enabled" => Some(true),
-        "off" | "false" | "f" | "0" | "disabled" => Some(false),
-        _ => None,
-    }
+/// Returns `directory`, or else MinIO's default directory, if MinIO would find a certificate there.
+#[must_use]
+pub fn minio_certificates(directory: Option<PathBuf>) -> Option<PathBuf> {
+    let default = || Some(std::env::home_dir()?.join(".minio/certs"));
+    directory.or_else(default).filter(|it| it.join("public.crt").exists())
 }
 
 /// Adds the `MINIO_*` variables from MinIO's environment file, if that file exists.

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::minio::{MinioError, parse_switch, rejected};
+use quorate_migration::parse_switch;
+
+use super::minio::{MinioError, rejected};
 
 const PREFIX: &str = "MINIO_AUDIT_WEBHOOK_";
 const ENABLE: &str = "MINIO_AUDIT_WEBHOOK_ENABLE";

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use quorate_base::types::trim_value;
+use quorate_migration::parse_switch;
 use quorate_registry::identities::Secret;
 use quorate_registry::{Protocol, Target, TargetUrl};
 
-use super::minio::{MinioError, parse_switch, rejected};
+use super::minio::{MinioError, rejected};
 
 const PREFIX: &str = "MINIO_NOTIFY_WEBHOOK_";
 

@@ -50,7 +50,8 @@ pub use index::Index;
 pub use ldap::Ldap;
 pub use load::ConfigError;
 pub use minio::{
-    DirectoryChoice, MinioError, MinioVariables, ignored_minio_variables, with_minio_env_file,
+    DirectoryChoice, MinioError, MinioVariables, ignored_minio_variables, minio_certificates,
+    with_minio_env_file,
 };
 pub(crate) use minio_notify::disabled_webhooks;
 pub use oidc::{Oidc, OidcIssuer};

@@ -1,10 +1,10 @@
 //! The startup of the importer, and the inputs that a migration takes from a node and its configuration.
 
-use quorate_migration::{Migrator, MinioSettings, OPENER};
+use quorate_migration::{Migrator, OPENER};
 use quorate_registry::identities::Secret;
 use quorate_sync::bucket_import::{ImportError, Importer};
 
-use crate::config::{InitialResources, MinioVariables};
+use crate::config::InitialResources;
 use crate::start::Node;
 
 impl Node {
@@ -25,20 +25,6 @@ impl Node {
             sites: self.placements.get().map(|placements| (self.sites(), &**placements)),
             connector: self.connector(),
             tasks: &self.environment().tasks,
-        })
-    }
-}
-
-impl MinioVariables {
-    /// Returns the settings that a takeover needs.
-    ///
-    /// # Errors
-    /// Returns an error if a variable is invalid.
-    pub fn for_take_over(&self) -> anyhow::Result<MinioSettings> {
-        Ok(MinioSettings {
-            kms_key: self.kms_key()?.map(Secret),
-            compresses: self.compresses(),
-            targets: self.webhooks()?.into_iter().map(|target| target.name).collect(),
         })
     }
 }

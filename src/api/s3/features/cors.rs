@@ -10,7 +10,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_registry::settings::{CorsRequest, CorsRule};
-use quorate_registry::{BucketRecord, Registry};
+use quorate_registry::{BucketRecord, DefaultCors, Registry};
 
 /// The header that names the method of the actual request.
 const REQUEST_METHOD_HEADER: &str = "access-control-request-method";
@@ -76,25 +76,15 @@ impl CrossOriginRequest {
     }
 }
 
-/// Returns the rule that allows every request from `origins`, and exposes every response header.
-pub(crate) fn default_rule(origins: &[String]) -> CorsRule {
-    CorsRule {
-        origins: origins.iter().map(|it| it.trim_end_matches('/').to_ascii_lowercase()).collect(),
-        methods: ["GET", "PUT", "HEAD", "POST", "DELETE"].map(str::to_owned).into(),
-        headers: vec!["*".to_owned()],
-        exposed: vec!["*".to_owned()],
-        ..CorsRule::default()
-    }
-}
-
 /// Returns the rules for a request. A bucket's own configuration replaces the default entirely, so
 /// that its owner can allow fewer origins.
 pub(crate) fn rules_of<'a>(
     bucket: Option<&'a BucketRecord>,
-    default: Option<&'a CorsRule>,
+    default: Option<&'a DefaultCors>,
 ) -> &'a [CorsRule] {
     let own = bucket.map(|it| &it.settings.cors[..]).filter(|rules| !rules.is_empty());
-    own.or(default.map(std::slice::from_ref)).unwrap_or_default()
+    let name = bucket.map_or("", |it| it.name.as_str());
+    own.or_else(|| default?.rule_of(name).map(std::slice::from_ref)).unwrap_or_default()
 }
 
 /// Adds the CORS headers that the bucket's rules allow to `reply`.
@@ -133,7 +123,7 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
 /// no rule allows the request.
 pub(crate) fn preflight(
     registry: &Registry,
-    default: Option<&CorsRule>,
+    default: Option<&DefaultCors>,
     request: &Request,
 ) -> Result<Reply, S3Error> {
     let insufficient = |message| S3Error::with(Code::BadRequest, message);
