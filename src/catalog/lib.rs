@@ -71,9 +71,10 @@ pub use objects::{
 pub use origin::history::{
     Histories, HistoryPage, ImportPlace, MIGRATION_TARGET, OriginVersion, VersionRead, is_migrating,
 };
-pub use origin::listing::{ImportComparison, ImportState};
+pub use origin::listing::ImportState;
 pub use origin::{
-    Origin, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginRead, OriginReader, import_of,
+    Origin, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginRead, OriginReader,
+    attribute_digest, import_of,
 };
 pub use quorate_base::codec::object_checksum::{
     Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind,

@@ -7,16 +7,19 @@ use anyhow::Context as _;
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{
-    BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest, endpoints,
+    BucketImportReport, CancelImportRequest, FinishImportQuery, StartImportReport,
+    StartImportRequest, endpoints,
 };
 use quorate_base::env::{Clock, OsClock};
-use quorate_base::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted, format_seconds};
 use quorate_macros::boxed;
+use quorate_sync::bucket_import::migration::LossKind;
 use quorate_sync::bucket_import::{CancelReport, ImportPhase, ImportStatus, PassCounts};
 
 use super::OutputFormat;
 use super::bucket::parse_byte_limit;
 use super::client::AdminClient;
+use super::migrate::SkipFailed;
 use super::report::{Exit, Report};
 use super::table::{Table, format_time};
 
@@ -72,6 +75,8 @@ enum ImportCommand {
         /// Stop waiting after this time; the comparison continues [default: no limit]
         #[arg(long, value_name = "DURATION", value_parser = crate::value_parsers::seconds::<u64>)]
         timeout: Option<u64>,
+        #[command(flatten)]
+        skip: SkipFailed,
     },
     /// End an import early; objects that were not copied disappear from the bucket
     Cancel {
@@ -117,8 +122,9 @@ pub(super) async fn run(
             render,
         ),
         ImportCommand::Wait { name, timeout } => wait(admin, &name, timeout, output).await,
-        ImportCommand::Finish { name, timeout } => {
-            admin.call(endpoints::FINISH_IMPORT, [&name], &()).await?;
+        ImportCommand::Finish { name, timeout, skip } => {
+            let accept = Some(LossKind::names(&skip.kinds()?)).filter(|it| !it.is_empty());
+            admin.call(endpoints::FINISH_IMPORT, [&name], &FinishImportQuery { accept }).await?;
             wait(admin, &name, timeout, output).await
         }
         ImportCommand::Cancel { name, force } => {
@@ -159,6 +165,19 @@ fn amount(objects: u64, bytes: u64) -> String {
     format!("{} in {}", ByteCount(bytes), counted(objects, "object"))
 }
 
+fn progress(status: &ImportStatus) -> String {
+    let Some((objects, bytes)) = status.total_objects.zip(status.total_bytes) else {
+        return if status.state.has_ended() { "-" } else { "counting" }.to_owned();
+    };
+    let time = status.remaining_seconds.map(|it| format!(", about {} left", format_seconds(it)));
+    format!(
+        "{} of {}{}",
+        ByteCount(status.done_bytes),
+        amount(objects, bytes),
+        time.unwrap_or_default()
+    )
+}
+
 fn render_start(report: &StartImportReport) -> String {
     let ImportStatus { bucket, target, .. } = &report.status;
     let mut text = match (report.created, &report.owner) {
@@ -184,13 +203,13 @@ fn render_list(all: &[BucketImportReport]) -> String {
         return "There are no imports.\nNext: quorate bucket import NAME --from TARGET\n"
             .to_owned();
     }
-    let mut table = Table::new(&["Bucket", "Origin", "State", ">Copied", "Started", "Problem"]);
+    let mut table = Table::new(&["Bucket", "Origin", "State", ">Progress", "Started", "Problem"]);
     for BucketImportReport { status, .. } in all {
         table.row([
             status.bucket.clone(),
             status.target.clone(),
             status.state.name().to_owned(),
-            amount(status.copied_objects, status.copied_bytes),
+            progress(status),
             format_time(status.started_unix_ms),
             status.obstacle().unwrap_or_else(|| "-".to_owned()),
         ]);
@@ -213,6 +232,7 @@ fn render(BucketImportReport { status, warnings }: &BucketImportReport) -> Strin
         ("Started", Some(format_time(status.started_unix_ms))),
         ("Ended", status.ended_unix_ms.map(format_time)),
         ("Bandwidth", status.options.bandwidth.map(|rate| format!("{}/s", ByteCount(rate)))),
+        ("Progress", (!state.has_ended()).then(|| progress(status))),
         ("Copied", Some(amount(status.copied_objects, status.copied_bytes) + " in the background")),
         ("This pass", (!state.has_ended()).then(|| render_pass(&status.current_pass))),
         ("Last pass", status.last_pass.as_ref().map(render_pass)),
@@ -232,7 +252,9 @@ fn render(BucketImportReport { status, warnings }: &BucketImportReport) -> Strin
         }
         ImportPhase::Ready => format!("Next: quorate bucket import finish {bucket}\n"),
         _ if status.obstacle().is_some() => {
-            format!("Next: resolve the problem, then run: quorate bucket import finish {bucket}\n")
+            format!(
+                "Next: resolve the problem, or accept it with --skip-failed, and run: quorate bucket import finish {bucket}\n"
+            )
         }
         _ => format!("Next: quorate bucket import wait {bucket}\n"),
     }

@@ -13,11 +13,12 @@ use quorate_network::client::outbound::HyperConnector;
 use quorate_store::{FileSystem, space_of};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    BucketSurvey, DirectoryKind, SourceSpec, SurveyDepth,
+    BucketSurvey, DirectoryKind, Leftovers, SourceSpec, SurveyDepth,
 };
 
 use super::drives::reserve;
 use super::inventory::{Inventory, Readers};
+use super::minio_config::MinioSettings;
 
 /// The raw bytes for each 60 bytes of an object on a server with 1, 2, 3, 4, 5, and more disks.
 const RAW_SIXTIETHS: [u64; 6] = [60, 120, 180, 120, 100, 90];
@@ -42,6 +43,8 @@ pub struct CheckReport {
     pub plan: MigrationPlan,
     /// The objects of each bucket.
     pub buckets: Vec<BucketSurvey>,
+    /// The files outside the buckets that no version accounts for.
+    pub leftovers: Leftovers,
     /// The space on MinIO's drives, or `None` for another source.
     pub space: Option<SpaceEstimate>,
 }
@@ -72,20 +75,24 @@ fn estimate(paths: &[PathBuf], buckets: &[BucketSurvey]) -> SpaceEstimate {
     }
 }
 
-/// Examines a source for a cluster that has these event `targets`, and calls `report` as it advances.
+/// Examines the `selected` buckets of a source, or all of them, and calls `report` as it advances.
 ///
 /// # Errors
 /// Returns an error if the source cannot be opened or listed.
 #[boxed]
 pub async fn check(
     mut spec: SourceSpec,
-    (targets, depth): (&[String], SurveyDepth),
+    (environment, selected, depth): (&MinioSettings, &[String], SurveyDepth),
     (clock, tasks): (Arc<dyn Clock>, Arc<dyn Tasks>),
     report: &(dyn Fn(&BucketSurvey) + Sync),
 ) -> Result<CheckReport, ImportError> {
     let readers =
         Readers { connector: Arc::new(HyperConnector::new(Arc::clone(&clock))), clock, tasks };
-    let (mut inventory, source) = Inventory::read(&mut spec, "minioadmin", &readers).await?;
+    let (mut inventory, source) =
+        Inventory::read(&mut spec, ("minioadmin", selected), &readers).await?;
+    inventory.check_selection()?;
+    inventory
+        .judge_config(Some(environment).filter(|_| spec.kind() == Some(DirectoryKind::Drives)));
     let mut buckets = Vec::new();
     for bucket in &inventory.buckets {
         buckets.push(
@@ -100,5 +107,7 @@ pub async fn check(
         }
         _ => None,
     };
-    Ok(CheckReport { plan: inventory.plan(targets), buckets, space })
+    let (plan, leftovers) =
+        (inventory.plan(&environment.targets, &[]), source.leftovers("").await?);
+    Ok(CheckReport { plan, buckets, leftovers, space })
 }

@@ -8,23 +8,22 @@ use serde_json::Value;
 use quorate_admin::admin_api::{IamPlan, MigrationPlan, RejectedEntity, StartMigrationRequest};
 use quorate_admin::backend::rejected_identities;
 use quorate_base::codec::murmur128;
-use quorate_base::env::{Clock, OsEntropy, Tasks, UnixMillis, blocking, log};
-use quorate_base::types::counted;
+use quorate_base::env::{Clock, OsEntropy, Tasks, UnixMillis, blocking};
+use quorate_base::types::{SortedMap, SortedSet};
 use quorate_macros::boxed;
 use quorate_minio::iam_export::Export;
-use quorate_minio::{METADATA_DIRECTORY, remove_installation};
 use quorate_network::client::outbound::Connector;
 use quorate_registry::identities::Secret;
 use quorate_registry::{RemoteBucket, Target};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    Directory, DirectoryKind, DirectoryOpener, DirectorySpec, Source, SourceSpec,
+    Directory, DirectoryKind, DirectoryOpener, DirectorySpec, LossKind, Source, SourceSpec,
 };
 
-use super::bucket_plan::{BucketPlan, Dialect};
-use super::drives::{DriveDirectory, import_error};
+use super::bucket_plan::BucketPlan;
+use super::drives::{DriveDirectory, remove};
+use super::minio_config::MinioConfig;
 use super::salvaged::{SUMMARY_FILE, SalvagedDirectory, read_file};
-use super::take_over::OWN_DIRECTORY;
 
 /// The functions through which the importer reaches directories.
 pub const OPENER: DirectoryOpener = DirectoryOpener {
@@ -40,20 +39,24 @@ pub const OPENER: DirectoryOpener = DirectoryOpener {
     remove,
 };
 
-/// Removes MinIO's files from the drives on which this server runs.
-fn remove(spec: &DirectorySpec, buckets: &[String], kept: &[String]) -> Result<(), ImportError> {
-    let is_own = |drive: &PathBuf| drive.join(OWN_DIRECTORY).is_dir();
-    let (own, others): (Vec<PathBuf>, Vec<PathBuf>) = spec.paths.iter().cloned().partition(is_own);
-    if own.is_empty() {
-        let reason = "cannot reach the drives that were taken over; start their server";
-        return Err(ImportError::Unavailable(reason.to_owned()));
+/// Returns a digest of a document. That of JSON ignores the order of arrays, which MinIO varies.
+pub(super) fn digest(document: &[u8]) -> u64 {
+    fn of_json(value: &Value) -> u64 {
+        let text = match value {
+            Value::Array(items) => {
+                format!("[{}", items.iter().map(of_json).fold(0, u64::wrapping_add))
+            }
+            Value::Object(fields) => {
+                let field = |(name, it): (&String, &Value)| {
+                    murmur128(format!("{name}:{}", of_json(it)).as_bytes()) as u64
+                };
+                format!("{{{}", fields.iter().map(field).fold(0, u64::wrapping_add))
+            }
+            plain => plain.to_string(),
+        };
+        murmur128(text.as_bytes()) as u64
     }
-    remove_installation(&own, &spec.id, buckets, kept).map_err(import_error)?;
-    let remains = |drive: &&PathBuf| kept.is_empty() && drive.join(METADATA_DIRECTORY).exists();
-    for drive in others.iter().chain(own.iter().filter(remains)) {
-        log::warn!("MinIO's files may remain on '{}'; remove them by hand", drive.display());
-    }
-    Ok(())
+    serde_json::from_slice(document).map_or_else(|_| murmur128(document) as u64, |it| of_json(&it))
 }
 
 pub(super) enum OpenDirectory {
@@ -146,53 +149,68 @@ pub(super) struct Inventory {
     pub(super) omitted: Vec<String>,
     pub(super) identities: Option<IamPlan>,
     /// The parts outside the buckets and identities that cannot be kept.
-    pub(super) not_kept: Vec<String>,
+    pub(super) not_kept: Vec<(LossKind, String)>,
     pub(super) notes: Vec<String>,
-    /// Whether the source compresses objects.
-    pub(super) compresses: bool,
+    pub(super) config: MinioConfig,
+    /// The regions of the buckets that are not in that of the source.
+    pub(super) regions: SortedMap<String, String>,
+    /// The digests by which later changes of the source are noticed, by subject.
+    pub(super) fingerprints: SortedMap<String, u32>,
+    /// The only buckets to read, or nothing for all.
+    selected: Vec<String>,
     now: UnixMillis,
 }
 
 impl Inventory {
+    /// Returns an empty inventory of the `selected` buckets, or of all.
+    pub(super) fn new(selected: &[String], now: UnixMillis) -> Self {
+        Self { selected: selected.to_vec(), now, ..Self::default() }
+    }
+
     /// Opens a source, completes `spec` with its identity, and reads it. `root` is the name of MinIO's
     /// root user, unless `spec` has one.
     #[boxed]
     pub(super) async fn read(
         spec: &mut SourceSpec,
-        root: &str,
+        (root, selected): (&str, &[String]),
         readers: &Readers,
     ) -> Result<(Self, Source), ImportError> {
         let Readers { connector, clock, tasks } = readers;
-        let (now, root) = (clock.wall(), root.to_owned());
-        match spec {
+        let (mut inventory, root) = (Self::new(selected, clock.wall()), root.to_owned());
+        let source = match spec {
             SourceSpec::Server(target) => {
-                let (source, mut inventory) =
-                    (Source::server(target, connector, clock)?, Self { now, ..Self::default() });
-                let root = target.s3.as_ref().map_or(&root, |it| &it.access_key_id);
-                inventory.read_server(&source, root).await?;
-                Ok((inventory, source))
+                let (source, key) = (Source::server(target, connector, clock)?, target.s3.as_ref());
+                let (root, secret) =
+                    key.map_or((&*root, ""), |it| (&it.access_key_id, &it.secret_access_key.0));
+                inventory.read_server(&source, root, secret).await?;
+                source.with_regions(&inventory.regions)
             }
             SourceSpec::Directory(directory) => {
                 let mut own = directory.clone();
-                let read = blocking(tasks, move || {
-                    Self::of_directory(&mut own, &root, now).map(|it| (it, own))
-                })
-                .await;
+                let read = move || {
+                    inventory.read_directory(&mut own, &root).map(|it| (inventory, own, it))
+                };
                 let stopped =
                     || Err(ImportError::Unavailable("this node is shutting down".to_owned()));
-                let ((inventory, opened), completed) = read.unwrap_or_else(stopped)?;
-                *directory = completed;
-                Ok((inventory, Source::directory(opened, Arc::clone(tasks))))
+                let opened;
+                (inventory, *directory, opened) =
+                    blocking(tasks, read).await.unwrap_or_else(stopped)?;
+                Source::directory(opened, Arc::clone(tasks))
             }
+        };
+        for plan in &inventory.buckets {
+            let subject = format!("the settings of the bucket '{}'", plan.name);
+            inventory.fingerprints.insert(subject, plan.digest as u32);
         }
+        Ok((inventory, source))
     }
 
     /// Works like [`Inventory::read`] for directories, and blocks.
-    pub(super) fn of_directory(
+    pub(super) fn read_directory(
+        &mut self,
         spec: &mut DirectorySpec,
         root: &str,
-        now: UnixMillis,
-    ) -> Result<(Self, Arc<dyn Directory>), ImportError> {
+    ) -> Result<Arc<dyn Directory>, ImportError> {
         let is_export =
             |path: &Path| ["report.jsonl", SUMMARY_FILE].iter().any(|it| path.join(it).is_file());
         if spec.kind == DirectoryKind::Drives
@@ -200,82 +218,61 @@ impl Inventory {
         {
             spec.kind = DirectoryKind::Salvaged;
         }
-        let (opened, mut inventory) = (OpenDirectory::of(spec)?, Self { now, ..Self::default() });
+        let opened = OpenDirectory::of(spec)?;
         spec.id = opened.id()?;
         match &opened {
             OpenDirectory::Drives(directory) => {
                 let given = spec.root.as_ref().and_then(|it| it.0.split(':').next());
-                inventory.read_drives(directory, given.unwrap_or(root))?;
+                self.read_drives(directory, given.unwrap_or(root))?;
             }
-            OpenDirectory::Salvaged(directory) => inventory.read_salvaged(directory)?,
+            OpenDirectory::Salvaged(directory) => self.read_salvaged(directory)?,
         }
-        Ok((inventory, opened.shared()))
+        Ok(opened.shared())
     }
 
-    fn read_drives(&mut self, directory: &DriveDirectory, root: &str) -> Result<(), ImportError> {
-        let drives = &directory.drives;
-        self.notes.extend(drives.warnings().iter().map(|it| format!("Warning: {it}.")));
-        let identities = drives
-            .identities()
-            .map_err(|error| ImportError::Invalid(format!("{:#}", error.root_cause())))?;
-        self.add_identities(identities, root);
-        for subsystem in drives.enabled_subsystems().map_err(import_error)? {
-            match subsystem.as_str() {
-                "compression" => self.compresses = true,
-                _ => self.not_kept.push(format!(
-                    "MinIO's configuration of '{subsystem}': set it up again in Quorate"
-                )),
-            }
-        }
-        for name in directory.bucket_names()? {
-            let Some(mut plan) = self.plan_of(&name) else { continue };
-            match drives.bucket_documents(&name) {
-                Ok(documents) => documents
-                    .iter()
-                    .for_each(|(resource, it)| plan.add(resource, it, Dialect::Minio)),
-                Err(error) => {
-                    // Versioning keeps whatever history the bucket has.
-                    plan.versioning = quorate_registry::Versioning::Enabled;
-                    plan.drop_setting("settings", &error.to_string());
-                }
-            }
-            self.buckets.push(plan);
-        }
-        Ok(())
+    /// Lists something that cannot be kept, with the reason.
+    pub(super) fn lose(&mut self, kind: LossKind, what: String) {
+        self.not_kept.push((kind, what));
     }
 
-    fn read_salvaged(&mut self, directory: &SalvagedDirectory) -> Result<(), ImportError> {
-        for bucket in &directory.buckets {
-            if let Some(mut plan) = self.plan_of(&bucket.name) {
-                plan.add_salvaged(bucket.clone());
-                self.buckets.push(plan);
-            }
-        }
-        let summary: Value =
-            serde_json::from_slice(&read_file(&directory.root.join(SUMMARY_FILE))?)
-                .unwrap_or_default();
-        let gaps = summary["incomplete"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        self.notes.extend(gaps.map(|reason| format!("Keys may be missing: {reason}.")));
-        let uncertain = summary["uncertain"].as_u64().filter(|count| *count > 0);
-        self.notes.extend(uncertain.map(|it| {
-            format!("The export has {} that may be outdated or deleted.", counted(it, "item"))
-        }));
-        self.notes
-            .push("An object that had a client's key (SSE-C) gets SSE-S3 instead.".to_owned());
-        self.notes.push("Identities need 'quorate cluster import', and key-value entries need 'quorate kv import'.".to_owned());
-        Ok(())
+    /// Adds a document to the digest of `subject`.
+    pub(super) fn fingerprint(&mut self, subject: &str, document: &[u8]) {
+        let sum = self.fingerprints.entry(subject.to_owned()).or_default();
+        *sum = sum.wrapping_add(digest(document) as u32);
     }
 
-    /// Returns an empty plan for a bucket, unless its name is invalid.
+    /// Fails if a selected bucket does not exist.
+    pub(super) fn check_selection(&self) -> Result<(), ImportError> {
+        let is_known = |name: &&String| {
+            self.omitted.contains(name) || self.buckets.iter().any(|it| it.name.as_str() == *name)
+        };
+        let missing = self.selected.iter().find(|it| !is_known(it));
+        missing.map_or(Ok(()), |it| {
+            Err(ImportError::Invalid(format!("the source has no bucket '{it}'")))
+        })
+    }
+
+    /// Returns an empty plan for a bucket, unless it is not selected or its name is invalid.
     pub(super) fn plan_of(&mut self, name: &str) -> Option<BucketPlan> {
+        if !self.selected.is_empty() && !self.selected.iter().any(|it| it == name) {
+            self.omitted.push(name.to_owned());
+            return None;
+        }
         let parsed = name.parse().inspect_err(|error| {
             self.omitted.push(name.to_owned());
-            self.not_kept.push(format!("the bucket '{name}' with its objects: {error}"));
+            self.lose(LossKind::Buckets, format!("the bucket '{name}' with its objects: {error}"));
         });
         parsed.ok().map(BucketPlan::new)
     }
 
     pub(super) fn add_identities(&mut self, export: Export, root: &str) {
+        let files = serde_json::to_value(&export).unwrap_or_default();
+        for (name, entities) in files.as_object().into_iter().flatten() {
+            self.fingerprint(
+                &format!("the {}", name.replace('_', " ")),
+                entities.to_string().as_bytes(),
+            );
+        }
         let mut plan = IamPlan::new(export, root);
         loop {
             let known = plan.skipped.len();
@@ -287,14 +284,17 @@ impl Inventory {
         self.identities = Some(plan);
     }
 
-    /// Summarizes the inventory for a cluster that has these event `targets`.
-    pub(super) fn plan(&mut self, targets: &[String]) -> MigrationPlan {
+    /// Summarizes the inventory for a cluster that has these event `targets`, and an operator who has
+    /// `accepted` these losses.
+    pub(super) fn plan(&mut self, targets: &[String], accepted: &[LossKind]) -> MigrationPlan {
         self.buckets.iter_mut().for_each(|bucket| bucket.require_targets(targets));
         let entity = |RejectedEntity { kind, name, reason }: &RejectedEntity| {
-            format!("the {} '{name}': {reason}", kind.noun())
+            (LossKind::Access, format!("the {} '{name}': {reason}", kind.noun()))
         };
         let skipped = self.identities.iter().flat_map(|it| &it.skipped).map(entity);
         let settings = self.buckets.iter().flat_map(|it| it.not_kept.clone());
+        let losses: Vec<_> = self.not_kept.iter().cloned().chain(settings).chain(skipped).collect();
+        let kinds: SortedSet<LossKind> = losses.iter().map(|it| it.0).collect();
         let count = |IamPlan { request: it, .. }: &IamPlan| {
             it.users.len() + it.groups.len() + it.policies.len() + it.access_keys.len()
         };
@@ -303,7 +303,11 @@ impl Inventory {
             started: false,
             buckets: self.buckets.iter().map(|it| it.name.to_string()).collect(),
             identities: self.identities.as_ref().map_or(0, count) as u64,
-            not_kept: self.not_kept.iter().cloned().chain(settings).chain(skipped).collect(),
+            not_kept: losses
+                .iter()
+                .map(|(kind, it)| format!("{it} [{}]", LossKind::names(&[*kind])))
+                .collect(),
+            unaccepted: kinds.iter().copied().filter(|it| !accepted.contains(it)).collect(),
             notes: self.notes.iter().cloned().chain([always.to_owned()]).collect(),
         }
     }

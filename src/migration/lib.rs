@@ -7,9 +7,12 @@
 //! 4. A server that takes drives over serves no S3 request until all imports have started.
 
 mod bucket_plan;
+mod changed_settings;
 mod check;
 mod drives;
 mod inventory;
+mod minio_config;
+mod minio_rules;
 mod salvaged;
 mod server_settings;
 mod start;
@@ -17,6 +20,8 @@ mod take_over;
 
 pub use check::{CheckReport, SpaceEstimate, check};
 pub use inventory::{OPENER, source_of};
+pub use minio_config::{COMPRESSION_SWITCHES, MinioSettings, https_remedy};
+pub use minio_rules::{minio_remedy, parse_switch, requests_feature};
 pub use salvaged::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
 pub use start::Migrator;
-pub use take_over::{MIGRATION_GUIDE, MinioSettings, OWN_DIRECTORY, TakeOver};
+pub use take_over::{MIGRATION_GUIDE, OWN_DIRECTORY, TakeOver};

@@ -14,6 +14,7 @@ use quorate_minio::{Drives, ServerConfig, Setting};
 use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 use quorate_registry::identities::Secret;
+use quorate_registry::settings::{DefaultKey, SettingsChange};
 use quorate_registry::{Registry, RegistryError};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::LossKind;
@@ -164,6 +165,9 @@ impl Inventory {
         self.keep_origins(value(CORS).unwrap_or("*"));
         self.list_lost_settings(&all, node);
         self.judge_environment(node);
+        if node.kms_key.is_some() || settings.is_none() {
+            self.list_public_kms(value("MINIO_KMS_AUTO_ENCRYPTION").and_then(parse_switch));
+        }
         if value(ROOT_ACCESS).is_some_and(|it| requests_feature(ROOT_ACCESS, it)) {
             self.disable_root_keys();
         }
@@ -197,6 +201,29 @@ impl Inventory {
         }
         for (kind, remedy, labels) in groups {
             self.lose(kind, format!("MinIO's configuration of {}: {remedy}", labels.join(", ")));
+        }
+    }
+
+    /// Names the public buckets, in which MinIO also serves SSE-KMS objects to anonymous requests.
+    fn list_public_kms(&mut self, encrypts_all: Option<bool>) {
+        let reason =
+            "SSE-KMS objects need a signature here, as in Amazon S3; copy them with SSE-S3";
+        for plan in &mut self.buckets {
+            let (mut is_public, mut uses_kms) = (false, encrypts_all == Some(true));
+            for change in &plan.changes {
+                match change {
+                    SettingsChange::PolicyAsGiven(policy, _) => is_public = policy.is_public(),
+                    SettingsChange::Encryption(Some(it)) => {
+                        uses_kms = it.under != DefaultKey::Cluster
+                    }
+                    _ => {}
+                }
+            }
+            if is_public && uses_kms {
+                plan.drop_setting(LossKind::Access, "anonymous reads", reason);
+            } else if is_public {
+                self.notes.push(format!("The bucket '{}' is public, but {reason}.", plan.name));
+            }
         }
     }
 

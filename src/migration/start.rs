@@ -5,25 +5,26 @@ use std::sync::Arc;
 use quorate_admin::admin_api::{IamPlan, MigrationPlan, StartMigrationRequest};
 use quorate_admin::backend::import_identities;
 use quorate_base::env::{Tasks, log};
-use quorate_base::types::SortedMap;
+use quorate_base::types::{SortedMap, SortedSet};
 use quorate_catalog::{Catalog, ListVersions, import_of, is_migrating, key_name_of_id};
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
 use quorate_registry::settings::{
-    BucketSettings, DefaultEncryption, DefaultKey, NotificationRule, Purpose, SettingsChange,
-    SubscriptionRules,
+    BucketSettings, DefaultEncryption, DefaultKey, NotificationRule, Ownership, Purpose,
+    SettingsChange, SubscriptionRules,
 };
 use quorate_registry::{
     BucketRecord, CompressionMode, CreateBucket, Credential, OwnerId, Registry, RegistryError,
     TargetKind, Versioning, parse_target_arn,
 };
-use quorate_sync::bucket_import::migration::{Migration, SourceSpec, Stage};
+use quorate_sync::bucket_import::migration::{LossKind, Migration, SourceSpec, Stage};
 use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
 use super::inventory::{Inventory, Readers, source_of};
+use super::minio_config::MinioSettings;
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
@@ -33,9 +34,11 @@ const NOT_KEPT_MAX: usize = 200;
 pub(super) struct StartOptions {
     pub(super) owner: Option<String>,
     pub(super) bandwidth: Option<u64>,
-    pub(super) skips_unsupported: bool,
-    /// Whether the buckets compress their objects even if the source's stored settings do not say so.
-    pub(super) compresses: bool,
+    pub(super) accepted: Vec<LossKind>,
+    /// The only buckets to migrate, or nothing for all.
+    pub(super) buckets: Vec<String>,
+    /// The environment of MinIO, for a takeover.
+    pub(super) environment: Option<MinioSettings>,
 }
 
 fn conflict<T>(reason: String) -> Result<T, ImportError> {
@@ -126,18 +129,22 @@ impl Migrator<'_> {
         let source = source_of(&request)?.or(stored);
         let source = source
             .ok_or_else(|| ImportError::Invalid("name the source of the migration".to_owned()))?;
-        let StartMigrationRequest { owner, bandwidth, skip_unsupported, .. } = request;
+        let StartMigrationRequest {
+            owner, bandwidth, skip_unsupported, mut accept, buckets, ..
+        } = request;
+        accept.extend(skip_unsupported.then_some(LossKind::Settings));
         let bandwidth = bandwidth.filter(|rate| *rate > 0);
-        self.start_from(
-            source,
-            &StartOptions {
-                owner,
-                bandwidth,
-                skips_unsupported: skip_unsupported,
-                compresses: false,
-            },
-        )
-        .await
+        let options =
+            StartOptions { owner, bandwidth, accepted: accept, buckets, environment: None };
+        self.start_from(source, &options).await
+    }
+
+    pub(super) fn readers(&self) -> Readers {
+        Readers {
+            connector: Arc::clone(&self.connector),
+            clock: Arc::clone(&self.catalog.coordinator().context().clock),
+            tasks: Arc::clone(self.tasks),
+        }
     }
 
     /// Starts a migration, or adds the new buckets of the current one's source.
@@ -149,31 +156,49 @@ impl Migrator<'_> {
     ) -> Result<MigrationPlan, ImportError> {
         let (importer, registry) = (self.importer, self.registry());
         let owner = owner_of(registry, options.owner.as_deref())?;
-        let readers = Readers {
-            connector: Arc::clone(&self.connector),
-            clock: Arc::clone(&self.catalog.coordinator().context().clock),
-            tasks: Arc::clone(self.tasks),
-        };
+        let (stored, mut selected) = (importer.migration()?, options.buckets.clone());
+        match stored.as_ref().filter(|it| it.stage < Stage::Removing) {
+            Some(current) if current.selected.is_empty() => selected.clear(),
+            current => selected.extend(current.iter().flat_map(|it| it.selected.clone())),
+        }
+        selected = SortedSet::from_iter(selected).into_iter().collect();
         let (mut inventory, _) =
-            Inventory::read(&mut source, &owner.access_key_id, &readers).await?;
-        let stored = importer.migration()?;
+            Inventory::read(&mut source, (&owner.access_key_id, &selected), &self.readers())
+                .await?;
+        inventory.check_selection()?;
+        inventory.judge_config(options.environment.as_ref());
+        self.check_owners(&mut inventory);
         let earlier = continued(stored.as_deref(), &mut source)?;
         if let Some(earlier) = &earlier {
             inventory.buckets.retain(|plan| !earlier.buckets.contains(&plan.name.to_string()));
         }
         if earlier.as_ref().is_some_and(|it| it.stage == Stage::Running) {
-            (inventory.identities, inventory.not_kept) = (None, Vec::new());
+            (inventory.identities, inventory.config) = <_>::default();
+            let known = earlier.iter().flat_map(|it| &it.not_kept);
+            inventory.not_kept.retain(|(kind, what)| {
+                *kind == LossKind::Buckets && !known.clone().any(|it| it.starts_with(what))
+            });
         }
         self.check_identities(inventory.identities.as_mut(), &owner.owner).await?;
         let targets = registry.targets().into_iter().filter(|it| it.kind() != TargetKind::S3);
-        let plan = inventory.plan(&targets.map(|it| it.name.clone()).collect::<Vec<_>>());
-        if !plan.not_kept.is_empty() && !options.skips_unsupported {
+        let plan = inventory
+            .plan(&targets.map(|it| it.name.clone()).collect::<Vec<_>>(), &options.accepted);
+        if !plan.unaccepted.is_empty() {
             return Ok(plan);
         }
         for bucket in &inventory.buckets {
-            self.check_destination(bucket, earlier.as_ref(), &owner.owner).await?;
+            self.check_destination(
+                bucket,
+                earlier.as_ref(),
+                bucket.owner.as_ref().unwrap_or(&owner.owner),
+            )
+            .await?;
         }
-        let record = self.record_of(source, earlier, &plan);
+        let mut record = Migration { selected, ..self.record_of(source, earlier, &plan) };
+        record.regions.extend(inventory.regions.clone());
+        for (subject, digest) in &inventory.fingerprints {
+            record.fingerprints.entry(subject.clone()).or_insert(*digest);
+        }
         let store = |current: &mut Option<Migration>| match current.as_ref() == stored.as_deref() {
             true => {
                 *current = Some(record.clone());
@@ -226,6 +251,19 @@ impl Migrator<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Lists the buckets whose accounts do not exist here, if they would all get one owner.
+    fn check_owners(&self, inventory: &mut Inventory) {
+        let owners: SortedSet<_> =
+            inventory.buckets.iter().filter_map(|it| Some(it.owner.clone()?.0)).collect();
+        for plan in &mut inventory.buckets {
+            let missing = plan.owner.take_if(|it| self.registry().credential_of(it).is_none());
+            if missing.is_some() && owners.len() > 1 {
+                let reason = "its account does not exist here; run 'quorate cluster import' first";
+                plan.drop_setting(LossKind::Access, "owner", reason);
+            }
+        }
     }
 
     /// Skips the identities that conflict with those of the cluster.
@@ -286,9 +324,10 @@ impl Migrator<'_> {
         options: &StartOptions,
     ) -> Result<(), ImportError> {
         let (importer, registry) = (self.importer, self.registry());
+        inventory.config.apply(registry).await?;
         for plan in &inventory.buckets {
-            let bucket = self.create_migrated(plan, owner).await?;
-            if inventory.compresses || options.compresses {
+            let bucket = self.create_migrated(plan, plan.owner.as_ref().unwrap_or(owner)).await?;
+            if inventory.config.compresses {
                 registry.set_compression(&plan.name, CompressionMode::On).await?;
             }
             importer.migrate_bucket(&bucket, plan.versioning, options.bandwidth).await?;
@@ -354,6 +393,11 @@ impl Migrator<'_> {
                 registry.create_key(&name).await?;
             }
             bucket = registry.change_settings(&bucket, change.clone()).await?;
+        }
+        // During a held upgrade, a bucket without this rule still heeds the ACLs of uploads.
+        if bucket.settings.ownership.is_none() && bucket.settings.heeds_object_acls() {
+            let off = SettingsChange::Ownership(Some(Ownership::BucketOwnerEnforced));
+            bucket = registry.change_settings(&bucket, off).await?;
         }
         self.subscribe_migrated(bucket, &plan.notifications).await
     }

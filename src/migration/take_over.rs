@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 
-use quorate_base::env::{UnixMillis, blocking, log};
+use quorate_admin::admin_api::MigrationPlan;
+use quorate_base::env::{UnixMillis, blocking, deadline_in, log, timeout_at};
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_macros::boxed;
 use quorate_registry::identities::Secret;
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    DirectoryKind, DirectorySpec, Losses, Migration, SourceSpec, Stage,
+    DirectoryKind, DirectorySpec, LossKind, Migration, SourceSpec, Stage,
 };
 
+use super::changed_settings::changed;
 use super::inventory::{Inventory, OpenDirectory};
+use super::minio_config::MinioSettings;
 use super::start::{Migrator, StartOptions, continued};
 
 /// The directory in which a node runs on a drive that it has taken over. MinIO ignores it, because no
@@ -25,6 +28,8 @@ pub const OWN_DIRECTORY: &str = ".quorate";
 pub const MIGRATION_GUIDE: &str = "docs/guides/migrating-from-minio.md";
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The time for which a hung drive can delay a restart.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(60);
 const INTERRUPTED: &str = "the takeover of MinIO's drives was interrupted before it created all \
                            buckets; restart the server with --take-over";
 
@@ -33,25 +38,14 @@ const INTERRUPTED: &str = "the takeover of MinIO's drives was interrupted before
 pub struct TakeOver {
     spec: DirectorySpec,
     options: StartOptions,
-    /// The names of the event targets that MinIO's variables define.
-    targets: Vec<String>,
 }
 
-/// The settings with which MinIO ran.
-pub struct MinioSettings {
-    /// The key of its built-in KMS.
-    pub kms_key: Option<Secret>,
-    /// Whether it compressed new objects.
-    pub compresses: bool,
-    /// The names of its event targets.
-    pub targets: Vec<String>,
-}
-
-fn refusal(not_kept: &[String]) -> String {
+fn refusal(plan: &MigrationPlan, accepted: &[LossKind]) -> String {
+    let kinds = LossKind::names(&[accepted, &plan.unaccepted].concat());
     format!(
         "cannot take over MinIO's drives without losing:\n- {}\nNothing of MinIO was changed. Correct \
-         this, or accept it with --skip-unsupported (QUORATE_SKIP_UNSUPPORTED=true); see {MIGRATION_GUIDE}",
-        not_kept.join("\n- ")
+         this, or accept it with --skip-unsupported={kinds} (QUORATE_SKIP_UNSUPPORTED={kinds}); see {MIGRATION_GUIDE}",
+        plan.not_kept.join("\n- ")
     )
 }
 
@@ -59,22 +53,22 @@ impl TakeOver {
     /// Describes the takeover of `drives`.
     #[must_use]
     pub fn new(drives: Vec<PathBuf>, kind: DirectoryKind, settings: MinioSettings) -> Self {
-        let MinioSettings { kms_key, compresses, targets } = settings;
+        let kms_key = settings.kms_key.clone();
         Self {
             spec: DirectorySpec { kind, paths: drives, kms_key, ..DirectorySpec::default() },
-            options: StartOptions { compresses, ..StartOptions::default() },
-            targets,
+            options: StartOptions { environment: Some(settings), ..StartOptions::default() },
         }
     }
 
-    /// Limits each bucket's background copy to this many bytes per second.
-    pub fn limit(&mut self, bandwidth: Option<u64>) {
-        self.options.bandwidth = bandwidth.filter(|rate| *rate > 0);
+    /// Returns the environment in which MinIO ran.
+    pub fn settings_mut(&mut self) -> &mut MinioSettings {
+        self.options.environment.get_or_insert_default()
     }
 
-    /// Accepts the loss of the settings and identities that cannot be kept.
-    pub const fn skip_unsupported(&mut self) {
-        self.options.skips_unsupported = true;
+    /// Limits each bucket's background copy to this many bytes per second, and accepts these losses.
+    pub fn set_options(&mut self, bandwidth: Option<u64>, accepted: Vec<LossKind>) {
+        (self.options.bandwidth, self.options.accepted) =
+            (bandwidth.filter(|it| *it > 0), accepted);
     }
 
     /// Adds the root credential as `USER:PASSWORD`. Old releases of MinIO encrypted their identities
@@ -101,16 +95,14 @@ impl TakeOver {
                 used.display()
             );
         }
-        let mut spec = self.clone().with_root(root).spec;
-        let read = Inventory::of_directory(&mut spec, "minioadmin", now);
-        let plan = read
-            .map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?
-            .0
-            .plan(&self.targets);
-        ensure!(
-            plan.not_kept.is_empty() || self.options.skips_unsupported,
-            refusal(&plan.not_kept)
-        );
+        let (mut spec, mut inventory) =
+            (self.clone().with_root(root).spec, Inventory::new(&[], now));
+        let read = inventory.read_directory(&mut spec, "minioadmin");
+        read.map_err(|error| anyhow::anyhow!("cannot take over MinIO's drives: {error}"))?;
+        let StartOptions { environment, accepted, .. } = &self.options;
+        inventory.judge_config(environment.as_ref());
+        let plan = inventory.plan(environment.as_ref().map_or(&[], |it| &it.targets), accepted);
+        ensure!(plan.unaccepted.is_empty(), refusal(&plan, accepted));
         plan.not_kept.iter().for_each(|it| log::warn!("the takeover leaves out {it}"));
         plan.notes.iter().for_each(|it| log::info!("{it}"));
         Ok(())
@@ -118,26 +110,65 @@ impl TakeOver {
 }
 
 impl Migrator<'_> {
-    /// Clears `is_closed`, which keeps the S3 port closed, if every bucket of the takeover exists.
-    /// Returns whether the port is open.
-    pub fn open_after_take_over(&self, is_closed: &AtomicBool) -> bool {
-        let migration = self.importer.migration().ok().flatten();
-        let is_started = migration.is_some_and(|it| it.stage != Stage::Preparing);
-        !is_closed.fetch_and(!is_started, Ordering::Relaxed) || is_started
+    /// Clears `is_closed`, which keeps the S3 port closed, if every bucket of the takeover exists, and
+    /// returns whether the port is open. MinIO may have run since the last start, and withdrawn access
+    /// that this cluster still gives, so the call first waits until the operator has resolved that.
+    #[boxed]
+    pub async fn open_after_take_over(&self, is_closed: &AtomicBool) -> bool {
+        let is_takeover =
+            |it: &Migration| it.source.kind().is_some_and(DirectoryKind::is_taken_over);
+        let current = || {
+            self.importer
+                .migration()
+                .ok()
+                .flatten()
+                .filter(|it| it.stage != Stage::Preparing || !is_takeover(it))
+        };
+        let Some(migration) = current().filter(|_| is_closed.load(Ordering::Relaxed)) else {
+            return !is_closed.load(Ordering::Relaxed);
+        };
+        let clock = &*self.catalog.coordinator().context().clock;
+        let read = Box::pin(self.fingerprints(&migration));
+        // MinIO cannot have used drives that cannot be read.
+        let now = match migration.stage {
+            Stage::Running if is_takeover(&migration) => {
+                timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), read).await
+            }
+            _ => None,
+        };
+        let mut reported = Vec::new();
+        while let Some((migration, (now, _))) =
+            current().zip(now.as_ref().and_then(|it| it.as_ref().ok()))
+            && let subjects = changed(&migration, now)
+            && !subjects.is_empty()
+        {
+            if subjects != reported {
+                log::error!(
+                    "the S3 port stays closed, because MinIO has changed {} since the takeover; see 'quorate migrate status'",
+                    subjects.join(", ")
+                );
+            }
+            let record = |stored: &mut Migration| stored.changed = changed(stored, now);
+            drop(self.importer.edit_migration(Stage::Running, &record).await);
+            reported = subjects;
+            clock.sleep(RETRY_DELAY).await;
+        }
+        is_closed.store(false, Ordering::Relaxed);
+        true
     }
 
     /// Starts the migration of a takeover, or waits until another node of the server has done so.
     #[boxed]
     pub async fn take_over(&self, request: Option<&TakeOver>, is_closed: &AtomicBool) {
         let mut reported = None;
-        while !self.open_after_take_over(is_closed) {
+        while !self.open_after_take_over(is_closed).await {
             let is_leader = self.importer.leads_migration();
             let source = |request: &TakeOver| SourceSpec::Directory(request.spec.clone());
             let problem = match request.filter(|_| is_leader) {
                 None if is_leader => Some(INTERRUPTED.to_owned()),
                 Some(it) => match self.start_from(source(it), &it.options).await {
                     Ok(plan) if plan.started => continue,
-                    Ok(plan) => Some(refusal(&plan.not_kept)),
+                    Ok(plan) => Some(refusal(&plan, &it.options.accepted)),
                     Err(error) => Some(format!("cannot take over MinIO's drives yet: {error}")),
                 },
                 None => None,
@@ -151,9 +182,9 @@ impl Migrator<'_> {
         }
     }
 
-    /// Gives a running takeover the drives, the key and the mode of this start.
+    /// Gives a running takeover the drives, the key and the mode of this start, and compares it again.
     #[boxed]
-    pub async fn update_take_over(&self, request: &TakeOver) {
+    pub async fn update_take_over(&self, request: Option<&TakeOver>) {
         let mut is_reported = false;
         while let Err(error) = self.try_to_update(request).await {
             if !std::mem::replace(&mut is_reported, true) {
@@ -163,36 +194,30 @@ impl Migrator<'_> {
         }
     }
 
-    async fn try_to_update(&self, request: &TakeOver) -> Result<(), ImportError> {
+    async fn try_to_update(&self, request: Option<&TakeOver>) -> Result<(), ImportError> {
         let importer = self.importer;
-        let Some(current) = importer.migration()?.filter(|it| it.stage == Stage::Running) else {
+        let Some(current) =
+            importer.migration().ok().flatten().filter(|it| it.stage == Stage::Running)
+        else {
             return Ok(());
         };
-        let mut spec = request.spec.clone();
-        let identify = move || {
-            OpenDirectory::of(&spec)?.id().map(|id| {
-                spec.id = id;
-                SourceSpec::Directory(spec)
-            })
-        };
-        let Some(mut source) = blocking(self.tasks, identify).await.transpose()? else {
-            return Ok(());
-        };
-        continued(Some(&current), &mut source)?;
-        if source != current.source {
-            let update = |stored: &mut Option<Migration>| {
-                stored
-                    .iter_mut()
-                    .filter(|it| it.stage == Stage::Running)
-                    .for_each(|it| it.source = source.clone());
-                Ok(())
+        let mut source = current.source.clone();
+        if let Some(request) = request {
+            let spec = request.spec.clone();
+            let identify =
+                move || OpenDirectory::of(&spec)?.id().map(|id| DirectorySpec { id, ..spec });
+            let Some(spec) = blocking(self.tasks, identify).await.transpose()? else {
+                return Ok(());
             };
-            importer.change_migration(&update).await?;
+            source = SourceSpec::Directory(spec);
+            continued(Some(&current), &mut source)?;
+            importer.edit_migration(Stage::Running, &|it| it.source = source.clone()).await?;
+            self.set_bandwidth(&current, request.options.bandwidth).await?;
         }
-        self.set_bandwidth(&current, request.options.bandwidth).await?;
         // MinIO may have run since the last comparison.
         if source.kind() == Some(DirectoryKind::TakenOver) && importer.leads_migration() {
-            importer.compare_migration(Losses::Refuse).await?;
+            importer.compare_migration(&[]).await?;
+            self.compare_settings(&[]).await?;
         }
         Ok(())
     }

@@ -6,8 +6,8 @@ use std::io::{ErrorKind, Read, Seek};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zip::ZipArchive;
 use zip::result::ZipError;
@@ -26,6 +26,7 @@ pub const BUILT_IN: [(&str, &[&str]); 4] = [
 ];
 
 /// The contents of an export. The maps are keyed by name or by access key ID.
+#[derive(Serialize)]
 pub struct Export {
     /// The policy documents.
     pub policies: BTreeMap<String, Value>,
@@ -44,7 +45,7 @@ pub struct Export {
 }
 
 /// The status of an entity.
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     /// The entity can be used.
@@ -56,7 +57,7 @@ pub enum Status {
 }
 
 /// A user.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct User {
     /// The secret access key.
@@ -66,7 +67,7 @@ pub struct User {
 }
 
 /// A group.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub struct Group {
     /// Whether the entity is enabled.
     pub status: Status,
@@ -75,7 +76,7 @@ pub struct Group {
 }
 
 /// An access key that belongs to a user.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceAccount {
     /// The name of its user.
@@ -100,7 +101,7 @@ pub struct ServiceAccount {
 }
 
 /// The policies that are attached to one user or group.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub struct Mapping {
     /// The policy names, separated by commas.
     pub policy: String,

@@ -16,6 +16,7 @@ use quorate_cluster::tables::{Level, ReplicationError};
 use quorate_macros::boxed;
 use quorate_network::http::Tls;
 use quorate_setup::Setup;
+use quorate_sync::bucket_import::migration::LossKind;
 use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::Notifier;
@@ -146,6 +147,10 @@ impl LocalNode for Node {
         request: StartMigrationRequest,
     ) -> Result<MigrationPlan, ImportError> {
         self.migrator()?.migrate(request).await
+    }
+
+    async fn compare_migrated_settings(&self, accepted: &[LossKind]) -> Result<(), ImportError> {
+        self.migrator()?.compare_settings(accepted).await
     }
 
     async fn apply_setup(

@@ -82,7 +82,8 @@ pub fn smaller(one: Margin, other: Margin) -> Margin {
 
 impl Margins {
     /// Returns the margins of data that any one copy can serve.
-    fn of_copies(durable: Margin, recent_writes: Margin) -> Self {
+    #[must_use]
+    pub fn of_copies(durable: Margin, recent_writes: Margin) -> Self {
         let recent_writes = smaller(durable, recent_writes);
         Self { available: durable, durable, recent_writes, readable: recent_writes }
     }

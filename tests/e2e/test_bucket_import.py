@@ -74,7 +74,9 @@ class Migration:
     def finish(self):
         """Lifts the bandwidth limit, and waits for the end of the import."""
         self.start()
-        status = self.command("wait", self.name, "--timeout", "80")
+        # MinIO may hide keys, so its import waits for the operator.
+        server = self.old.head_bucket(Bucket=self.name)["ResponseMetadata"]["HTTPHeaders"].get("server", "")
+        status = self.command("finish" if server.startswith("MinIO") else "wait", self.name, "--timeout", "80")
         assert status["state"] == "finished", status
         return status
 
@@ -515,3 +517,18 @@ def test_a_transfer_cannot_cut_a_bucket_off_from_its_origin(cluster, origin):
     refusal = it.node.cli("bucket", "set-owner", it.name, Account(it.node).key[0], check=False)
 
     assert refusal.returncode == 1 and "does not admit the new owner" in refusal.stderr
+
+
+def test_the_progress_has_a_total_and_rises(migration):
+    m, seen = migration, []
+    m.fill(*"abcdefgh")
+    m.start("--bandwidth", "2000", "--manual-finish")
+
+    def is_halfway():
+        seen.append(m.command("status", m.name))
+        return 0 < seen[-1]["done_objects"] < 8
+
+    until(is_halfway, 60, lambda: str(seen[-1]))
+    assert (seen[-1]["total_objects"], seen[-1]["total_bytes"]) == (8, 8008) and seen[-1]["remaining_seconds"] > 0
+    assert [it["done_bytes"] for it in seen] == sorted(it["done_bytes"] for it in seen)
+    m.finish()

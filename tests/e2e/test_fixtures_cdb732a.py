@@ -120,7 +120,7 @@ def test_an_unfinished_takeover_finishes_with_every_version(tmp_path: pathlib.Pa
         assert facts["written"] in {json.loads(it)["version_id"] for it in changes}
         server.kill()
 
-        assert report(server.start("--take-over"), "migrate", "finish")["state"] == "finished"
+        assert report(server.start("--take-over"), "migrate", "finish", "--yes")["state"] == "finished"
 
         assert [it for disk in server.disks for it in disk.glob("photos/**/xl.meta")] == []
         assert_same(stored.as_json(contents(s3)), facts["answers"])

@@ -62,15 +62,31 @@ def test_locks_are_kept_and_enforced(cluster: Cluster, new_cluster: Any, request
     m.new.delete_object(**m.at("unlocked", VersionId="null"))
 
 
-def test_a_bucket_without_object_lock_receives_no_locks(cluster: Cluster, new_cluster: Any) -> None:
+def test_locks_are_never_dropped(cluster: Cluster, new_cluster: Any) -> None:
     origin = new_cluster(1)
     m = locked_origin(cluster, origin.nodes[0].endpoint, origin.key)
     m.new.create_bucket(Bucket=m.name)
 
-    assert "object lock" in m.start(*STALLED)["warnings"][0]
+    assert "object lock" in m.command(m.name, "--from", m.name, code=1)
+    m.new.delete_bucket(Bucket=m.name)
     m.finish()
 
-    assert not any(locks(m.new, m).values())
+    assert locks(m.new, m) == LOCKS
+
+
+@pytest.mark.lengthy
+def test_the_bytes_are_kept_if_the_operator_gives_up_a_lock(cluster: Cluster, new_cluster: Any) -> None:
+    account = Account(new_cluster(1).nodes[0])
+    m = locked_origin(cluster, account.node.endpoint, account.key)
+    key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject*"]))
+    m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
+    m.start()
+
+    assert m.command("wait", m.name, "--timeout", "60", code=3)["last_pass"]["failed"] == 3
+    m.command("finish", m.name, "--skip-failed=versions", "--timeout", "60", code=3)
+    assert m.command("finish", m.name, "--skip-failed=attributes", "--timeout", "60")["state"] == "finished"
+
+    assert stored(m.new, m.name) == BODIES
 
 
 def test_an_object_is_not_copied_if_its_lock_is_withheld(cluster: Cluster, new_cluster: Any) -> None:

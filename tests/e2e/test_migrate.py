@@ -53,10 +53,12 @@ def test_a_running_minio_arrives_with_its_identities(new_cluster: Any, tmp_path:
     with Minio(release, [str(tmp_path / "drive")], tmp_path / "minio") as source:
         source.fill(seed=int(release))
         expected = {**contents(source.s3), **permissions(source.endpoint)}
-        checked = migrate(first, "check", source.endpoint, *credentials(ROOT))
+        checked = migrate(first, "check", source.endpoint, *credentials(ROOT), code=3)
         assert [it["name"] for it in checked["buckets"]] == list(BUCKETS)
 
-        migrate(first, "start", source.endpoint, *credentials(ROOT), "--bandwidth", 1)
+        start = ("start", source.endpoint, *credentials(ROOT), "--bandwidth", 1)
+        assert migrate(first, *start, "--skip-unsupported", code=1)["unaccepted"] == ["hidden-keys"]
+        migrate(first, *start, "--skip-unsupported=hidden-keys")
         during = contents(client(second), page_size=3, asks_minio=True)
         assert_same({**during, **permissions(second.endpoint)}, expected)
         third.kill()
@@ -94,10 +96,24 @@ def test_another_cluster_arrives_with_its_version_ids(new_cluster: Any) -> None:
     assert_same(contents(client(new)), expected)
 
 
+def test_selected_buckets_arrive_and_the_others_stay_behind(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    for name in ("first", "second", "third"):
+        client(old).create_bucket(Bucket=name)
+    start = ("start", old.endpoint, *credentials(old.cluster.key), "--bucket")
+
+    assert "no bucket 'fourth'" in new.cli("migrate", *start, "fourth", check=False).stderr
+    assert migrate(new, *start, "first")["buckets"] == ["first"]
+    assert migrate(new, "start")["buckets"] == []
+    assert migrate(new, "start", "--bucket", "third")["buckets"] == ["third"]
+
+    assert migrate(new, "finish")["incomplete_buckets"] == ["second"]
+
+
 def test_late_changes_at_the_source_block_the_finish(new_cluster: Any) -> None:
     old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
     client(old).create_bucket(Bucket="photos")
-    for key in ("deleted", "kept", "replaced", "revived"):
+    for key in ("deleted", "kept", "replaced", "revived", "tagged"):
         client(old).put_object(Bucket="photos", Key=key, Body=data(1, MIB))
     migrate(new, "start", old.endpoint, *credentials(old.cluster.key))
     assert migrate(new, "status", "--wait")["state"] == "ready"
@@ -105,11 +121,14 @@ def test_late_changes_at_the_source_block_the_finish(new_cluster: Any) -> None:
     end_second()
 
     client(old).delete_object(Bucket="photos", Key="deleted")
+    for s3, key in ((client(old), "tagged"), (client(new), "kept")):
+        s3.put_object_tagging(Bucket="photos", Key=key, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     for key in ("replaced", "revived"):
         client(old).put_object(Bucket="photos", Key=key, Body=b"late")
 
     blocked = migrate(new, "finish", code=3)
-    assert sorted(it["key"] for it in blocked["buckets"][0]["problems"]) == ["deleted", "replaced", "revived"]
+    keys = sorted(it["key"] for it in blocked["buckets"][0]["problems"])
+    assert keys == ["deleted", "replaced", "revived", "tagged"]
     assert old.cluster.key[1] not in json.dumps(blocked)
     old.kill()
     new.cli("bucket", "import", "cancel", "photos", "--force")

@@ -15,7 +15,7 @@ import pytest
 from answers import Answers, assert_same, attempt, contents, listing, permissions
 from cluster import PATIENCE_SECONDS, until
 from content import GIB, MIB, data, digest
-from minio_server import BUCKETS, ROOT, VARIABLES, Minio, s3_client
+from minio_server import BUCKETS, ROOT, UNTIL, VARIABLES, Minio, s3_client
 from replicas import put_parts
 from servers import Server
 from test_console import chromium, new_tab  # noqa: F401 (fixtures)
@@ -73,7 +73,7 @@ class Takeover:
             self.server.kill()
 
     def finish(self) -> None:
-        assert self.migrate("finish")["state"] == "finished"
+        assert self.migrate("finish", "--yes")["state"] == "finished"
         assert self.files() == {}
 
 
@@ -196,8 +196,9 @@ def test_pools_a_stale_drive_bit_rot_and_hidden_keys(new_takeover: Any, tmp_path
         flip(part, -1)
 
     it.server.start("--take-over")
-    it.finish()
+    assert it.migrate("finish", "--yes")["state"] == "finished"
 
+    assert [path.parts[-2:] for path in it.files()] == [("deleted", "xl.meta")], "only a stale remnant stays"
     assert it.s3.get_object(Bucket="plain", Key="open/hidden")["Body"].read() == b"hidden"
     it.s3.delete_object(Bucket="plain", Key="open/hidden")
     it.compare()
@@ -278,7 +279,93 @@ def test_writes_after_a_return_to_minio_block_the_takeover(new_takeover: Any) ->
 
     it.server.start("--take-over")
 
-    until(lambda: it.server.cli("migrate", "status").returncode == 3, PATIENCE_SECONDS, it.server.tail)
+    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+
+
+def test_locks_tags_and_backdated_versions_after_a_return_block_the_finish(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    keys = ["backdated", "held", "retained", "tagged"]
+
+    def at(key: str) -> dict[str, str]:
+        return {"Bucket": "locked", "Key": key}
+
+    def repeat(s3: Any) -> None:
+        s3.put_object_legal_hold(**at("held"), LegalHold={"Status": "ON"})
+        s3.put_object_retention(**at("retained"), Retention={"Mode": "COMPLIANCE", "RetainUntilDate": UNTIL})
+        s3.put_object_tagging(**at("tagged"), Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+
+    def problems() -> list[str]:
+        return sorted(found["key"] for found in it.migrate("finish", "--yes", code=3)["buckets"][0]["problems"])
+
+    with it.minio:
+        it.minio.mc("mc mb --with-lock store/locked")
+        ids = {key: it.minio.s3.put_object(**at(key), Body=b"old")["VersionId"] for key in [*keys, "edited", "gone"]}
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    it.s3.put_object_tagging(**at("edited"), Tagging={"TagSet": [{"Key": "only", "Value": "here"}]})
+    it.s3.delete_object(**at("gone"), VersionId=ids["gone"])
+    assert it.server.stop() == 0
+    with it.minio:
+        repeat(it.minio.s3)
+        old = s3_client(it.minio.endpoint, ROOT)
+        date = {"X-Minio-Source-Mtime": "2020-01-01T00:00:00Z"}
+        old.meta.events.register("before-call.s3.PutObject", lambda params, **_: params["headers"].update(date))
+        old.put_object(**at("backdated"), Body=b"earlier")
+    untouched = it.files()
+
+    it.server.start()
+
+    assert problems() == keys
+    repeat(it.s3)
+    assert problems() == ["backdated"] and it.files() == untouched
+
+
+def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: Any) -> None:
+    it = new_takeover("2025", 4)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc anonymous set download store/photos")
+        it.minio.mc("mc admin user add store ada ada-secret")
+        it.minio.s3.put_object(Bucket="photos", Key="a", Body=b"a")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    with it.minio:
+        it.minio.mc("mc anonymous set none store/photos; mc admin user rm store ada")
+
+    it.server.launch()
+
+    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+    assert attempt(s3_client(it.server.s3_url, None).get_object, Bucket="photos", Key="a") == {"Error": 503}
+    assert it.migrate("finish", "--yes", code=3)["changed"] == ["the settings of the bucket 'photos'", "the users"]
+    assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
+    until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
+
+
+def test_the_protection_covers_uncopied_objects_and_the_finish_asks(new_takeover: Any) -> None:
+    it = new_takeover("2025", 4)
+    with it.minio:
+        it.minio.s3.create_bucket(Bucket="photos")
+        it.minio.s3.put_object(Bucket="photos", Key="a", Body=data(1, 2 * MIB))
+
+    def await_protection(disks: int, *codes: str) -> None:
+        def holds() -> bool:
+            status = json.loads(it.server.cli("status", "-o", "json", check=False).stdout)
+            survives = status["storage"]["summary"]["now"]["survives"] or {}
+            return survives.get("disks") == disks and [at["code"] for at in status["health"]["findings"]] == [*codes]
+
+        until(holds, 2 * PATIENCE_SECONDS, lambda: it.server.cli("status", check=False).stdout)
+
+    it.server.start(*HELD_BACK)
+    await_protection(2)
+    for drive in it.drives[:2]:
+        shutil.rmtree(drive / ".minio.sys")
+        shutil.rmtree(drive / "photos")
+
+    await_protection(0, "OBJECTS_DEGRADED")
+    it.migrate("start")
+    await_protection(2)
+    untouched, unconfirmed = it.files(), it.server.cli("migrate", "finish", check=False)
+    assert unconfirmed.returncode == 1 and "photos" in unconfirmed.stderr and "--yes" in unconfirmed.stderr
+    assert it.files() == untouched
 
 
 def test_nothing_is_dropped_silently(new_takeover: Any) -> None:
@@ -297,9 +384,10 @@ def test_nothing_is_dropped_silently(new_takeover: Any) -> None:
     assert "exclusions from versioning" in checked.stdout and "exclusions from versioning" in refused.stderr
     assert refused.returncode != 0 and not (it.drives[0] / ".quorate").exists()
     it.server.start("--take-over", "--skip-unsupported")
-    blocked = it.migrate("finish", code=3)
+    blocked = it.migrate("finish", "--yes", code=3)
     assert blocked["state"] == "blocked" and [p["key"] for p in blocked["buckets"][0]["problems"]] == ["rotten"]
     assert it.files() == untouched
-    it.migrate("compare", "--skip-failed")
-    assert it.migrate("finish")["state"] == "finished"
+    it.migrate("compare", "--skip-failed=attributes,changes", code=3)
+    it.migrate("compare", "--skip-failed=versions")
+    assert it.migrate("finish", "--yes")["state"] == "finished"
     assert it.keys("photos") == ["intact"]

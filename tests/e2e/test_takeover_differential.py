@@ -9,18 +9,16 @@ import os
 import pathlib
 import random
 import re
-import socket
 import subprocess
 from typing import Any
 
 import pytest
 
-from answers import Answers, assert_same
+from answers import Answers, assert_same, attempt
 from cluster import PATIENCE_SECONDS, until
 from installations import Case, Installation
 from minio_clients import SDKS
-from minio_server import RELEASES, Minio
-from servers import S3_PORT
+from minio_server import RELEASES, Minio, s3_client
 from takeover_cases import CASES
 
 pytestmark = [
@@ -172,8 +170,8 @@ class Operator:
         if any(field == "changed" for field, _ in reasons):
             until(lambda: self.server.cli("migrate", "status", check=False).returncode == 3, 20, self.server.tail)
             self.expect(not self.server.responds("/health/ready"), "the server is ready with stale settings")
-            with contextlib.suppress(ConnectionError), socket.create_connection((self.server.host, S3_PORT), 5):
-                self.faults.append("the S3 port is open with stale settings")
+            refused = attempt(s3_client(self.server.s3_url, self.it.root).list_buckets)
+            self.expect(refused == {"Error": 503}, "the S3 port serves with stale settings")
         else:
             self.server.wait_ready()
         code, status = self.migrate("finish", "--yes")

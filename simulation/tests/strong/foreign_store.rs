@@ -24,6 +24,8 @@ use crate::strong::harness::{TestCluster, key, with_cluster};
 const LISTED: [&str; 5] = ["e", "dir/d", "c", "b", "a"];
 const UNLISTED: [&str; 3] = ["a/small", "a/large", "dir"];
 const PAGE_KEYS: usize = 2;
+/// An ETag that only looks like a digest.
+const ETAG: &str = "0123456789abcdef0123456789abcdef";
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
 
 #[derive(Clone, Copy)]
@@ -49,7 +51,7 @@ impl Store {
         for name in LISTED.iter().skip(start).take(PAGE_KEYS) {
             let _ = write!(
                 xml,
-                "<Contents><Key>{name}</Key><Size>1</Size><ETag>etag</ETag>\
+                "<Contents><Key>{name}</Key><Size>1</Size><ETag>{ETAG}</ETag>\
                  <LastModified>2001-01-01T00:00:00Z</LastModified></Contents>"
             );
         }
@@ -80,7 +82,7 @@ impl Outbound for Store {
         let response = Response::builder()
             .status(status)
             .header("content-length", body.len())
-            .header("etag", "\"etag\"")
+            .header("etag", format!("\"{ETAG}\""))
             .header("last-modified", "Mon, 01 Jan 2001 00:00:00 GMT");
         let body = if request.method() == Method::HEAD { String::new() } else { body };
         Ok(response.body(full_body(body)).unwrap())
@@ -196,31 +198,22 @@ fn import_from_a_store_that_hides_keys_waits_for_the_operator() {
         assert!(status.obstacle().is_some_and(|it| it.contains("report/page")), "{status:?}");
         assert!(!import.importers[1].loss(&import.bucket()).await.unwrap().complete);
         import.head("a/small").await;
-        Box::pin(import.importers[1].finish(&import.bucket())).await.unwrap();
+        Box::pin(import.importers[1].finish(&import.bucket(), &[])).await.unwrap();
         assert_eq!(import.scan().await.state, ImportPhase::Finished);
         assert_eq!(import.keys().await[..3], ["a", "a/large", "a/small"]);
     });
 }
 
 #[test]
-fn small_hidden_key_holds_an_import_and_an_ordinary_import_ends_with_a_warning() {
-    for (read, expected) in [("a/small", ImportPhase::Comparing), ("dir/d", ImportPhase::Finished)]
-    {
-        with_cluster(98, Level::Strong, move |harness| async move {
-            let import = Import::start(harness, Store::Minio).await;
-            let (importer, automatic) = (&import.importers[0], ImportOptions::default());
-            let manual = ImportOptions { manual_finish: true, ..automatic };
-            Box::pin(importer.start(&import.bucket(), "old", manual)).await.unwrap();
-            assert_eq!(import.scan().await.state, ImportPhase::Ready);
+fn import_from_minio_never_ends_by_itself() {
+    with_cluster(98, Level::Strong, move |harness| async move {
+        let import = Import::start(harness, Store::Minio).await;
 
-            import.head(read).await;
-            Box::pin(importer.start(&import.bucket(), "old", automatic)).await.unwrap();
+        let status = import.scan().await;
 
-            let status = import.scan().await;
-            assert_eq!(status.state, expected, "{read}: {status:?}");
-            assert!(importer.warnings("tests").concat().contains("report/page"));
-        });
-    }
+        assert_eq!((status.state, status.done_objects), (ImportPhase::Comparing, 5));
+        assert!(status.obstacle().is_some_and(|it| it.contains("report/page")), "{status:?}");
+    });
 }
 
 #[test]

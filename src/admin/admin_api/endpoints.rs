@@ -47,7 +47,8 @@ use super::identity::{
     SetUserRequest, UserInfo,
 };
 use super::imports::{
-    BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest,
+    BucketImportReport, CancelImportRequest, FinishImportQuery, StartImportReport,
+    StartImportRequest,
 };
 use super::layout::CommitRequest;
 use super::links::LinksReport;
@@ -292,7 +293,8 @@ endpoints! {
         /// Show the progress of an import.
         GET_IMPORT: GET "/v1/buckets/{name}/import", () => OK BucketImportReport;
         /// Start the last comparison.
-        FINISH_IMPORT: POST "/v1/buckets/{name}/import/finish", () => OK BucketImportReport;
+        FINISH_IMPORT: POST "/v1/buckets/{name}/import/finish",
+            Query<FinishImportQuery> => OK BucketImportReport;
         /// End an import early.
         CANCEL_IMPORT: POST "/v1/buckets/{name}/import/cancel",
             Body<CancelImportRequest> => OK CancelReport;

@@ -57,3 +57,11 @@ pub struct CancelImportRequest {
     /// Whether to end the import even if objects have not been copied.
     pub force: bool,
 }
+
+/// The query of `POST /v1/buckets/{name}/import/finish`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FinishImportQuery {
+    /// The reported losses to accept, separated by commas: `attributes`, `versions` or `changes`.
+    pub accept: Option<String>,
+}

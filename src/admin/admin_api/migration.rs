@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use quorate_sync::bucket_import::migration::MigrationStatus;
+use quorate_sync::bucket_import::migration::{LossKind, MigrationStatus};
 
 /// The body of `POST /v1/migration`. Without a URL and directories, it continues the current migration.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,8 +26,12 @@ pub struct StartMigrationRequest {
     pub owner: Option<String>,
     /// The limit on each bucket's background copy in bytes per second; `null` for no limit.
     pub bandwidth: Option<u64>,
-    /// Whether to start although some settings or identities cannot be kept.
+    /// Whether to accept losses of the kind `settings`.
     pub skip_unsupported: bool,
+    /// The kinds of losses to accept.
+    pub accept: Vec<LossKind>,
+    /// The only buckets to migrate, or nothing for all.
+    pub buckets: Vec<String>,
 }
 
 /// The buckets and identities of a migration's source.
@@ -39,8 +43,11 @@ pub struct MigrationPlan {
     pub buckets: Vec<String>,
     /// The number of users, groups, policies and service accounts.
     pub identities: u64,
-    /// The settings and identities that cannot be kept, each with the reason.
+    /// The parts that cannot be kept, each with the reason and the kind of loss.
     pub not_kept: Vec<String>,
+    /// The kinds of those losses that prevent the start.
+    #[serde(default)]
+    pub unaccepted: Vec<LossKind>,
     /// The faults and limits of the source that need no decision.
     pub notes: Vec<String>,
 }
@@ -53,11 +60,13 @@ pub struct LatestMigration {
 }
 
 /// The body of `POST /v1/migration/compare`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CompareMigrationRequest {
-    /// Whether to give up the unreadable versions and late writes that the last comparison reported.
+    /// Whether to accept all losses that the last comparison reported.
     pub skip_failed: bool,
+    /// The kinds of those losses to accept.
+    pub accept: Vec<LossKind>,
 }
 
 /// The body of `POST /v1/migration/finish`.

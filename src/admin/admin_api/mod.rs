@@ -78,7 +78,10 @@ pub use identity::{
     SessionsRevoked, SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest, SetProviderRequest,
     SetRoleRequest, SetUserRequest, UserInfo,
 };
-pub use imports::{BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest};
+pub use imports::{
+    BucketImportReport, CancelImportRequest, FinishImportQuery, StartImportReport,
+    StartImportRequest,
+};
 pub use layout::{CommitRequest, LayoutChange};
 pub use links::{LinkFault, LinkState, LinksReport, NodeLinks};
 pub use migration::{

@@ -18,6 +18,7 @@ use quorate_cluster::membership::Membership;
 use quorate_cluster::tables::{Coordinator, Level, Repair};
 use quorate_network::http::Tls;
 use quorate_registry::Registry;
+use quorate_sync::bucket_import::migration::LossKind;
 use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::Notifier;
@@ -118,6 +119,9 @@ pub trait LocalNode: Send + Sync + 'static {
         &self,
         request: StartMigrationRequest,
     ) -> Result<MigrationPlan, ImportError>;
+
+    /// Records the settings and identities that the source of the migration has changed.
+    async fn compare_migrated_settings(&self, accepted: &[LossKind]) -> Result<(), ImportError>;
 
     /// Applies or previews a setup file. A new bucket that declares no level gets `default_level`.
     async fn apply_setup(

@@ -7,8 +7,8 @@ use crate::admin_api::{
 use crate::backend::LocalNode;
 use quorate_base::ring::{FailuresSurvived, Layout};
 use quorate_base::types::SortedMap;
-use quorate_registry::shards;
-use quorate_topology::{Margin, Margins, Part, VOTERS_PART, smaller};
+use quorate_registry::{BucketRecord, shards};
+use quorate_topology::{ClusterView, Margin, Margins, Part, VOTERS_PART, smaller};
 
 use super::health::node_checks::abbreviated_list;
 use super::health::ranges::{metadata_replicas, narrow_metadata, replicas_needed};
@@ -32,6 +32,26 @@ fn is_weakest(part: Margin, all: Margin, promised: FailuresSurvived) -> bool {
 }
 
 impl dyn LocalNode {
+    /// Adds the objects that a takeover has not copied yet. They are on the drives of one server.
+    fn with_uncopied(
+        &self,
+        mut parts: Vec<Part>,
+        bucket: &BucketRecord,
+        view: &ClusterView<'_>,
+    ) -> Vec<Part> {
+        let uncopied = self.importer().and_then(|it| it.uncopied_margin(bucket, view.down.len()));
+        parts.extend(uncopied.map(|disks| {
+            let disks = usize::try_from(disks).ok();
+            let margin = disks.map(|disks| FailuresSurvived { disks, ..<_>::default() });
+            Part {
+                name: "uncopied objects".to_owned(),
+                code: None,
+                survives: Margins::of_copies(margin, margin),
+            }
+        }));
+        parts
+    }
+
     /// Returns the protection of the weakest stored data, and names the data that is below `promised`.
     pub(super) fn current_protection(
         &self,
@@ -39,7 +59,10 @@ impl dyn LocalNode {
         promised: FailuresSurvived,
     ) -> CurrentProtection {
         let (view, buckets) = (self.topology.view(layout), self.registry.buckets());
-        let parts: Vec<_> = buckets.iter().map(|it| (it, view.stored_parts(it))).collect();
+        let parts: Vec<_> = buckets
+            .iter()
+            .map(|it| (it, self.with_uncopied(view.stored_parts(it), it, &view)))
+            .collect();
         let margins = parts.iter().flat_map(|it| &it.1).map(|part| part.survives.readable);
         let registry = view.voters().readable;
         let survives = margins.fold(registry, smaller);
@@ -70,7 +93,8 @@ impl dyn LocalNode {
         let Some(layout) = self.membership.holder().current().filter(|it| it.has_servers()) else {
             return Ok(BucketSurvival::default());
         };
-        let parts = self.topology.view(&layout).parts(&bucket);
+        let view = self.topology.view(&layout);
+        let parts = self.with_uncopied(view.parts(&bucket), &bucket, &view);
         let whole = parts.iter().map(|part| part.survives).reduce(Margins::weaker);
         let whole =
             whole.map(|survives| Part { name: "whole bucket".to_owned(), code: None, survives });
@@ -88,7 +112,7 @@ impl dyn LocalNode {
     pub(super) fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
         let (bucket, layout) = (self.registry.bucket(name)?, self.membership.holder().current()?);
         let view = self.topology.view(&layout);
-        let parts = view.parts(&bucket);
+        let parts = self.with_uncopied(view.parts(&bucket), &bucket, &view);
         let survives = parts.iter().map(|part| part.survives).reduce(Margins::weaker)?;
         let nodes = |survival: Margins| survival.available.map(|it| it.disks);
         let limits = parts

@@ -55,6 +55,7 @@ fn stored_object(body: BodyLocation) -> Box<StoredObject> {
         lock: ObjectLock::default(),
         settings: ObjectSettings::default(),
         data_write: None,
+        imported: None,
         stamps: None,
         compression: <_>::default(),
         class: quorate_registry::settings::StorageClass::Standard,

@@ -162,6 +162,7 @@ mod tests {
             lock: ObjectLock::default(),
             settings: ObjectSettings::default(),
             data_write: None,
+            imported: None,
             stamps: None,
             compression: <_>::default(),
             class: quorate_registry::settings::StorageClass::Standard,

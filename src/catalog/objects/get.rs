@@ -32,6 +32,8 @@ pub struct ObjectReader {
     pub served: ServiceLevel,
     /// The pending and failed changes of the key.
     pub delivery: DeliveryState,
+    /// See [`StoredObject::imported`].
+    pub imported: Option<u32>,
     data: StoredData,
     /// The source of the data, if the object is still in the origin of an import.
     origin: Option<OriginReader>,
@@ -97,6 +99,7 @@ impl Catalog {
             head,
             served: ServiceLevel { level: bucket.level, degraded: false },
             delivery: DeliveryState::default(),
+            imported: object.imported,
             data: StoredData { inline, ..data },
             origin: None,
         })

@@ -87,6 +87,7 @@ impl Catalog {
             lock: object.lock,
             settings: object.settings,
             data_write: None,
+            imported: None,
             class,
             encryption: stored.encryption,
             stamps: None,

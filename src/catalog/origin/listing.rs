@@ -43,15 +43,6 @@ pub enum ImportState {
     NewerInOrigin,
 }
 
-/// A page of the origin's objects with their states.
-#[derive(Clone, Debug, Default)]
-pub struct ImportComparison {
-    /// The keys in ascending order, with their objects and states.
-    pub objects: Vec<(Bytes, OriginObject, ImportState)>,
-    /// The key after which the next page starts, or `None` on the last page.
-    pub next: Option<Bytes>,
-}
-
 /// The bucket's contents at the position of an origin's entry.
 enum LocalEntry {
     Vacant,
@@ -110,7 +101,7 @@ fn scan_query(bucket: &BucketRecord, query: &OriginQuery, from: &Bytes) -> ScanQ
 }
 
 impl Catalog {
-    /// Compares a page of the origin's objects with the bucket. Returns
+    /// Returns the states of the first objects of a page of the origin, or
     /// `None` if the bucket's import has ended.
     ///
     /// # Errors
@@ -120,16 +111,14 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         page: OriginPage,
-    ) -> Result<Option<ImportComparison>, CatalogError> {
+    ) -> Result<Option<Vec<ImportState>>, CatalogError> {
         let query = OriginQuery { max: page.entries.len(), ..OriginQuery::default() };
         let window = self.window(bucket, &query, page).await?;
         let (Some(import), Some(window)) = (import_of(bucket), window) else { return Ok(None) };
-        let objects = window.entries.into_iter().filter_map(|(entry, local)| {
-            let object = entry.object?;
-            let state = state_of(&object, &local, import);
-            Some((entry.position, object, state))
-        });
-        Ok(Some(ImportComparison { objects: objects.collect(), next: window.end }))
+        let states = window.entries.into_iter();
+        Ok(Some(
+            states.filter_map(|(it, local)| Some(state_of(&it.object?, &local, import))).collect(),
+        ))
     }
 
     /// Returns the entries of the origin's `page` that a listing must add to the bucket's own entries.

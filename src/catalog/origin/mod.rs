@@ -20,12 +20,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
+use crate::LegalHold;
+use quorate_base::codec::murmur128;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_macros::boxed;
 use quorate_network::client::s3::KMS_KEY_METADATA;
-use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, StorageClass, Subscription, SubscriptionId, Tags};
+use quorate_registry::{BucketRecord, RetentionMode};
 
 use crate::error::CatalogError;
 use crate::model::locks::ObjectLock;
@@ -55,22 +57,48 @@ pub struct OriginObject {
     pub parts: Vec<u64>,
     /// Whether the origin stores the object encrypted.
     pub is_encrypted: bool,
+    /// The reasons why some attributes are missing here.
+    pub defects: Vec<String>,
+}
+
+/// Returns a digest of the attributes of an object. It is stored, so it must never change.
+#[must_use]
+pub fn attribute_digest(headers: &[(String, String)], tags: &Tags, lock: ObjectLock) -> u32 {
+    let hash = |parts: [&str; 3]| murmur128(parts.join("\0").as_bytes()) as u32;
+    let retention = lock.retention.map(|it| {
+        let mode = if it.mode == RetentionMode::Compliance { "c" } else { "g" };
+        hash(["r", mode, &(it.until.0 / 1_000).to_string()])
+    });
+    let hold = (lock.hold == Some(LegalHold::On)).then_some(1);
+    let headers = headers.iter().filter(|it| is_stored(&it.0)).map(|it| hash(["h", &it.0, &it.1]));
+    let tags = tags.iter().map(|(name, value)| hash(["t", name, value]));
+    headers.chain(tags).chain(retention).chain(hold).fold(0, u32::wrapping_add)
+}
+
+fn is_stored(header: &str) -> bool {
+    !header.starts_with("x-amz-object-lock-") && header != KMS_KEY_METADATA
 }
 
 impl OriginObject {
     /// Returns an object with only the attributes that listings report.
     #[must_use]
     pub fn listed(size: u64, etag: String, modified: UnixMillis) -> Self {
-        let (headers, tags, checksums, parts) = <_>::default();
-        Self { size, etag, modified, headers, tags, checksums, parts, is_encrypted: false }
+        let (headers, tags, checksums, parts, defects, is_encrypted) = <_>::default();
+        Self { size, etag, modified, headers, tags, checksums, parts, is_encrypted, defects }
+    }
+
+    /// Returns the digest of the headers, the tags and the lock.
+    #[must_use]
+    pub fn attributes(&self) -> u32 {
+        let lock = ObjectLock::of_headers(&self.headers).unwrap_or_default();
+        attribute_digest(&self.headers, &self.tags, lock)
     }
 
     /// Returns the metadata in its stored form, without data.
     pub(super) fn into_stored(mut self, class: StorageClass) -> StoredObject {
         let lock = ObjectLock::of_headers(&self.headers).unwrap_or_default();
-        self.headers.retain(|(name, _)| {
-            !name.starts_with("x-amz-object-lock-") && name != KMS_KEY_METADATA
-        });
+        let imported = Some(self.attributes());
+        self.headers.retain(|(name, _)| is_stored(name));
         let (checksums, later_checksums) = split_by_compatibility(self.checksums);
         let part = |(number, size)| PartMetadata::new(number, size, Vec::new());
         let written = Some(self.modified);
@@ -86,6 +114,7 @@ impl OriginObject {
             lock,
             settings: ObjectSettings { tags: self.tags, written, ..ObjectSettings::default() },
             data_write: None,
+            imported,
             stamps: None,
             compression: <_>::default(),
             class,

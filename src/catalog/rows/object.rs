@@ -106,6 +106,10 @@ pub struct StoredObject {
     /// that write.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     pub data_write: Option<VersionOrder>,
+    /// The [digest](crate::OriginObject::attributes) of the attributes with which an import copied
+    /// the object. It tells a later change of the origin from a client's change of the copy.
+    #[serde(rename = "im", default, skip_serializing_if = "Option::is_none")]
+    pub imported: Option<u32>,
     /// The storage class.
     #[serde(rename = "g", default, skip_serializing_if = "StorageClass::is_standard")]
     pub class: StorageClass,

@@ -106,6 +106,7 @@ impl Uploads<'_> {
             lock: object.lock,
             settings: object.settings.clone(),
             data_write: None,
+            imported: None,
             class: object.class.unwrap_or_default(),
             encryption,
             stamps: None,

@@ -1,14 +1,15 @@
 //! The `quorate migrate` commands, which move a whole installation here.
 
+mod losses;
 mod output;
 mod source;
 mod take_over;
 
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
 use parking_lot::Mutex;
 
@@ -20,16 +21,18 @@ use quorate_base::types::{ByteCount, counted};
 use quorate_macros::boxed;
 use quorate_migration::{check, source_of};
 use quorate_sync::bucket_import::migration::{
-    BucketSurvey, MigrationState, MigrationStatus, SurveyDepth,
+    BucketSurvey, DirectoryKind, MigrationState, MigrationStatus, SurveyDepth,
 };
 
 use super::bucket::parse_byte_limit;
 use super::client::AdminClient;
+use super::node::confirm;
 use super::report::{Exit, Report};
 use super::terminal::{escape, escape_json};
 use super::{GlobalArgs, OutputFormat};
 use source::{SourceArgs, minio_variables};
 
+pub(super) use losses::SkipFailed;
 pub(super) use take_over::TakeOverArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -41,7 +44,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3600);
 pub(super) enum MigrateCommand {
     /// Read a source without changing it, and list what cannot be kept; this needs no cluster
     ///
-    /// The exit code is 3 if a setting or an object cannot be kept, or if the drives are too full.
+    /// The exit code is 3 if it lists anything, or if the drives are too full.
     Check {
         #[command(flatten)]
         source: SourceArgs,
@@ -62,9 +65,10 @@ pub(super) enum MigrateCommand {
         /// Limit the background copy of each bucket to this many bytes per second [default: none]
         #[arg(long, value_name = "BYTES", value_parser = parse_byte_limit)]
         bandwidth: Option<u64>,
-        /// Start although some settings or identities cannot be kept
-        #[arg(long)]
-        skip_unsupported: bool,
+        /// Accept these kinds of losses: settings (if none is named), access, buckets, hidden-keys or
+        /// entries
+        #[arg(long, value_name = "KINDS", num_args = 0..=1, require_equals = true, default_missing_value = "settings")]
+        skip_unsupported: Vec<String>,
     },
     /// Show the progress and the remaining time (exit code 3 if the migration is blocked)
     Status {
@@ -76,16 +80,21 @@ pub(super) enum MigrateCommand {
     Changes,
     /// Compare both sides now, and wait for the result (exit code 3 if they differ)
     Compare {
-        /// Give up the unreadable versions and late writes that the last comparison reported
-        #[arg(long)]
-        skip_failed: bool,
+        #[command(flatten)]
+        skip: SkipFailed,
     },
     /// Compare both sides, and end the migration if they are equal; a takeover removes MinIO's files
-    Finish {
-        /// Finish although the source has buckets that were not migrated, whose files are kept
-        #[arg(long)]
-        force: bool,
-    },
+    Finish(FinishArgs),
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct FinishArgs {
+    /// Finish although the source has buckets that were not migrated, whose files are kept
+    #[arg(long)]
+    force: bool,
+    /// Remove the files of a takeover without asking
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// Writes a line of progress to stderr, at most once in each interval.
@@ -122,21 +131,21 @@ pub(super) async fn run(global: &GlobalArgs, command: MigrateCommand) -> anyhow:
             .await;
         }
         MigrateCommand::Start { source, owner, bandwidth, skip_unsupported } => {
-            let request =
-                StartMigrationRequest { owner, bandwidth, skip_unsupported, ..source.request()? };
+            let accept = losses::planned(&skip_unsupported)?;
+            let request = StartMigrationRequest { owner, bandwidth, accept, ..source.request()? };
             let plan = admin()?.call(endpoints::START_MIGRATION, [], &request).await?;
             let exit = if plan.started { Exit::Ok } else { Exit::Failed };
-            return Ok(Report::formatted(output, &plan, output::start)?.exit(exit));
+            return Ok(Report::formatted(output, &plan, |it| output::start(it, &request.accept))?
+                .exit(exit));
         }
         MigrateCommand::Changes => return changes(&admin()?, output).await,
         MigrateCommand::Status { wait: false } => status(&admin()?).await?,
         MigrateCommand::Status { wait: true } => settled(&admin()?).await?,
-        MigrateCommand::Compare { skip_failed } => {
-            compare(&admin()?, CompareMigrationRequest { skip_failed }).await?
+        MigrateCommand::Compare { skip } => {
+            compare(&admin()?, CompareMigrationRequest { accept: skip.kinds()?, ..<_>::default() })
+                .await?
         }
-        MigrateCommand::Finish { force } => {
-            finish(&admin()?, FinishMigrationRequest { force }).await?
-        }
+        MigrateCommand::Finish(args) => finish(&admin()?, args).await?,
     };
     let is_blocked = status.state == MigrationState::Blocked || status.error.is_some();
     Ok(Report::formatted(output, &status, output::status)?.exit(if is_blocked {
@@ -151,10 +160,9 @@ async fn run_check(
     depth: SurveyDepth,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let spec =
-        source_of(&source.request()?)?.context("name the URL or the directories of the source")?;
-    let targets: Vec<String> =
-        minio_variables()?.webhooks()?.into_iter().map(|it| it.name).collect();
+    let request = source.request()?;
+    let spec = source_of(&request)?.context("name the URL or the directories of the source")?;
+    let environment = minio_variables()?.for_take_over()?;
     let progress = Progress::new();
     let show = |it: &BucketSurvey| {
         progress.show(&format!(
@@ -166,13 +174,17 @@ async fn run_check(
     };
     let report = check(
         spec,
-        (&targets, depth),
+        (&environment, &request.buckets, depth),
         (Arc::new(OsClock::new()), Arc::new(TokioTasks::current())),
         &show,
     )
     .await?;
     let is_clean = report.plan.not_kept.is_empty()
-        && report.buckets.iter().all(|it| it.unreadable == 0 && it.dropped.is_empty())
+        && report
+            .buckets
+            .iter()
+            .all(|it| it.unreadable == 0 && it.dropped.is_empty() && it.leftovers.files == 0)
+        && report.leftovers.files == 0
         && report.space.is_none_or(|it| it.needed_bytes <= it.available_bytes);
     Ok(Report::formatted(output, &report, output::check)?.exit(if is_clean {
         Exit::Ok
@@ -213,11 +225,22 @@ async fn compare(
 
 async fn finish(
     admin: &AdminClient,
-    request: FinishMigrationRequest,
+    FinishArgs { force, yes }: FinishArgs,
 ) -> anyhow::Result<MigrationStatus> {
     let compared = compare(admin, CompareMigrationRequest::default()).await?;
     match compared.state {
-        MigrationState::Ready => admin.call(endpoints::FINISH_MIGRATION, [], &request).await?,
+        MigrationState::Ready => {
+            if compared.kind.is_some_and(DirectoryKind::is_taken_over) {
+                drop(write!(std::io::stderr(), "{}", output::removal(&compared)));
+                ensure!(
+                    yes || std::io::stdin().is_terminal(),
+                    "this command removes files and needs confirmation, but stdin is not a terminal\n\
+                     Next: repeat the command with --yes"
+                );
+                ensure!(yes || confirm()?, "aborted; nothing was changed");
+            }
+            admin.call(endpoints::FINISH_MIGRATION, [], &FinishMigrationRequest { force }).await?
+        }
         MigrationState::Preparing => {
             bail!("the migration has not started completely\nNext: quorate migrate start")
         }

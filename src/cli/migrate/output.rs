@@ -4,7 +4,7 @@ use quorate_admin::admin_api::MigrationPlan;
 use quorate_base::types::{ByteCount, counted, format_seconds};
 use quorate_migration::{CheckReport, SpaceEstimate};
 use quorate_sync::bucket_import::migration::{
-    DirectoryKind, MigratedBucket, MigrationState, MigrationStatus,
+    DirectoryKind, Leftovers, LossKind, MigratedBucket, MigrationState, MigrationStatus,
 };
 
 use crate::table::Table;
@@ -20,6 +20,44 @@ fn findings(plan: &MigrationPlan) -> String {
             .iter()
             .map(|it| format!("Cannot keep {it}"))
             .chain(plan.notes.iter().cloned()),
+    )
+}
+
+fn leftovers(Leftovers { files, bytes, paths }: &Leftovers) -> Vec<String> {
+    let summary = (*files > 0).then(|| {
+        let files = counted(*files, "file");
+        format!(
+            "No version accounts for {files} ({}), which a takeover never removes:",
+            ByteCount(*bytes)
+        )
+    });
+    let more = (*files > paths.len() as u64).then(|| "  ...".to_owned());
+    summary.into_iter().chain(paths.iter().map(|it| format!("  {it}"))).chain(more).collect()
+}
+
+/// Describes the files that the finish of a takeover removes.
+pub(super) fn removal(status: &MigrationStatus) -> String {
+    let mut table = Table::new(&["BUCKET", "KEYS", "SIZE", "MINIO'S FILES"]);
+    let is_removed = |it: &MigratedBucket| it.state == MigrationState::Ready && !it.has_skipped;
+    for it in &status.buckets {
+        let fate = if is_removed(it) { "removed" } else { "kept" }.to_owned();
+        table.row([
+            it.name.clone(),
+            it.done_keys.to_string(),
+            ByteCount(it.done_bytes).to_string(),
+            fate,
+        ]);
+    }
+    let lost = status.not_kept.iter().map(|it| format!("Left out {it}"));
+    let summary = format!(
+        "The finish removes these files from {}, and MinIO's settings and identities unless a bucket \
+         is kept. You then cannot return to MinIO.",
+        status.source
+    );
+    format!(
+        "{}\n{}",
+        table.render(),
+        lines(lost.chain(leftovers(&status.leftovers)).chain([summary]))
     )
 }
 
@@ -48,7 +86,8 @@ fn space(
     )
 }
 
-pub(super) fn check(CheckReport { plan, buckets, space: estimate }: &CheckReport) -> String {
+pub(super) fn check(report: &CheckReport) -> String {
+    let CheckReport { plan, buckets, space: estimate, .. } = report;
     let mut table = Table::new(&["BUCKET", "KEYS", "VERSIONS", "SIZE", "UNREADABLE"]);
     let mut details = Vec::new();
     for it in buckets {
@@ -70,23 +109,26 @@ pub(super) fn check(CheckReport { plan, buckets, space: estimate }: &CheckReport
         details.extend(it.dropped.iter().map(|(kind, count)| {
             format!("Cannot keep {kind} for {} in {name}.", counted(*count, "version"))
         }));
+        details.extend(leftovers(&it.leftovers));
     }
+    details.extend(leftovers(&report.leftovers));
     let summary =
         [format!("The source has {}.", contents(plan))].into_iter().chain(estimate.map(space));
     format!("{}\n{}{}{}", table.render(), lines(details), findings(plan), lines(summary))
 }
 
-pub(super) fn start(plan: &MigrationPlan) -> String {
-    findings(plan) + &match plan.started {
-        true => format!(
-            "Added {}.\nNext: point all clients here now, and run: quorate migrate status --wait\n",
-            contents(plan)
-        ),
-        false => {
-            "Nothing was started.\nNext: correct this at the source, or add --skip-unsupported\n"
-                .to_owned()
+pub(super) fn start(plan: &MigrationPlan, accepted: &[LossKind]) -> String {
+    findings(plan)
+        + &match plan.started {
+            true => format!(
+                "Added {}.\nNext: point all clients here now, and run: quorate migrate status --wait\n",
+                contents(plan)
+            ),
+            false => format!(
+                "Nothing was started.\nNext: correct this at the source, or accept it with --skip-unsupported={}\n",
+                LossKind::names(&[accepted, &plan.unaccepted].concat())
+            ),
         }
-    }
 }
 
 pub(super) fn summary(status: &MigrationStatus) -> String {
@@ -128,21 +170,25 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
             )];
         }
         (MigrationState::Finished, _) if is_taken_over => &[
-            "MinIO's files are removed. The server no longer needs --take-over, if you also remove MinIO's variables for its KMS key and compression.",
+            "The files of MinIO's objects are removed. The server no longer needs --take-over, if you also remove MinIO's variables for its KMS key and compression.",
         ],
-        (MigrationState::Finished, None) => &[
-            "Every key that the source lists is here. Keep the source if it may hide keys, as MinIO hides 'report/page' beside 'report'.",
-        ],
+        (MigrationState::Finished, _) if !status.not_kept.is_empty() => {
+            &["Keep the source while you need what was left out."]
+        }
         (MigrationState::Finished, _) => &["The source is no longer needed."],
         (MigrationState::Preparing, _) if !is_taken_over => {
             &["Next: if no command is starting it, run: quorate migrate start"]
         }
+        (MigrationState::Blocked, _) if !status.changed.is_empty() => &[
+            "Next: repeat these changes here, and run: quorate migrate compare --skip-failed=changes",
+            "A takeover keeps its S3 port closed until then. To start it over and lose all writes to Quorate, delete .quorate on every drive.",
+        ],
         (MigrationState::Blocked, _) if status.buckets.iter().any(|it| it.error.is_some()) => {
             &["The migration continues by itself once the cause is removed."]
         }
         (MigrationState::Blocked, _) if status.buckets.iter().any(|it| it.failed_keys > 0) => &[
             "Next: remove the causes, and run: quorate migrate compare",
-            "To give up these versions instead, run: quorate migrate compare --skip-failed",
+            "To accept the losses instead, add --skip-failed=KINDS, with attributes, versions or changes.",
         ],
         (MigrationState::Ready, Some(DirectoryKind::TakenOver)) => &[
             "MinIO's files are unchanged. 'quorate migrate changes' lists what a return to MinIO would lose.",
@@ -173,6 +219,10 @@ pub(super) fn status(status: &MigrationStatus) -> String {
             counted(superseded, "version")
         )
     }));
+    details.extend(
+        status.changed.iter().map(|it| format!("The source has changed {it} since the start.")),
+    );
+    details.extend(leftovers(&status.leftovers));
     details.extend(status.error.iter().map(|error| format!("The migration cannot end: {error}")));
     details.push(summary(status));
     format!("{}\n{}", table.render(), lines(details.into_iter().chain(advice(status))))

@@ -18,6 +18,9 @@ pub(crate) struct SourceArgs {
     /// the directory that 'quorate salvage export' wrote
     #[arg(value_name = "SOURCE")]
     sources: Vec<String>,
+    /// Take only this bucket; repeat the flag for several [default: all buckets]
+    #[arg(long = "bucket", value_name = "NAME")]
+    buckets: Vec<String>,
     /// Access key ID at the source [default: MINIO_ROOT_USER]
     #[arg(long, value_name = "ID", requires = "secret_access_key", value_parser = value_parsers::text)]
     access_key_id: Option<String>,
@@ -61,6 +64,7 @@ impl SourceArgs {
         Ok(StartMigrationRequest {
             url: urls.first().map(|url| (*url).clone()),
             directories,
+            buckets: self.buckets.clone(),
             access_key_id,
             secret_access_key,
             region: self.region.clone(),

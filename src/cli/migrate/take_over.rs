@@ -21,9 +21,9 @@ pub(crate) struct TakeOverArgs {
     /// undone, and MinIO cannot use the drives again
     #[arg(long, env = "QUORATE_FREE_OLD_FILES", value_parser = value_parsers::boolean)]
     free_old_files: bool,
-    /// Take the drives over although some settings or identities cannot be kept
-    #[arg(long, env = "QUORATE_SKIP_UNSUPPORTED", value_parser = value_parsers::boolean)]
-    skip_unsupported: bool,
+    /// Accept these kinds of losses in a takeover: settings (if none is named), access or buckets
+    #[arg(long, env = "QUORATE_SKIP_UNSUPPORTED", value_name = "KINDS", num_args = 0..=1, require_equals = true, default_missing_value = "settings")]
+    skip_unsupported: Vec<String>,
     /// Limit the background copy of each bucket to this many bytes per second [default: none]
     #[arg(long, env = "QUORATE_TAKE_OVER_BANDWIDTH", value_name = "BYTES", value_parser = parse_byte_limit)]
     take_over_bandwidth: Option<u64>,
@@ -44,10 +44,8 @@ impl TakeOverArgs {
             if self.free_old_files { DirectoryKind::Freed } else { DirectoryKind::TakenOver };
         let variables = MinioVariables::new(relevant_variables(std::env::vars_os())?);
         let mut take_over = TakeOver::new(source.drives()?, kind, variables.for_take_over()?);
-        take_over.limit(self.take_over_bandwidth);
-        if self.skip_unsupported {
-            take_over.skip_unsupported();
-        }
+        take_over
+            .set_options(self.take_over_bandwidth, super::losses::planned(&self.skip_unsupported)?);
         Ok((source, Some(take_over)))
     }
 }

@@ -308,6 +308,7 @@ impl Incoming {
             lock: source.lock.under(&rule, self.now),
             settings: ObjectSettings { written: modified, ..source.settings.clone() },
             data_write: None,
+            imported: None,
             class: body.class,
             encryption: body.encryption.clone(),
             compression: body.compression.clone(),

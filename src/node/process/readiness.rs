@@ -14,7 +14,7 @@ use super::control::NodeProcess;
 const VOTE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The reason why a node serves no S3 request at the start of a takeover.
-pub(crate) const TAKING_OVER: &str = "the buckets and identities of MinIO are still being created";
+pub(crate) const TAKING_OVER: &str = "the buckets and identities of MinIO are not created yet, or have changed; see 'quorate migrate status'";
 
 /// The probes need no token, so this reason does not quote the file.
 const AWAITING_SETUP: &str =

@@ -156,7 +156,7 @@ impl NodeProcess {
         // A restarted node serves even if the next steps must wait for other nodes.
         let migrator = self.node.migrator().ok();
         if let Some(migrator) = &migrator {
-            migrator.open_after_take_over(&self.node.awaits_take_over);
+            migrator.open_after_take_over(&self.node.awaits_take_over).await;
         }
         if resources.encrypts_all {
             self.turn_on_encryption().await;
@@ -180,8 +180,8 @@ impl NodeProcess {
         }
         self.is_provisioned.store(true, Ordering::Relaxed);
         let _receiver_may_be_gone = ready.send(());
-        if let Some((migrator, request)) = migrator.zip(take_over.as_ref()) {
-            migrator.update_take_over(request).await;
+        if let Some(migrator) = migrator {
+            migrator.update_take_over(take_over.as_ref()).await;
         }
         let pins = async {
             while self.node.registry().pin_target_users().await.is_err() {

@@ -1,16 +1,17 @@
 //! The body of an object that is being copied from the origin, and its verification.
 //!
-//! The length and the origin's checksums must always match. The ETag cannot be recomputed for
-//! SSE-KMS, for an encrypted multipart object, or for a multipart object with one part or unknown
-//! part boundaries.
+//! The length and the origin's checksums must always match. An ETag can look like a digest without being
+//! one, so bytes that do not yield it are accepted when a second read returns them again.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 
 use quorate_base::codec::Md5;
 use quorate_base::env::Clock;
@@ -44,8 +45,18 @@ struct AmbiguousChecksum {
     composite: ChecksumHasher,
 }
 
+/// The state that the reads of one key share.
+#[derive(Default)]
+pub(super) struct Transfer {
+    /// The number of bytes received.
+    pub(super) received: AtomicU64,
+    /// The ETag of the last bytes that did not yield the origin's ETag.
+    pub(super) other_etag: Mutex<Option<String>>,
+}
+
 /// A body that ends after each part, and checks the whole object when its last part is verified.
 pub(super) struct OriginBody {
+    pub(super) transfer: Arc<Transfer>,
     body: OutboundBody,
     clock: Arc<dyn Clock>,
     /// The time by which the origin may still fall behind `RATE_MIN`.
@@ -82,6 +93,7 @@ impl OriginBody {
         parts.reverse();
         let checksums = object.checksums.iter().filter(|it| it.kind == ChecksumKind::FullObject);
         Self {
+            transfer: Arc::default(),
             body,
             clock,
             slack: SLACK_MAX,
@@ -133,6 +145,7 @@ impl OriginBody {
         let started = self.clock.monotonic();
         let frame = self.body.frame().await.ok_or("the response is too short")?;
         let data = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+        self.transfer.received.fetch_add(data.len() as u64, Ordering::Relaxed);
         let earned = Duration::from_micros(data.len() as u64 * 1_000_000 / RATE_MIN);
         let slack = (self.slack + earned).checked_sub(self.clock.monotonic().since(started));
         let too_slow = || format!("the origin sends less than {RATE_MIN} bytes per second");
@@ -148,6 +161,7 @@ impl OriginBody {
             }
         };
         if let Some(expected) = self.expected_etag.as_ref().filter(|expected| **expected != actual)
+            && self.transfer.other_etag.lock().replace(actual.clone()).as_ref() != Some(&actual)
         {
             return Err(mismatch(format!("the data has the ETag {actual}, not {expected}")));
         }
@@ -210,8 +224,6 @@ impl BodySource for OriginBody {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
     use futures_util::future::BoxFuture;
     use futures_util::{FutureExt as _, StreamExt as _, stream};
 

@@ -14,7 +14,7 @@ use quorate_network::client::s3::{ListQuery, S3Request};
 use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, RegistryError};
 
-use super::error::ImportError;
+use super::error::{ImportError, LossKind};
 use super::importer::{Importer, running_import};
 use super::progress::{HIDDEN_KEYS, ImportOptions, ImportPhase, ImportStatus, Progress};
 
@@ -63,23 +63,24 @@ pub(super) fn check_bucket(bucket: &BucketRecord) -> Result<(), ImportError> {
 }
 
 impl Importer {
-    /// Checks that the origin which `target` names can be listed, and returns the warnings that the
-    /// operator should see before relying on an import from it.
+    /// Checks that the origin which `target` names can be listed. Returns whether it has object lock,
+    /// and the warnings that the operator should see before relying on an import from it.
     ///
     /// # Errors
     /// Returns an error if the target is not a readable S3 bucket.
     #[boxed]
-    pub async fn check_origin(&self, target: &str) -> Result<Vec<String>, ImportError> {
+    pub async fn check_origin(&self, target: &str) -> Result<(bool, Vec<String>), ImportError> {
         let origin = self.connect(&*self.target(target)?)?;
         origin.0.list_objects(ListQuery { max_keys: Some(1), ..ListQuery::default() }).await?;
         let request = S3Request::bucket(Method::GET).query("versioning", "");
         let versioning = origin.0.document(request, "VersioningConfiguration").await;
         let is_versioned = versioning.is_ok_and(|(_, it)| it.text_of("Status").is_some());
         let warning = "the origin is versioned; only current objects are imported, without their \
-                       version IDs, and they keep their locks only in a bucket with object lock";
+                       version IDs";
         let hides_keys = origin.hides_keys().await == Ok(true);
         let warnings = [(is_versioned, warning), (hides_keys, HIDDEN_KEYS)];
-        Ok(warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect())
+        let warnings = warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned());
+        Ok((origin.has_object_lock().await, warnings.collect()))
     }
 
     /// Starts to import from `target` into `bucket`. If that import is running, only its options
@@ -137,12 +138,17 @@ impl Importer {
     }
 
     /// Starts a new comparison, and lets the import end if that comparison is clean. An import that
-    /// is still in its first pass continues that pass.
+    /// is still in its first pass continues that pass. The `accepted` losses of the keys that have failed
+    /// no longer prevent the end.
     ///
     /// # Errors
     /// Returns an error if the bucket's import was cancelled or the registry is unavailable.
     #[boxed]
-    pub async fn finish(&self, bucket: &BucketRecord) -> Result<ImportStatus, ImportError> {
+    pub async fn finish(
+        &self,
+        bucket: &BucketRecord,
+        accepted: &[LossKind],
+    ) -> Result<ImportStatus, ImportError> {
         if let Some(status) = self.status(bucket).filter(|it| it.state == ImportPhase::Finished) {
             return Ok(status);
         }
@@ -155,12 +161,8 @@ impl Importer {
         }
         let generation = self.new_generation();
         let restart = |progress: &mut Progress| {
-            (progress.options.manual_finish, progress.generation) = (false, generation);
-            (progress.error, progress.is_confirmed) = (None, true);
-            if progress.passes > 0 && progress.outcome.is_none() {
-                progress.rewind();
-                progress.last = None;
-            }
+            progress.options.manual_finish = false;
+            progress.compare_again(generation, accepted);
             Ok(())
         };
         self.change_progress(bucket.id, restart).await?;
@@ -191,18 +193,19 @@ impl Importer {
         let mut position = Progress { passes: 1, ..Progress::default() };
         loop {
             let page = self.examine_page(bucket, &position).await?;
-            for (key, object, _) in page.objects.iter().filter(|it| it.2 != ImportState::Settled) {
+            for it in page.keys.iter().filter(|it| it.state != ImportState::Settled) {
                 loss.objects += 1;
-                loss.bytes = loss.bytes.saturating_add(object.size);
+                loss.bytes = loss.bytes.saturating_add(it.history.size());
                 if loss.keys.len() < LOSS_KEYS_MAX {
-                    loss.keys.push(String::from_utf8_lossy(key).into_owned());
+                    loss.keys.push(String::from_utf8_lossy(&it.key).into_owned());
                 }
             }
             let Some(next) = page.next else { break };
             (position.cursor, position.after) = (next, page.last_key);
         }
-        let is_suspect = self.progress(bucket.id).is_some_and(|it| it.has_served_unlisted);
-        if is_suspect && self.origin_of(bucket)?.hides_keys().await? {
+        if let Some(origin) = self.source_bucket(bucket).await?.remote()
+            && origin.hides_keys().await?
+        {
             return Err(ImportError::Conflict(HIDDEN_KEYS.to_owned()));
         }
         loss.complete = true;
@@ -215,14 +218,23 @@ impl Importer {
     /// Returns an error if the bucket is not being imported or too many members are down.
     #[boxed]
     pub async fn cancel(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        self.end(bucket, ImportPhase::Cancelled).await
+    }
+
+    /// Ends the import with `outcome`, unless its scan has decided on another one.
+    pub(super) async fn end(
+        &self,
+        bucket: &BucketRecord,
+        outcome: ImportPhase,
+    ) -> Result<(), ImportError> {
         running_import(bucket)?;
         let (generation, now) = (self.new_generation(), self.clock().wall());
-        let cancel = |progress: &mut Progress| {
+        let end = |progress: &mut Progress| {
             progress.generation = generation;
-            progress.outcome.get_or_insert((ImportPhase::Cancelled, now));
+            progress.outcome.get_or_insert((outcome, now));
             Ok(())
         };
-        self.change_progress(bucket.id, cancel).await?;
+        self.change_progress(bucket.id, end).await?;
         self.unsubscribe(bucket).await
     }
 

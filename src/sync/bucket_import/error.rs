@@ -1,8 +1,60 @@
-//! The errors of imports.
+//! The errors of imports, and the kinds of loss that an operator can accept.
+
+use serde::{Deserialize, Serialize};
 
 use quorate_catalog::CatalogError;
 use quorate_network::client::s3::RemoteError;
 use quorate_registry::RegistryError;
+
+/// A kind of loss. The operator accepts each one separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LossKind {
+    /// A setting that affects neither data nor access.
+    Settings,
+    /// An identity, a permission or a protection.
+    Access,
+    /// A bucket with its objects.
+    Buckets,
+    /// The keys that the source does not list.
+    HiddenKeys,
+    /// Key-value entries.
+    Entries,
+    /// The tags, metadata or lock of a version, whose bytes are kept.
+    Attributes,
+    /// A version that cannot be read.
+    Versions,
+    /// A change of the source after the start.
+    Changes,
+}
+
+impl LossKind {
+    /// The kinds that are known before the start.
+    pub const PLANNED: [Self; 5] =
+        [Self::Settings, Self::Access, Self::Buckets, Self::HiddenKeys, Self::Entries];
+    /// The kinds that a comparison finds.
+    pub const FOUND: [Self; 3] = [Self::Attributes, Self::Versions, Self::Changes];
+
+    /// Returns the names of `kinds`, separated by commas.
+    #[must_use]
+    pub fn names(kinds: &[Self]) -> String {
+        let name = |kind: &Self| format!("{kind:?}").to_ascii_lowercase().replace("nk", "n-k");
+        kinds.iter().map(name).collect::<Vec<_>>().join(",")
+    }
+
+    /// Parses the result of [`LossKind::names`].
+    ///
+    /// # Errors
+    /// Returns an error if a name is not among `allowed`.
+    pub fn parse(names: &str, allowed: &[Self]) -> Result<Vec<Self>, ImportError> {
+        let parse = |name: &str| {
+            allowed.iter().copied().find(|it| Self::names(&[*it]) == name).ok_or_else(|| {
+                ImportError::Invalid(format!("'{name}' is not one of {}", Self::names(allowed)))
+            })
+        };
+        names.split(',').map(str::trim).filter(|it| !it.is_empty()).map(parse).collect()
+    }
+}
 
 /// An error from copying an object or from managing an import. Its text is for operators.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,6 +71,9 @@ pub enum ImportError {
     /// The target, the bucket or the object cannot be used for an import.
     #[error("{0}")]
     Invalid(String),
+    /// A copy would lack some attributes of the object.
+    #[error("{0}")]
+    Defective(String),
     /// The bucket's state does not allow the operation.
     #[error("{0}")]
     Conflict(String),
@@ -32,8 +87,19 @@ impl ImportError {
             _ if id == "null" => self,
             Self::Corrupt(reason) => Self::Corrupt(named(reason)),
             Self::Invalid(reason) => Self::Invalid(named(reason)),
+            Self::Defective(reason) => Self::Defective(named(reason)),
             Self::Conflict(reason) => Self::Conflict(named(reason)),
             Self::Origin(_) | Self::Unavailable(_) => self,
+        }
+    }
+
+    /// Returns the loss that ignoring this error of a key would cause, unless the error is transient.
+    pub(super) fn loss(&self) -> Option<LossKind> {
+        match self {
+            Self::Unavailable(_) => None,
+            Self::Defective(_) => Some(LossKind::Attributes),
+            Self::Conflict(_) => Some(LossKind::Changes),
+            Self::Origin(_) | Self::Corrupt(_) | Self::Invalid(_) => Some(LossKind::Versions),
         }
     }
 }

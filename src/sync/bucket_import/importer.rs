@@ -4,6 +4,7 @@
 //! times out and retries therefore does not start the copy again.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt as _;
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use quorate_macros::boxed;
 use tokio::sync::oneshot;
 
-use quorate_base::env::{Clock, is_bulk, log};
+use quorate_base::env::{Clock, Tasks, is_bulk, log};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{
     Catalog, CatalogError, HistoryPage, ImportPlace, MIGRATION_TARGET, Origin, OriginObject,
@@ -25,11 +26,11 @@ use quorate_network::client::outbound::Connector;
 use quorate_registry::settings::{ChangeSource, Subscription, SubscriptionId};
 use quorate_registry::{BucketRecord, Registry, Target};
 
-use super::body::OriginBody;
+use super::body::{OriginBody, Transfer};
+use super::copier::SourceCache;
 use super::error::ImportError;
 use super::metrics;
-use super::migration::SourceCache;
-use super::remote::{RemoteOrigin, importer_agent};
+use super::remote::{RemoteOrigin, importer_agent, intact};
 use crate::target_clients::S3Clients;
 
 /// Size up to which a read waits for the object's copy, in bytes. A GET streams a larger object from
@@ -65,7 +66,7 @@ pub struct Importer {
     pub(super) connector: Arc<dyn Connector>,
     pub(super) sources: SourceCache,
     pub(super) this: Weak<Self>,
-    copies: Mutex<BTreeMap<CopyId, SharedCopy>>,
+    copies: Mutex<BTreeMap<CopyId, (SharedCopy, Arc<Transfer>)>>,
 }
 
 impl Importer {
@@ -88,6 +89,10 @@ impl Importer {
 
     pub(super) fn clock(&self) -> &Arc<dyn Clock> {
         &self.catalog.coordinator().context().clock
+    }
+
+    pub(super) fn tasks(&self) -> &Arc<dyn Tasks> {
+        &self.catalog.coordinator().context().tasks
     }
 
     /// Returns the target with this name.
@@ -124,14 +129,19 @@ impl Importer {
     }
 
     /// Returns the origin of the import that `bucket` has.
-    pub(super) fn origin_of(&self, bucket: &BucketRecord) -> Result<RemoteOrigin, ImportError> {
-        if !is_migrating(bucket) {
-            return self.connect_for(bucket, &running_import(bucket)?.target);
-        }
-        let origin = self.origin_of_migration(bucket)?;
-        origin.ok_or_else(|| {
-            ImportError::Invalid("the migration's source is not a server".to_owned())
-        })
+    pub(super) async fn origin_of(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<RemoteOrigin, ImportError> {
+        let origin = self.source_bucket(bucket).await?.remote().cloned();
+        origin.ok_or_else(|| ImportError::Invalid("the source is not a server".to_owned()))
+    }
+
+    /// Returns the number of bytes that the running copies into `bucket` have received.
+    pub(super) fn received_bytes(&self, bucket: BucketId) -> u64 {
+        let copies = self.copies.lock();
+        let running = copies.iter().filter(|(id, _)| id.0 == bucket);
+        running.map(|(_, (_, transfer))| transfer.received.load(Ordering::Relaxed)).sum()
     }
 
     /// Returns whether the import that `bucket` has is still running, as far as this node knows.
@@ -155,19 +165,20 @@ impl Importer {
         let stopped = |_| Err(ImportError::Unavailable("this node is shutting down".to_owned()));
         let copy = receiver.map(move |result| result.unwrap_or_else(stopped)).boxed().shared();
         let importer = self.this.upgrade().ok_or_else(busy)?;
+        let transfer = Arc::<Transfer>::default();
         {
             let mut copies = self.copies.lock();
-            if let Some(running) = copies.get(&id) {
+            if let Some((running, _)) = copies.get(&id) {
                 return Ok(running.clone());
             }
             if copies.len() >= copies_max.min(COPIES_MAX) {
                 return Err(busy());
             }
-            copies.insert(id.clone(), copy.clone());
+            copies.insert(id.clone(), (copy.clone(), Arc::clone(&transfer)));
         }
         let bucket = bucket.clone();
         let task = async move {
-            let result = Box::pin(importer.copy_now(&bucket, &id.2)).await;
+            let result = importer.copy_key((&bucket, &id.2), &transfer).await;
             importer.copies.lock().remove(&id);
             let label = match &result {
                 Ok(CopyOutcome::Copied) => "copied",
@@ -178,7 +189,7 @@ impl Importer {
             metrics::COPIES.with_label_values(&[label]).inc();
             drop(sender.send(result));
         };
-        let tasks = &self.catalog.coordinator().context().tasks;
+        let tasks = self.tasks();
         match is_bulk(size) {
             true => tasks.spawn_bulk("import copy", task.boxed()).detach(),
             false => tasks.spawn("import copy", task.boxed()).detach(),
@@ -196,25 +207,13 @@ impl Importer {
         self.start_copy(bucket, (key, size), COPIES_MAX)?.await
     }
 
-    async fn copy_now(&self, bucket: &BucketRecord, key: &Key) -> CopyResult {
-        if self.has_history(bucket).await? {
-            return self.copy_history(bucket, key).await;
-        }
-        let (origin, clock) = (self.origin_of(bucket)?, Arc::clone(self.clock()));
-        let Some((object, body)) = origin.download(bucket, key, clock).await? else {
-            return Ok(CopyOutcome::Absent);
-        };
-        let is_stored = self.store((bucket, key), ImportPlace::Only, object, body).await?;
-        Ok(if is_stored { CopyOutcome::Copied } else { CopyOutcome::Superseded })
-    }
-
     /// Returns the catalog for the writes of a migration, which no quota limits.
     pub(super) fn migrator(&self) -> Catalog {
         self.catalog
             .with_context(WriteContext::of(ChangeSource::Import(MIGRATION_TARGET.to_owned())))
     }
 
-    /// Stores one object. Returns `false` if the key is not vacant or the import has ended.
+    /// Stores one object.
     #[boxed]
     pub(super) async fn store(
         &self,
@@ -222,7 +221,7 @@ impl Importer {
         place: ImportPlace,
         mut object: OriginObject,
         mut body: OriginBody,
-    ) -> Result<bool, ImportError> {
+    ) -> CopyResult {
         let (size, migrator) = (object.size, is_migrating(bucket).then(|| self.migrator()));
         if migrator.is_some() {
             self.provide_key(&mut object).await?;
@@ -237,7 +236,7 @@ impl Importer {
             }
         };
         metrics::COPIED_BYTES.inc_by(if is_stored { size } else { 0 });
-        Ok(is_stored)
+        Ok(if is_stored { CopyOutcome::Copied } else { CopyOutcome::Superseded })
     }
 
     async fn open_object(
@@ -245,38 +244,27 @@ impl Importer {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<OriginRead, ImportError> {
-        let origin = self.origin_of(bucket)?;
-        let Some(mut object) = origin.head(bucket, key).await? else {
-            return Ok(OriginRead::Absent);
-        };
-        let size = Some(object.size);
-        if object.size > AWAITED_BYTES_MAX {
+        let origin = self.origin_of(bucket).await?;
+        let Some(head) = origin.head(key).await? else { return Ok(OriginRead::Absent) };
+        if head.size > AWAITED_BYTES_MAX {
             // The scan copies the object if this node is too busy now.
-            drop(self.start_copy(bucket, (key, size), BACKGROUND_COPIES_MAX));
+            drop(self.start_copy(bucket, (key, Some(head.size)), BACKGROUND_COPIES_MAX));
         } else {
-            match self.copy_for_read(bucket, key, object.size).await {
+            match self.copy_object(bucket, key, Some(head.size)).await {
                 Ok(CopyOutcome::Absent) => return Ok(OriginRead::Absent),
                 Ok(CopyOutcome::Copied | CopyOutcome::Superseded) => return Ok(OriginRead::Copied),
                 // The object stays readable although a quota or a full disk prevents its copy.
                 Err(ImportError::Unavailable(_)) => {}
                 Err(error) => {
-                    return self.keep_served(bucket, key, object.size).await.and(Err(error));
+                    return self.keep_served(bucket, key, head.size).await.and(Err(error));
                 }
             }
         }
-        self.keep_served(bucket, key, object.size).await?;
-        object.tags = origin.tags(key).await?;
+        self.keep_served(bucket, key, head.size).await?;
+        let object = intact(origin.complete(bucket, key, &head).await?)?;
         let (key, described) = (key.clone(), object.clone());
         let reader = move |range| origin.clone().read(key.clone(), &described, range);
         Ok(OriginRead::Remote(object, Arc::new(reader)))
-    }
-
-    async fn copy_for_read(&self, bucket: &BucketRecord, key: &Key, size: u64) -> CopyResult {
-        let outcome = self.copy_object(bucket, key, Some(size)).await?;
-        if outcome == CopyOutcome::Copied {
-            Box::pin(self.note_if_hidden(bucket, key, size)).await;
-        }
-        Ok(outcome)
     }
 
     async fn describe_object(
@@ -287,16 +275,15 @@ impl Importer {
         if self.has_history(bucket).await? {
             return self.describe_current(bucket, key).await;
         }
-        let origin = self.origin_of(bucket)?;
-        let Some(object) = origin.head(bucket, key).await? else { return Ok(None) };
+        let described = self.origin_of(bucket).await?.describe(bucket, key).await?;
+        let Some(object) = described else { return Ok(None) };
         // A small object must be copied anyway, and a listing can cost the origin more than that copy.
         let is_copied = object.size <= AWAITED_BYTES_MAX
-            && self.copy_for_read(bucket, key, object.size).await == Ok(CopyOutcome::Copied);
+            && self.copy_object(bucket, key, Some(object.size)).await == Ok(CopyOutcome::Copied);
         if !is_copied {
             self.keep_served(bucket, key, object.size).await?;
         }
-        // Policies can depend on tags, and not every store reports their number for a HEAD.
-        Ok(Some(OriginObject { tags: origin.tags(key).await?, ..object }))
+        intact(object).map(Some)
     }
 
     async fn list_page(
@@ -308,7 +295,7 @@ impl Importer {
             return self.list_current(bucket, query).await;
         }
         let (origin, progress) =
-            (self.origin_of(bucket)?, self.progress(bucket.id).unwrap_or_default());
+            (self.origin_of(bucket).await?, self.progress(bucket.id).unwrap_or_default());
         if !progress.is_unsorted {
             origin.list(query).await
         } else if progress.has_copied_all() {

@@ -25,7 +25,7 @@ fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-pub(super) fn entry_of(object: RemoteObject) -> OriginEntry {
+fn entry_of(object: RemoteObject) -> OriginEntry {
     let RemoteObject { key, size, etag, last_modified, .. } = object;
     OriginEntry {
         position: key.into(),
@@ -34,13 +34,13 @@ pub(super) fn entry_of(object: RemoteObject) -> OriginEntry {
 }
 
 /// Sorts `entries`, and keeps the first entry of each position.
-pub(super) fn sort_entries(entries: &mut Vec<OriginEntry>) {
+fn sort_entries(entries: &mut Vec<OriginEntry>) {
     entries.sort_small_by(|one, other| one.position.cmp(&other.position));
     entries.dedup_by(|one, other| one.position == other.position);
 }
 
 /// Returns whether `page` is in byte order and has no object before the key `after`.
-pub(super) fn is_in_order(page: &ObjectPage, after: &str) -> bool {
+fn is_in_order(page: &ObjectPage, after: &str) -> bool {
     let keys = page.objects.iter().map(|object| object.key.as_str());
     std::iter::once(after).chain(keys).is_sorted() && page.common_prefixes.is_sorted()
 }

@@ -3,37 +3,33 @@
 use http::Method;
 
 use quorate_base::types::Key;
-use quorate_catalog::ObjectLock;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteHead, S3Request};
-use quorate_registry::BucketRecord;
 
 use super::error::ImportError;
-use super::remote::{RemoteOrigin, malformed};
-
-const MODE: &str = "x-amz-object-lock-mode";
-const UNTIL: &str = "x-amz-object-lock-retain-until-date";
-const HOLD: &str = "x-amz-object-lock-legal-hold";
+use super::remote::RemoteOrigin;
 
 impl RemoteOrigin {
-    /// Returns the lock headers of `head`, or nothing if `bucket` cannot store locks.
-    ///
-    /// # Errors
-    /// Returns an error if the lock is malformed, or if the origin may have withheld it.
+    /// Returns whether the origin shows that its objects can have locks of their own.
+    pub(super) async fn has_object_lock(&self) -> bool {
+        let request = S3Request::bucket(Method::GET).query("object-lock", "");
+        let rule = self.0.document(request, "ObjectLockConfiguration").await;
+        !self.0.is_archive()
+            && rule.is_ok_and(|(_, it)| it.text_of("ObjectLockEnabled") == Some("Enabled"))
+    }
+
+    /// Fails if the origin may have withheld a lock from `head`. S3 omits the headers that a caller may
+    /// not read.
     #[boxed]
-    pub(super) async fn lock_headers(
+    pub(super) async fn confirm_lock(
         &self,
-        bucket: &BucketRecord,
         key: &Key,
         head: &RemoteHead,
-    ) -> Result<Vec<(String, String)>, ImportError> {
-        if bucket.lock.is_none() {
-            return Ok(Vec::new());
-        }
-        // S3 omits the headers that a caller may not read, so their absence proves nothing.
-        for (header, resource, action) in
-            [(MODE, "retention", "GetObjectRetention"), (HOLD, "legal-hold", "GetObjectLegalHold")]
-        {
+    ) -> Result<(), ImportError> {
+        for (header, resource, action) in [
+            ("x-amz-object-lock-mode", "retention", "GetObjectRetention"),
+            ("x-amz-object-lock-legal-hold", "legal-hold", "GetObjectLegalHold"),
+        ] {
             if head.header(header).is_some() {
                 continue;
             }
@@ -49,10 +45,6 @@ impl RemoteOrigin {
                 _ => {}
             }
         }
-        let header = |name: &str| Some((name.to_owned(), head.header(name)?.to_owned()));
-        let headers: Vec<_> = [MODE, UNTIL, HOLD].into_iter().filter_map(header).collect();
-        ObjectLock::of_headers(&headers)
-            .ok_or_else(|| malformed("the object lock is malformed"))?;
-        Ok(headers)
+        Ok(())
     }
 }

@@ -10,27 +10,33 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use quorate_base::types::Key;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Key, SortSmall as _};
 use quorate_catalog::{ImportState, OriginEntry, OriginObject, OriginPage};
-use quorate_network::client::s3::ListQuery;
 use quorate_registry::BucketRecord;
 
 use super::error::ImportError;
 use super::importer::Importer;
-use super::listing::{entry_of, is_in_order, sort_entries};
 use super::progress::{Progress, TEXT_CHARS_MAX};
 use super::remote::RemoteOrigin;
+use super::source::{History, SourceBucket};
 use crate::bucket_replication::ListingCursor;
 
-/// Number of keys that a pass lists at once.
-const PAGE_KEYS: usize = 500;
 /// Number of directory names that are looked up concurrently.
 const CONCURRENT_LOOKUPS: usize = 16;
 
+/// A key with its versions in the source, and its state in the bucket.
+pub(super) struct Examined {
+    pub(super) key: Bytes,
+    pub(super) history: History,
+    pub(super) state: ImportState,
+}
+
+type Entries = Vec<(Bytes, History)>;
+
 /// One page of a pass.
 pub(super) struct PassPage {
-    /// The keys with their objects in the origin and their states in the bucket.
-    pub(super) objects: Vec<(Bytes, OriginObject, ImportState)>,
+    pub(super) keys: Vec<Examined>,
     /// The last key that the origin has listed.
     pub(super) last_key: String,
     /// Whether this page or an earlier one was out of byte order.
@@ -46,71 +52,72 @@ impl Importer {
         bucket: &BucketRecord,
         position: &Progress,
     ) -> Result<PassPage, ImportError> {
-        if self.has_history(bucket).await? {
-            return self.examine_histories(bucket, position).await;
-        }
-        let origin = self.origin_of(bucket)?;
-        let (cursor, last_key) = (&position.cursor, position.after.as_str());
-        let (continuation, max_keys) = (cursor.token(), Some(PAGE_KEYS));
-        let request = ListQuery { continuation, max_keys, ..ListQuery::default() };
-        let mut page = origin.0.list_objects(request).await?;
-        let next = cursor.follow(page.next.take())?;
-        let progress = self.progress(bucket.id).unwrap_or_default();
-        let is_unsorted = progress.is_unsorted || !is_in_order(&page, last_key);
-        let last_key = page.objects.last().map_or(last_key, |object| &object.key);
+        let source = self.source_bucket(bucket).await?;
+        let page = source.pass_page(position.cursor.token()).await?;
+        let next = position.cursor.follow(page.token())?;
+        let mut entries: Entries =
+            page.entries.into_iter().filter_map(|(key, it)| Some((key, it?))).collect();
+        let (progress, after) =
+            (self.progress(bucket.id).unwrap_or_default(), position.after.as_bytes());
+        let last_key = String::from_utf8_lossy(entries.last().map_or(after, |it| &it.0));
         let last_key = last_key.chars().take(TEXT_CHARS_MAX).collect();
-        let mut entries: Vec<_> = page.objects.into_iter().map(entry_of).collect();
+        let is_unsorted = progress.is_unsorted
+            || !std::iter::once(after).chain(entries.iter().map(|it| &it.0[..])).is_sorted();
         // A proxy can hide the product, so a comparison omits the lookups only for known stores.
-        let has_directories = is_unsorted
-            || (position.passes > 0 && !origin.is_product(&["AmazonS3", "MinIO"]).await);
-        if has_directories {
-            Box::pin(add_directory_objects(&origin, &mut entries)).await?;
+        if let SourceBucket::Unversioned(origin) = &source
+            && (is_unsorted
+                || (position.passes > 0 && !origin.is_product(&["AmazonS3", "MinIO"]).await))
+        {
+            Box::pin(add_directory_objects(origin, &mut entries)).await?;
         }
-        if next.is_none() {
-            entries.extend(progress.unlisted_entries());
+        if let Some(origin) = source.remote().filter(|_| next.is_none()) {
+            // The date zero lets any copy settle such a key.
+            let unlisted = |(key, size): (&String, &u64)| {
+                (
+                    key.clone().into(),
+                    hidden(origin, OriginObject::listed(*size, String::new(), UnixMillis(0))),
+                )
+            };
+            entries.extend(progress.unlisted.iter().map(unlisted));
         }
-        let objects = Box::pin(self.states_of(bucket, entries)).await?;
-        Ok(PassPage { objects, last_key, is_unsorted, next })
-    }
-
-    async fn examine_histories(
-        &self,
-        bucket: &BucketRecord,
-        position: &Progress,
-    ) -> Result<PassPage, ImportError> {
-        let (mut entries, token) = self.history_page(bucket, position).await?;
-        let last_key = token.clone().unwrap_or_default();
-        let next = position.cursor.follow(token)?;
-        if next.is_none() {
-            entries.extend(self.progress(bucket.id).unwrap_or_default().unlisted_entries());
-        }
-        let objects = Box::pin(self.states_of(bucket, entries)).await?;
-        Ok(PassPage { objects, last_key, is_unsorted: false, next })
+        let keys = Box::pin(self.states_of(bucket, entries)).await?;
+        Ok(PassPage { keys, last_key, is_unsorted, next })
     }
 
     async fn states_of(
         &self,
         bucket: &BucketRecord,
-        mut entries: Vec<OriginEntry>,
-    ) -> Result<Vec<(Bytes, OriginObject, ImportState)>, ImportError> {
-        sort_entries(&mut entries);
-        let mut objects = Vec::new();
-        loop {
-            let page = OriginPage { entries: entries.clone(), end: None };
+        mut entries: Entries,
+    ) -> Result<Vec<Examined>, ImportError> {
+        entries.sort_small_by(|one, other| one.0.cmp(&other.0));
+        entries.dedup_by(|one, other| one.0 == other.0);
+        let newest = |(key, history): &(Bytes, History)| {
+            let listed = history.versions.first().and_then(|it| it.listed());
+            let marker = || OriginObject::listed(0, String::new(), UnixMillis(0));
+            OriginEntry { position: key.clone(), object: Some(listed.unwrap_or_else(marker)) }
+        };
+        let mut states = Vec::new();
+        while let Some(rest) = entries.get(states.len()..).filter(|it| !it.is_empty()) {
+            let page = OriginPage { entries: rest.iter().map(newest).collect(), end: None };
             let compared = self.catalog.compare_with_origin(bucket, page).await?;
-            let compared =
-                compared.ok_or_else(|| ImportError::Conflict("the import has ended".to_owned()))?;
-            objects.extend(compared.objects);
-            let Some(end) = compared.next else { return Ok(objects) };
-            entries.retain(|entry| entry.position > end);
+            let compared = compared.filter(|it| !it.is_empty());
+            states.extend(
+                compared.ok_or_else(|| ImportError::Conflict("the import has ended".to_owned()))?,
+            );
         }
+        let examined = |((key, history), state)| Examined { key, history, state };
+        Ok(entries.into_iter().zip(states).map(examined).collect())
     }
 }
 
+fn hidden(origin: &RemoteOrigin, object: OriginObject) -> History {
+    History { is_hidden: true, ..origin.current(object) }
+}
+
 /// Returns the names of the directories that contain `entries`, without their final slashes.
-fn directories_of(entries: &[OriginEntry]) -> Vec<Key> {
+fn directories_of(entries: &Entries) -> Vec<Key> {
     let mut names = BTreeSet::new();
-    for OriginEntry { position, .. } in entries {
+    for (position, _) in entries {
         let ends = position.iter().enumerate().filter(|(_, byte)| **byte == b'/');
         names.extend(ends.map(|(end, _)| position.slice(..end)));
     }
@@ -121,24 +128,23 @@ fn directories_of(entries: &[OriginEntry]) -> Vec<Key> {
 /// serves `report`, but either omits it from listings or lists it as an unreadable `report/`.
 async fn add_directory_objects(
     origin: &RemoteOrigin,
-    entries: &mut Vec<OriginEntry>,
+    entries: &mut Entries,
 ) -> Result<(), ImportError> {
     for names in directories_of(entries).chunks(CONCURRENT_LOOKUPS) {
         let lookups: Vec<_> = names.iter().map(|name| origin.directory_object(name)).collect();
         for (name, object) in names.iter().zip(try_join_all(lookups).await?) {
             let Some(object) = object else { continue };
             let alias = format!("{}/", name.as_str());
-            let index = entries.iter().position(|entry| {
-                entry.position == alias
-                    && entry.object.as_ref().is_some_and(|it| it.etag == object.etag)
+            let index = entries.iter().position(|(key, history)| {
+                let listed = || history.versions.first()?.listed();
+                *key == alias && listed().is_some_and(|it| it.etag == object.etag)
             });
             if let Some(index) = index
                 && !origin.has_data(&alias).await?
             {
                 entries.remove(index);
             }
-            let position = Bytes::copy_from_slice(name.as_bytes());
-            entries.push(OriginEntry { position, object: Some(object) });
+            entries.push((name.to_bytes(), hidden(origin, object)));
         }
     }
     Ok(())

@@ -13,9 +13,9 @@ use quorate_base::types::BucketId;
 use quorate_catalog::import_of;
 use quorate_registry::BucketRecord;
 
-use super::error::ImportError;
+use super::error::{ImportError, LossKind};
 use super::importer::Importer;
-use super::migration::Verification;
+use super::verification::{Verification, remaining_seconds};
 use crate::bucket_replication::ListingCursor;
 
 /// The prefix of the name of a progress document. The bucket ID follows it.
@@ -27,13 +27,8 @@ pub(super) const TEXT_CHARS_MAX: usize = 1024;
 
 /// The reason that a clean comparison with MinIO proves nothing about some keys.
 pub(super) const HIDDEN_KEYS: &str = "MinIO lists no key such as 'report/page' while 'report' \
-    exists or has versions, so such a key is copied only if a client reads it before the import \
-    ends, which --manual-finish delays";
-
-/// The obstacle of an import whose origin has served such a key.
-const HIDDEN_KEY_SEEN: &str = "a client has read a key that MinIO does not list, such as \
-    'report/page' beside 'report', so there may be more; read each of them through this cluster, \
-    and then run 'quorate bucket import finish'";
+    exists or has versions; read each such key through this cluster, and then run 'quorate bucket \
+    import finish'";
 
 /// The operator's choices for an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,17 +110,21 @@ impl PassCounts {
         self.failed.saturating_add(self.newer_in_origin)
     }
 
-    /// Counts a key that could not be copied.
-    pub(super) fn fail(&mut self, key: &[u8], reason: &str) {
-        self.failed += 1;
-        self.describe(key, reason);
+    /// Counts a key that has been examined.
+    pub(super) const fn add(&mut self, bytes: u64) {
+        (self.objects, self.bytes) = (self.objects + 1, self.bytes.saturating_add(bytes));
     }
 
-    pub(super) fn describe(&mut self, key: &[u8], reason: &str) {
+    /// Counts a key that could not be copied, or differs.
+    pub(super) fn report(&mut self, key: &[u8], error: &ImportError) {
+        match error {
+            ImportError::Conflict(_) => self.newer_in_origin += 1,
+            _ => self.failed += 1,
+        }
         let clipped = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
         if self.problems.len() < PROBLEMS_MAX {
             let key = clipped(&String::from_utf8_lossy(key));
-            self.problems.push(ImportProblem { key, reason: clipped(reason) });
+            self.problems.push(ImportProblem { key, reason: clipped(&error.to_string()) });
         }
     }
 }
@@ -150,13 +149,13 @@ pub(super) struct Progress {
     pub(super) is_unsorted: bool,
     /// Whether the origin is known to omit keys that no request can discover.
     pub(super) hides_keys: bool,
-    /// Whether the origin has served a key that it did not list.
-    pub(super) has_served_unlisted: bool,
     /// Whether the operator has asked for the end of the import.
     pub(super) is_confirmed: bool,
     /// The keys and sizes of objects that clients have read, and that the origin may not list.
     pub(super) unlisted: BTreeMap<String, u64>,
     pub(super) current: PassCounts,
+    /// The same findings together with those of an unfinished page.
+    pub(super) partial: Option<PassCounts>,
     /// The latest complete pass.
     pub(super) last: Option<PassCounts>,
     /// Whether that pass followed the cursor. The pass of an older release may have skipped keys.
@@ -168,7 +167,6 @@ pub(super) struct Progress {
     /// The way in which the import ends, and the time. It is stored before the subscription is
     /// removed.
     pub(super) outcome: Option<(ImportPhase, UnixMillis)>,
-    /// The additional state of an import that belongs to a migration.
     pub(super) verification: Verification,
 }
 
@@ -178,12 +176,25 @@ impl Progress {
         self.passes >= 2
             && self.last_used_cursor
             && self.unlisted.is_empty()
+            && (self.verification.was_thorough || !self.may_end())
             && self.last.as_ref().is_some_and(|it| it.copied + it.unresolved() == 0)
     }
 
-    /// Returns whether only the operator can know that no key is missing.
-    pub(super) fn needs_confirmation(&self) -> bool {
-        self.hides_keys && self.has_served_unlisted && !self.is_confirmed
+    /// Returns whether a clean comparison would need no further request of the operator.
+    pub(super) const fn may_end(&self) -> bool {
+        self.is_confirmed || !(self.options.manual_finish || self.hides_keys)
+    }
+
+    /// Requests a new comparison, which gives up the `accepted` losses of the keys that have failed. A
+    /// first pass continues.
+    pub(super) fn compare_again(&mut self, generation: u64, accepted: &[LossKind]) {
+        (self.generation, self.error, self.is_confirmed) = (generation, None, true);
+        if self.passes > 0 && self.outcome.is_none() {
+            if self.last.take().is_some_and(|it| it.unresolved() > 0) && !accepted.is_empty() {
+                self.verification.accept(accepted);
+            }
+            self.rewind();
+        }
     }
 
     /// Returns whether the latest complete pass left no key vacant.
@@ -193,7 +204,7 @@ impl Progress {
 
     /// Returns to the start of the origin's listing, and returns the findings up to here.
     pub(super) fn rewind(&mut self) -> PassCounts {
-        (self.after, self.cursor) = <_>::default();
+        (self.after, self.cursor, self.partial, self.verification.seen) = <_>::default();
         std::mem::take(&mut self.current)
     }
 }
@@ -217,6 +228,18 @@ pub struct ImportStatus {
     pub copied_objects: u64,
     /// The size of those objects, in bytes.
     pub copied_bytes: u64,
+    /// The number of objects in the origin; `null` while they are being counted.
+    pub total_objects: Option<u64>,
+    /// Their size, in bytes; `null` while they are being counted.
+    pub total_bytes: Option<u64>,
+    /// The number of objects that the first pass has handled.
+    #[serde(default)]
+    pub done_objects: u64,
+    /// The number of bytes that it has handled.
+    #[serde(default)]
+    pub done_bytes: u64,
+    /// The estimated duration of the rest of the first pass, in seconds; `null` if it is unknown.
+    pub remaining_seconds: Option<u64>,
     /// The number of complete passes over the origin.
     pub passes: u64,
     /// The last key that the current pass has examined.
@@ -279,8 +302,8 @@ impl Importer {
             }
             Some(_) => (ImportPhase::Comparing, None),
         };
-        let is_held =
-            state == ImportPhase::Comparing && progress.is_clean() && progress.needs_confirmation();
+        let is_held = state == ImportPhase::Comparing && progress.is_clean() && !progress.may_end();
+        let (total, done) = (progress.verification.total, progress.verification.reached());
         Some(ImportStatus {
             bucket: bucket.name.to_string(),
             target: import_of(bucket).map_or(progress.target, |import| import.target.clone()),
@@ -290,11 +313,17 @@ impl Importer {
             ended_unix_ms: ended,
             copied_objects: progress.copied_objects,
             copied_bytes: progress.copied_bytes,
+            total_objects: total.map(|it| it.keys),
+            total_bytes: total.map(|it| it.bytes),
+            done_objects: done.keys,
+            done_bytes: done.bytes,
+            remaining_seconds: remaining_seconds(&[&progress.verification])
+                .filter(|_| ended.is_none()),
             passes: progress.passes,
             position: progress.after,
-            current_pass: progress.current,
+            current_pass: progress.partial.unwrap_or(progress.current),
             last_pass: progress.last,
-            error: progress.error.or_else(|| is_held.then(|| HIDDEN_KEY_SEEN.to_owned())),
+            error: progress.error.or_else(|| is_held.then(|| HIDDEN_KEYS.to_owned())),
         })
     }
 

@@ -13,7 +13,7 @@ use http_body_util::BodyExt as _;
 use quorate_base::env::{Clock, UnixMillis};
 use quorate_base::types::{BucketId, Key, SortSmall};
 use quorate_catalog::{
-    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject, is_migrating,
+    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, ObjectLock, OriginObject, is_migrating,
 };
 use quorate_network::client::outbound::OutboundBody;
 use quorate_network::client::s3::{KMS_KEY_METADATA, RemoteError, RemoteHead, S3Client, S3Request};
@@ -96,17 +96,18 @@ fn is_checksum_ambiguous(head: &RemoteHead) -> bool {
     head.etag.contains('-') && head.header("x-amz-checksum-type").is_none()
 }
 
-/// Selects the headers that are stored with an object from all of its headers, by lower-case name.
-///
-/// # Errors
-/// Returns an error if they are too large.
-pub fn stored_headers<'a>(
+/// Adds the tags, and selects the stored headers and the lock from all headers by lower-case name.
+/// An attribute that cannot be kept becomes a defect.
+pub fn with_attributes<'a>(
+    mut object: OriginObject,
     all: &mut dyn Iterator<Item = (&'a str, &'a [u8])>,
-) -> Result<Vec<(String, String)>, ImportError> {
+    tags: Vec<(String, String)>,
+) -> OriginObject {
+    let is_kept = |name: &str| {
+        STORED_HEADERS.contains(&name) || name.starts_with("x-amz-meta-") || is_lock(name)
+    };
     let mut headers: Vec<(String, String)> = Vec::new();
-    for (name, value) in
-        all.filter(|it| STORED_HEADERS.contains(&it.0) || it.0.starts_with("x-amz-meta-"))
-    {
+    for (name, value) in all.filter(|it| is_kept(it.0)) {
         // Stored headers have one character for each byte.
         let text = value.iter().copied().map(char::from);
         match headers.last_mut().filter(|it| it.0 == name) {
@@ -120,19 +121,45 @@ pub fn stored_headers<'a>(
             || ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
     });
     headers.sort_small();
+    // MinIO stores empty values for a retention that was removed.
+    let mut lock: Vec<_> = headers.extract_if(.., |it| is_lock(&it.0)).collect();
+    lock.retain(|(_, value)| !value.is_empty());
+    lock.iter_mut().for_each(|(_, value)| value.make_ascii_uppercase());
+    if ObjectLock::of_headers(&lock).is_none() {
+        object.defects.push("its object lock is malformed".to_owned());
+    }
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > HEADER_BYTES_MAX {
-        let reason =
-            format!("the object has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}");
-        return Err(ImportError::Invalid(reason));
+        object
+            .defects
+            .push(format!("it has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}"));
+        headers.retain(|(name, value)| !name.starts_with("x-amz-meta-") && value.len() <= 1 << 10);
     }
-    Ok(headers)
+    object.headers.extend(headers.into_iter().chain(lock));
+    match Tags::imported(tags) {
+        Ok(tags) => object.tags = tags,
+        Err(error) => object.defects.push(format!("it has an invalid tag: {error}")),
+    }
+    object
 }
 
-/// Returns the object that `head` describes, without tags and parts.
-pub(super) fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
-    let headers =
-        stored_headers(&mut head.headers.iter().map(|(name, it)| (name.as_str(), it.as_bytes())))?;
+fn is_lock(header: &str) -> bool {
+    header.starts_with("x-amz-object-lock-")
+}
+
+/// Fails if a copy of `object` would lack an attribute, on which a restriction may depend.
+pub(super) fn intact(object: OriginObject) -> Result<OriginObject, ImportError> {
+    match object.defects.is_empty() {
+        true => Ok(object),
+        false => Err(ImportError::Defective(object.defects.join(", and "))),
+    }
+}
+
+/// Returns the object that `head` describes, without parts.
+pub(super) fn object_of(
+    head: &RemoteHead,
+    tags: Vec<(String, String)>,
+) -> Result<OriginObject, ImportError> {
     let is_token = head.etag.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
     if head.etag.is_empty() || head.etag.len() > ETAG_BYTES_MAX || !is_token {
         return Err(malformed("the ETag is missing, too long or malformed"));
@@ -144,12 +171,13 @@ pub(super) fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> 
         _ => head.etag.clone(),
     };
 
-    Ok(OriginObject {
-        headers,
+    let object = OriginObject {
         checksums: if is_checksum_ambiguous(head) { Vec::new() } else { checksums_of(head) },
         is_encrypted: head.header(ENCRYPTION_HEADER).is_some(),
         ..OriginObject::listed(head.size, etag, modified)
-    })
+    };
+    let mut headers = head.headers.iter().map(|(name, it)| (name.as_str(), it.as_bytes()));
+    Ok(with_attributes(object, &mut headers, tags))
 }
 
 /// Adds the attributes that only a migration keeps: the KMS key and a composite checksum.
@@ -187,18 +215,13 @@ fn etag_kind(head: &RemoteHead, object: &OriginObject) -> EtagKind {
 pub(super) struct RemoteOrigin(pub(super) S3Client);
 
 impl RemoteOrigin {
-    /// Returns the metadata of an object without its tags, or `None` if the key does not exist.
-    pub(super) async fn head(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<Option<OriginObject>, ImportError> {
+    /// Returns the headers of an object, or `None` if the key does not exist.
+    pub(super) async fn head(&self, key: &Key) -> Result<Option<RemoteHead>, ImportError> {
         if self.is_alias(key).await? {
             return Ok(None);
         }
         let request = S3Request::new(Method::HEAD, key.as_str());
-        let head = match self.0.read_stored(request.header("x-amz-checksum-mode", "ENABLED")).await
-        {
+        Ok(match self.0.read_stored(request.header("x-amz-checksum-mode", "ENABLED")).await {
             Ok(response) => Some(RemoteHead::of(response.into_parts().0.headers)?),
             // Only the error code of a GET distinguishes a missing key from a missing bucket.
             Err(error) if matches!(error.status(), Some(400 | 404)) => {
@@ -207,11 +230,43 @@ impl RemoteOrigin {
                 head.filter(|head| head.size > 0 || error.status() == Some(400))
             }
             Err(error) => return Err(error.into()),
-        };
-        let Some(head) = head else { return Ok(None) };
-        let mut object = object_of(&head)?;
-        object.headers.extend(self.lock_headers(bucket, key, &head).await?);
-        Ok(Some(object))
+        })
+    }
+
+    /// Returns all attributes of an object, or `None` if the key does not exist.
+    pub(super) async fn describe(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<OriginObject>, ImportError> {
+        let Some(head) = self.head(key).await? else { return Ok(None) };
+        self.complete(bucket, key, &head).await.map(Some)
+    }
+
+    /// Returns the object of `head` with its tags, and with the lock that `bucket` can store.
+    pub(super) async fn complete(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        head: &RemoteHead,
+    ) -> Result<OriginObject, ImportError> {
+        // Some stores never send the count, and S3 omits it if the caller may not read the tags.
+        let has_tags = head.header("x-amz-tagging-count") != Some("0");
+        let tags = if has_tags { self.tags(key).await? } else { Vec::new() };
+        let mut object = object_of(head, tags)?;
+        // Only a backup may choose among this cluster's keys.
+        object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
+        if bucket.lock.is_some() {
+            self.confirm_lock(key, head).await?;
+            return Ok(object);
+        }
+        let lock: Vec<_> = object.headers.extract_if(.., |it| is_lock(&it.0)).collect();
+        let lock = ObjectLock::of_headers(&lock).unwrap_or_default();
+        // The locks of an archive protect the backup, and not the original.
+        if !self.0.is_archive() && lock.check_deletion(<_>::default(), UnixMillis(0)).is_err() {
+            object.defects.push("it is locked, but the bucket has no object lock".to_owned());
+        }
+        Ok(object)
     }
 
     /// Returns whether the origin could answer for `key` only with the object of another key, such as
@@ -240,14 +295,11 @@ impl RemoteOrigin {
     }
 
     /// Returns the tags of an object. An origin without tagging has none.
-    pub(super) async fn tags(&self, key: &Key) -> Result<Tags, ImportError> {
-        let pairs = match self.0.get_tags(key.as_str(), None).await {
-            Err(error) if lacks_tagging(&error) || error.code() == "NoSuchTagSet" => Vec::new(),
-            result => result?,
-        };
-        let invalid =
-            |error| ImportError::Invalid(format!("the object has an invalid tag: {error}"));
-        Tags::new(pairs, Tags::STORED_MAX).map_err(invalid)
+    async fn tags(&self, key: &Key) -> Result<Vec<(String, String)>, ImportError> {
+        match self.0.get_tags(key.as_str(), None).await {
+            Err(error) if lacks_tagging(&error) || error.code() == "NoSuchTagSet" => Ok(Vec::new()),
+            result => Ok(result?),
+        }
     }
 
     /// Starts the download of a whole object, or returns `None` if the key does not exist.
@@ -274,17 +326,9 @@ impl RemoteOrigin {
             }
             (head, body) = again;
         }
-        let mut object = OriginObject { parts, ..object_of(&head)? };
-        object.headers.extend(self.lock_headers(bucket, key, &head).await?);
-        // Only a backup may choose among this cluster's keys.
-        object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
+        let mut object = OriginObject { parts, ..self.complete(bucket, key, &head).await? };
         if is_migrating(bucket) {
             add_migrated(&mut object, &head);
-        }
-        // Some stores never send the count, and S3 omits it if the caller may not read the tags.
-        let count = head.header("x-amz-tagging-count");
-        if count != Some("0") {
-            object.tags = self.tags(key).await?;
         }
         let mut body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
         if is_checksum_ambiguous(&head) {

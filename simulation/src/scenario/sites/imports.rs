@@ -40,7 +40,7 @@ impl Run {
             let services = site.services()?;
             let bucket = services.node().registry().bucket(name).context("no bucket")?;
             let requested =
-                services.importer().context("no importer")?.finish(&bucket).await.map(drop);
+                services.importer().context("no importer")?.finish(&bucket, &[]).await.map(drop);
             let has_ended = async || {
                 ensure!(!is_importing(site, name)?, "I8: still importing: {requested:?}");
                 Ok(())

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use quorate_access::audit;
 use quorate_cluster::tables::Level;
-use quorate_registry::{BucketRecord, Registry};
+use quorate_registry::{BucketRecord, Registry, Versioning};
+use quorate_sync::bucket_import::migration::LossKind;
 use quorate_sync::bucket_import::{
     CancelReport, ImportError, ImportOptions, ImportStatus, Importer,
 };
 
 use crate::admin_api::{
     AdminError, ApiResult, BucketImportReport, CancelImportRequest, CreateBucketRequest, ErrorKind,
-    StartImportReport, StartImportRequest, endpoints,
+    FinishImportQuery, StartImportReport, StartImportRequest, endpoints,
 };
 use crate::backend::AdminBackend;
 use crate::backend::dispatch::{Call, Routes};
@@ -28,7 +29,7 @@ pub(super) fn routes() -> Routes {
 impl From<ImportError> for AdminError {
     fn from(error: ImportError) -> Self {
         let (kind, next) = match error {
-            ImportError::Invalid(_) => (ErrorKind::Invalid, ""),
+            ImportError::Invalid(_) | ImportError::Defective(_) => (ErrorKind::Invalid, ""),
             ImportError::Conflict(_) => (ErrorKind::Conflict, "quorate bucket import status"),
             ImportError::Unavailable(_) => (ErrorKind::Unavailable, "quorate status"),
             ImportError::Origin(_) | ImportError::Corrupt(_) => {
@@ -87,9 +88,9 @@ async fn start(
     audit::parameter("from", &from);
     let (importer, (registry, _)) = (importer(&control)?, control.identity_registry()?);
     let earlier = registry.bucket(&name).and_then(|bucket| importer.status(&bucket));
-    let warnings = match earlier.filter(|status| status.target == from) {
+    let (has_lock, warnings) = match earlier.filter(|status| status.target == from) {
         // The options of a running import can be changed while its origin is down.
-        Some(status) if !status.state.has_ended() => Vec::new(),
+        Some(status) if !status.state.has_ended() => <_>::default(),
         Some(_) if !again => {
             let message = format!(
                 "the import of bucket '{name}' from '{from}' has ended, and a new import would \
@@ -106,7 +107,19 @@ async fn start(
         let (name, level, kv) = (name.clone(), Some(Level::Strong), None);
         control.create_bucket(CreateBucketRequest { name, level, n: None, owner, kv }).await?;
     }
-    let bucket = bucket(&control, &name)?;
+    let mut bucket = bucket(&control, &name)?;
+    if has_lock && bucket.lock.is_none() {
+        if !created {
+            let message = format!("the origin has object lock, which the bucket '{name}' lacks");
+            let next = "enable versioning and object lock for the bucket, or import into a new one";
+            return Err(AdminError::new(ErrorKind::Conflict, message).next(next));
+        }
+        bucket = registry
+            .set_versioning(&bucket, Versioning::Enabled)
+            .await
+            .map_err(ImportError::from)?;
+        bucket = registry.set_lock(&bucket, <_>::default()).await.map_err(ImportError::from)?;
+    }
     let actual = registry.credential_of(&bucket.owner).map(|it| it.access_key_id.clone());
     if owner.is_some() && owner != actual {
         let message = format!("bucket '{name}' exists and has another owner; omit the owner");
@@ -117,9 +130,13 @@ async fn start(
     Ok(StartImportReport { status, created, owner: actual, warnings })
 }
 
-async fn finish(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketImportReport> {
+async fn finish(
+    Call { control, path: [name], input }: Call<1, FinishImportQuery>,
+) -> ApiResult<BucketImportReport> {
+    let accepted = LossKind::parse(&input?.accept.unwrap_or_default(), &LossKind::FOUND)?;
+    audit::parameter("losses", &LossKind::names(&accepted));
     let (importer, bucket) = (importer(&control)?, bucket(&control, &name)?);
-    let status = importer.finish(&bucket).await?;
+    let status = importer.finish(&bucket, &accepted).await?;
     Ok(report(&importer, status))
 }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use quorate_access::audit;
-use quorate_sync::bucket_import::migration::{ChangesPage, Losses, MigrationStatus};
+use quorate_sync::bucket_import::migration::{ChangesPage, LossKind, MigrationStatus};
 use quorate_sync::bucket_import::{ImportError, Importer};
 
 use crate::admin_api::{
-    AdminError, ApiResult, ChangesQuery, ErrorKind, HealthLevel, LatestMigration, MigrationPlan,
-    StartMigrationRequest, endpoints,
+    AdminError, ApiResult, ChangesQuery, ErrorKind, FinishMigrationRequest, HealthLevel,
+    LatestMigration, MigrationPlan, StartMigrationRequest, endpoints,
 };
 use crate::backend::AdminBackend;
 use crate::backend::dispatch::Routes;
@@ -20,14 +20,15 @@ pub(super) fn routes() -> Routes {
             call.control.start_migration(call.input?).await
         })
         .serve(endpoints::COMPARE_MIGRATION, async |call| {
-            let losses = if call.input?.skip_failed { Losses::Accept } else { Losses::Refuse };
-            audit::parameter("losses", &format!("{losses:?}"));
-            call.control.migrator()?.compare_migration(losses).await.map_err(migration_error)
+            let request = call.input?;
+            let accepted = if request.skip_failed { &LossKind::FOUND[..] } else { &request.accept };
+            audit::parameter("losses", &LossKind::names(accepted));
+            // The scans report a source that cannot be read, and the finish repeats this.
+            drop(call.control.node.compare_migrated_settings(accepted).await);
+            call.control.migrator()?.compare_migration(accepted).await.map_err(migration_error)
         })
         .serve(endpoints::FINISH_MIGRATION, async |call| {
-            let losses = if call.input?.force { Losses::Accept } else { Losses::Refuse };
-            audit::parameter("losses", &format!("{losses:?}"));
-            call.control.finish_migration(losses).await
+            call.control.finish_migration(call.input?).await
         })
         .serve(endpoints::MIGRATION_CHANGES, async |call| {
             call.control.later_changes(&call.path[0], call.input?).await
@@ -58,16 +59,26 @@ impl AdminBackend {
 
     async fn start_migration(&self, request: StartMigrationRequest) -> ApiResult<MigrationPlan> {
         audit::parameter("skip_unsupported", &request.skip_unsupported.to_string());
+        audit::parameter("losses", &LossKind::names(&request.accept));
         self.node.start_migration(request).await.map_err(migration_error)
     }
 
-    async fn finish_migration(&self, losses: Losses) -> ApiResult<MigrationStatus> {
+    async fn finish_migration(
+        &self,
+        FinishMigrationRequest { force }: FinishMigrationRequest,
+    ) -> ApiResult<MigrationStatus> {
+        audit::parameter("force", &force.to_string());
         // A copy that was read back earlier may have become unreadable since.
         if self.node.status(self.default_level).await.health.level == HealthLevel::Critical {
             let message = "cannot finish the migration while the cluster's health is critical";
             return Err(AdminError::new(ErrorKind::Conflict, message).next("quorate status"));
         }
-        self.migrator()?.finish_migration(losses).await.map_err(migration_error)
+        let compared = self.node.compare_migrated_settings(&[]).await;
+        compared.or_else(|error| if force { Ok(()) } else { Err(migration_error(error)) })?;
+        self.migrator()?
+            .finish_migration(if force { &[LossKind::Buckets] } else { &[] })
+            .await
+            .map_err(migration_error)
     }
 
     async fn later_changes(&self, name: &str, query: ChangesQuery) -> ApiResult<ChangesPage> {

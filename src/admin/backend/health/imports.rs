@@ -1,5 +1,7 @@
 //! Health findings about the imports of buckets.
 
+use quorate_base::types::counted;
+
 use crate::admin_api::Finding;
 use crate::backend::LocalNode;
 
@@ -25,6 +27,32 @@ impl dyn LocalNode {
                 ),
             })
         });
-        findings.collect()
+        findings.chain(self.uncopied_finding()).collect()
+    }
+
+    /// Returns a finding if the objects that a takeover has not copied yet have lost drives.
+    fn uncopied_finding(&self) -> Option<Finding> {
+        let importer = self.importer()?;
+        let losses = importer.migration().ok()??.drive_losses;
+        if losses == <_>::default() {
+            return None;
+        }
+        let buckets = self.registry.subscribed_buckets();
+        let margins =
+            buckets.iter().filter_map(|it| Some((importer.uncopied_margin(it, 0)?, &it.name)));
+        let (margin, bucket) = margins.min()?;
+        let (code, state) = match margin {
+            ..0 => (HealthCode::ObjectsUnreadable, "may be unreadable".to_owned()),
+            _ => (
+                HealthCode::ObjectsDegraded,
+                format!("survive the loss of {}", counted(margin.unsigned_abs(), "more disk")),
+            ),
+        };
+        Some(code.finding(
+            format!(
+                "some drives lack MinIO's files, so the uncopied objects of bucket {bucket} {state}"
+            ),
+            "mount the drives, or copy without a bandwidth limit: quorate migrate start".to_owned(),
+        ))
     }
 }

@@ -1,37 +1,29 @@
-// Imports of buckets from other S3 endpoints: their progress, and starting, finishing and cancelling them.
+// Imports of buckets from other S3 endpoints.
 
 import { admin } from './api.js';
 import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { bytes, counted, moment, parseBytes } from './format.js';
+import { TONES, remaining } from './migration.js';
 import { to } from './routes.js';
 import { actions, badge, button, card, empty, facts, heading, note, sentence, table, toast } from './widgets.js';
 
 /**
- * @typedef {{ key: string, reason: string }} Problem
- * @typedef {{ objects: number, bytes: number, copied: number, failed: number, newer_in_origin: number, problems: Problem[] }} Pass
+ * @typedef {Record<string, string>} Problem
+ * @typedef {{ objects: number, bytes: number, failed: number, newer_in_origin: number, problems: Problem[] }} Pass
  * @typedef {{ bucket: string, target: string, state: string, options: { bandwidth: ?number }, started_unix_ms: number,
- *   ended_unix_ms: ?number, copied_objects: number, copied_bytes: number, current_pass: Pass, last_pass: ?Pass, error: ?string,
+ *   ended_unix_ms: ?number, total_bytes: ?number, done_bytes: number, remaining_seconds: ?number, current_pass: Pass, last_pass: ?Pass, error: ?string,
  *   warnings: string[] }} Import
  * @typedef {{ objects: number, bytes: number, keys: string[], complete: boolean, error: ?string }} Loss
  * @typedef {{ bucket: string, from: string, owner: string, bandwidth: string, manual: boolean }} Choices
  */
-
-/** @type {Record<string, string>} */
-const TONES = { copying: 'info', comparing: 'info', ready: 'good', finished: 'good', cancelled: 'warn' };
 
 /** @type {(bucket: string, action?: string) => string} */
 const path = (bucket, action = '') => `buckets/${encodeURIComponent(bucket)}/import${action}`;
 
 /** @type {(objects: number, size: number) => string} */
 const amount = (objects, size) => `${bytes(size)} in ${counted(objects, 'object')}`;
-
-/** @type {(choices: Choices) => string} */
-const startCommand = ({ bucket, from, owner, bandwidth, manual }) => [
-  sh`quorate bucket import ${bucket || 'NAME'} --from ${from || 'TARGET'}`,
-  owner && sh`--owner ${owner}`, bandwidth && sh`--bandwidth ${bandwidth}`, manual && '--manual-finish',
-].filter(Boolean).join(' ');
 
 const start = () => ask({
   title: 'Import a bucket',
@@ -44,7 +36,10 @@ const start = () => ask({
     { name: 'manual', type: 'checkbox', label: 'Wait for me to finish the import' },
   ],
   action: 'Import',
-  line: startCommand,
+  line: (/** @type {Choices} */ { bucket, from, owner, bandwidth, manual }) => [
+    sh`quorate bucket import ${bucket || 'NAME'} --from ${from || 'TARGET'}`,
+    owner && sh`--owner ${owner}`, bandwidth && sh`--bandwidth ${bandwidth}`, manual && '--manual-finish',
+  ].filter(Boolean).join(' '),
   run: (/** @type {Choices} */ it) => admin('POST', path(it.bucket), {
     from: it.from, owner: it.owner || null, bandwidth: it.bandwidth ? parseBytes(it.bandwidth) : null, manual_finish: it.manual,
   }),
@@ -97,7 +92,8 @@ function importCard(it, changed) {
       Origin: it.target,
       Started: moment(it.started_unix_ms),
       Ended: it.ended_unix_ms && moment(it.ended_unix_ms),
-      'Copied in the background': amount(it.copied_objects, it.copied_bytes),
+      Remaining: isRunning && it.total_bytes && remaining(it.total_bytes - it.done_bytes, it.remaining_seconds),
+      Total: it.total_bytes && bytes(it.total_bytes),
       'Bandwidth limit': isRunning && it.options.bandwidth && `${bytes(it.options.bandwidth)}/s`,
       'This pass': isRunning && describePass(it.current_pass),
       'Last pass': it.last_pass && describePass(it.last_pass),

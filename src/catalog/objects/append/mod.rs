@@ -151,7 +151,8 @@ impl AppendedPart {
         // The append is a new write of the object's data, like an overwrite.
         new.settings.written = None;
         let (size, etag) = (object.size + self.size, self.etag.clone());
-        StoredObject { size, etag, body, upload: None, data_write: None, stamps: None, ..new }
+        let (upload, data_write, stamps, imported) = <_>::default();
+        StoredObject { size, etag, body, upload, data_write, stamps, imported, ..new }
     }
 }
 

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::types::Key;
-use quorate_catalog::{ListVersions, ObjectLock, VersionEntry, VersionId, is_migrating};
+use quorate_catalog::{ListVersions, VersionEntry, VersionId, attribute_digest, is_migrating};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
-use super::copy::started;
 use super::record::DirectoryKind;
-use super::source::History;
-use super::verify::Counterpart;
+use crate::bucket_import::copier::started;
+use crate::bucket_import::source::History;
+use crate::bucket_import::verify::Counterpart;
 use crate::bucket_import::{ImportError, Importer};
 
 /// The start of a cursor in the source's listing. Any other cursor is a version ID, a slash and a key.
@@ -132,15 +132,19 @@ impl Importer {
             let kind =
                 match (self.counterpart((bucket, key), version, name).await?, &version.object) {
                     (Counterpart::Absent, _) => Some(ChangeKind::Deleted),
-                    (Counterpart::Object(own), Some((_, data)))
-                        if own.head.modified < started(bucket) =>
-                    {
-                        let original = data.describe(bucket, key).await?;
-                        let attributes =
-                            original.map(|it| (ObjectLock::of_headers(&it.headers), it.tags));
-                        let is_same =
-                            attributes == Some((Some(own.head.lock), own.head.settings.tags));
-                        (!is_same).then_some(ChangeKind::Modified)
+                    (Counterpart::Object(own), Some(_)) if own.head.modified < started(bucket) => {
+                        let now = attribute_digest(
+                            &own.head.headers,
+                            &own.head.settings.tags,
+                            own.head.lock,
+                        );
+                        let original = match (own.imported, &version.object) {
+                            (None, Some((_, data))) => {
+                                data.describe(bucket, key).await?.map(|it| it.attributes())
+                            }
+                            (imported, _) => imported,
+                        };
+                        (original != Some(now)).then_some(ChangeKind::Modified)
                     }
                     _ => None,
                 };

@@ -10,20 +10,14 @@ use quorate_registry::BucketRecord;
 
 use super::record::{Migration, SourceSpec, Stage};
 use super::status::{MigrationState, MigrationStatus};
+use super::{DirectoryKind, Leftovers, LossKind, Removal};
 use crate::bucket_import::progress::Progress;
 use crate::bucket_import::{ImportError, ImportPhase, Importer};
 
+/// The interval at which the leader checks the stage and the drives.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a failed removal.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-
-/// The treatment of data that the cluster lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Losses {
-    /// They keep the migration from finishing.
-    Refuse,
-    /// The operator accepts them.
-    Accept,
-}
 
 impl Importer {
     fn migrating_buckets(&self, migration: &Migration) -> Vec<Arc<BucketRecord>> {
@@ -31,28 +25,24 @@ impl Importer {
         buckets.filter(|bucket| is_migrating(bucket)).collect()
     }
 
-    /// Starts a new comparison in each bucket whose first pass has ended. With [`Losses::Accept`],
-    /// the keys that have failed so far are copied without their unreadable versions.
+    /// Starts a new comparison in each bucket whose first pass has ended. It gives up the
+    /// `accepted` losses of the keys that have failed so far.
     ///
     /// # Errors
     /// Returns an error if there is no migration, or if the registry is unavailable.
     #[boxed]
-    pub async fn compare_migration(&self, losses: Losses) -> Result<MigrationStatus, ImportError> {
+    pub async fn compare_migration(
+        &self,
+        accepted: &[LossKind],
+    ) -> Result<MigrationStatus, ImportError> {
         let migration = self.existing_migration()?;
         let buckets = self.migrating_buckets(&migration);
         for bucket in buckets.iter().filter(|_| migration.stage == Stage::Running) {
             let generation = self.new_generation();
             let restart = |progress: &mut Progress| {
-                if progress.verification.unverified.is_none() {
-                    return Ok(());
+                if progress.verification.unverified.is_some() {
+                    progress.compare_again(generation, accepted);
                 }
-                let has_failed = progress.last.take().is_some_and(|pass| pass.unresolved() > 0);
-                if has_failed && losses == Losses::Accept {
-                    progress.verification.abandon_failed();
-                }
-                progress.rewind();
-                (progress.generation, progress.error, progress.is_confirmed) =
-                    (generation, None, true);
                 Ok(())
             };
             self.change_progress(bucket.id, restart).await?;
@@ -64,9 +54,13 @@ impl Importer {
     ///
     /// # Errors
     /// Returns [`ImportError::Conflict`] if the comparison is missing or was not clean, or if the
-    /// source has buckets that were not migrated and `losses` are refused.
+    /// source has buckets that were not migrated and that loss is not `accepted`.
     #[boxed]
-    pub async fn finish_migration(&self, losses: Losses) -> Result<MigrationStatus, ImportError> {
+    pub async fn finish_migration(
+        &self,
+        accepted: &[LossKind],
+    ) -> Result<MigrationStatus, ImportError> {
+        let forced = accepted.contains(&LossKind::Buckets);
         let migration = self.existing_migration()?;
         let status = self.describe_migration(&migration);
         if matches!(migration.stage, Stage::Removing | Stage::Finished) {
@@ -82,7 +76,7 @@ impl Importer {
         }
         let state_of = |name: &String| status.buckets.iter().find(|it| it.name == *name);
         let names = async { self.source().await?.bucket_names().await }.await;
-        let is_unreachable = names.is_err() && losses == Losses::Accept;
+        let is_unreachable = names.is_err() && forced;
         let mut incomplete = if is_unreachable { migration.buckets.clone() } else { names? };
         let is_missing = |name: &&String| {
             state_of(name).map_or(!migration.omitted_buckets.contains(*name), |it| {
@@ -90,7 +84,7 @@ impl Importer {
             })
         };
         let missing: Vec<&str> = incomplete.iter().filter(is_missing).map(String::as_str).collect();
-        if !missing.is_empty() && losses == Losses::Refuse {
+        if !missing.is_empty() && !forced {
             return Err(ImportError::Conflict(format!(
                 "cannot finish the migration, because these buckets of the source are new or were \
                  cancelled: {}; start the migration again to add new buckets, or leave them behind \
@@ -103,64 +97,97 @@ impl Importer {
                 || state_of(name)
                     .is_none_or(|it| it.state != MigrationState::Ready || it.has_skipped)
         });
+        let now = self.clock().wall();
         let decide = |stored: &mut Option<Migration>| {
             let stored = stored.as_mut().filter(|it| **it == *migration);
             let stored = stored.ok_or_else(|| {
                 ImportError::Conflict("the migration has changed; repeat the command".to_owned())
             })?;
             (stored.stage, stored.incomplete_buckets) = (Stage::Removing, incomplete.clone());
+            stored.finished = Some(now);
             Ok(())
         };
         self.change_migration(&decide).await?;
         Ok(self.describe_migration(&*self.existing_migration()?))
     }
 
-    /// Ends the imports and removes the old files of a finished migration, until that succeeds.
+    /// Watches the drives of a takeover, and completes a migration that the operator has finished.
     #[boxed]
-    pub(in crate::bucket_import) async fn complete_migration(self: Arc<Self>) {
+    pub(in crate::bucket_import) async fn lead_migration(self: Arc<Self>) {
         loop {
-            let error = self.remove_source().await.err().map(|error| error.to_string());
-            let record = |stored: &mut Option<Migration>| {
-                if let Some(stored) = stored.as_mut().filter(|it| it.stage == Stage::Removing) {
-                    stored.error.clone_from(&error);
-                    if error.is_none() {
-                        stored.stage = Stage::Finished;
-                        stored.source.forget_secrets();
-                    }
+            let result = match self.existing_migration() {
+                Ok(migration) if migration.stage == Stage::Removing => {
+                    self.complete(&migration).await
                 }
-                Ok(())
+                Ok(migration) => self.watch_drives(&migration).await,
+                Err(error) => Err(error),
             };
-            let is_known =
-                error.is_some() && self.existing_migration().is_ok_and(|it| it.error == error);
-            if !is_known && self.change_migration(&record).await.is_ok() && error.is_none() {
-                log::info!("migration finished");
-                return self.close_source();
-            }
-            self.clock().sleep(RETRY_DELAY).await;
+            self.clock().sleep(if result.is_ok() { POLL_INTERVAL } else { RETRY_DELAY }).await;
         }
     }
 
-    async fn remove_source(&self) -> Result<(), ImportError> {
-        let migration = self.existing_migration()?;
-        for bucket in self.migrating_buckets(&migration) {
-            let (generation, now) = (self.new_generation(), self.clock().wall());
-            let end = |progress: &mut Progress| {
-                progress.generation = generation;
-                progress.outcome.get_or_insert((ImportPhase::Finished, now));
-                Ok(())
-            };
-            self.change_progress(bucket.id, end).await?;
-            self.unsubscribe(&bucket).await?;
+    async fn watch_drives(&self, migration: &Migration) -> Result<(), ImportError> {
+        if self.migrating_buckets(migration).iter().all(|it| self.uncopied_margin(it, 0).is_none())
+        {
+            return Ok(());
+        }
+        let losses = async { self.source().await?.call(|it| Ok(it.drive_losses())).await }.await;
+        // Drives that cannot be opened serve nothing.
+        let losses = losses.unwrap_or(super::DriveLosses { absent: u8::MAX, replaced: 0 });
+        self.edit_migration(Stage::Running, &|it| it.drive_losses = losses).await
+    }
+
+    /// Returns the number of further disks that the keys survive which are only on the drives of a
+    /// takeover, if the bucket has such keys. It is negative if some are unreadable. `down` is the number
+    /// of failed disks, which the check of the drives may not have noticed.
+    #[must_use]
+    pub fn uncopied_margin(&self, bucket: &BucketRecord, down: usize) -> Option<i64> {
+        let migration = self.migration().ok()?.filter(|_| is_migrating(bucket))?;
+        migration.source.kind().filter(|it| DirectoryKind::is_taken_over(*it))?;
+        let (progress, losses) = (self.progress(bucket.id)?, migration.drive_losses);
+        let state = Some(&progress.verification).filter(|it| !it.has_copied_all)?;
+        let lost = i64::from(losses.replaced) + i64::from(losses.absent).max(down as i64);
+        let is_empty = state.total.is_some_and(|it| it.keys == 0);
+        (!is_empty).then(|| state.spare.map_or(0, |spare| i64::from(spare) - lost))
+    }
+
+    /// Ends the imports, removes the old files, and records the result.
+    async fn complete(&self, migration: &Migration) -> Result<(), ImportError> {
+        let removed = self.remove_source(migration).await;
+        let record = |stored: &mut Migration| {
+            stored.error = removed.as_ref().err().map(ToString::to_string);
+            if let Ok(leftovers) = &removed {
+                (stored.stage, stored.leftovers) = (Stage::Finished, leftovers.clone());
+                stored.source.forget_secrets();
+            }
+        };
+        self.edit_migration(Stage::Removing, &record).await?;
+        removed?;
+        log::info!("migration finished");
+        self.close_source();
+        Ok(())
+    }
+
+    async fn remove_source(&self, migration: &Migration) -> Result<Leftovers, ImportError> {
+        for bucket in self.migrating_buckets(migration) {
+            self.end(&bucket, ImportPhase::Finished).await?;
         }
         match migration.source.clone() {
             SourceSpec::Directory(spec) if spec.kind.is_taken_over() => {
-                let ((access, caller), kept) =
-                    (self.opener()?, migration.incomplete_buckets.clone());
-                let buckets: Vec<String> =
-                    migration.buckets.iter().filter(|it| !kept.contains(it)).cloned().collect();
-                caller.call(move || (access.remove)(&spec, &buckets, &kept)).await
+                let ((access, caller), kept) = (self.opener()?, &migration.incomplete_buckets);
+                let removal = Removal {
+                    buckets: migration
+                        .buckets
+                        .iter()
+                        .filter(|it| !kept.contains(it))
+                        .cloned()
+                        .collect(),
+                    keeps_metadata: !kept.is_empty(),
+                    compared: migration.finished.unwrap_or_else(|| self.clock().wall()),
+                };
+                caller.call(move || (access.remove)(&spec, &removal)).await
             }
-            _ => Ok(()),
+            _ => Ok(Leftovers::default()),
         }
     }
 }

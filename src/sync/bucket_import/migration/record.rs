@@ -7,14 +7,16 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, SortedMap};
 use quorate_catalog::MIGRATION_TARGET;
 use quorate_macros::boxed;
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, Registry, Target, Versioning};
 
+use super::{DriveLosses, Leftovers};
 use crate::bucket_import::progress::Progress;
+use crate::bucket_import::remote::RemoteOrigin;
 use crate::bucket_import::{ImportError, ImportOptions, Importer};
 
 /// The format of a source's directories. The kind of a migration can only increase.
@@ -136,6 +138,27 @@ pub struct Migration {
     pub incomplete_buckets: Vec<String>,
     /// The reason why the old files cannot be removed.
     pub error: Option<String>,
+    /// The only buckets to migrate, or nothing for all.
+    #[serde(default)]
+    pub selected: Vec<String>,
+    /// The regions of the buckets that are not in that of the source.
+    #[serde(default)]
+    pub regions: SortedMap<String, String>,
+    /// The digests of the source's settings and identities when they were copied, by subject.
+    #[serde(default)]
+    pub fingerprints: SortedMap<String, u32>,
+    /// The subjects that the source has changed since then.
+    #[serde(default)]
+    pub changed: Vec<String>,
+    /// The files outside the buckets that no version accounts for, or all that the end has left.
+    #[serde(default)]
+    pub leftovers: Leftovers,
+    /// The drives that lack the source's data, while some keys are only there.
+    #[serde(default)]
+    pub drive_losses: DriveLosses,
+    /// The time at which the operator finished the migration.
+    #[serde(default)]
+    pub finished: Option<UnixMillis>,
 }
 
 impl Migration {
@@ -144,6 +167,7 @@ impl Migration {
     pub fn new(source: SourceSpec, started: UnixMillis) -> Self {
         let (buckets, omitted_buckets, not_kept, readers, incomplete_buckets, error) =
             <_>::default();
+        let (selected, regions, fingerprints, changed, leftovers, drive_losses) = <_>::default();
         let (stage, started_unix_ms) = (Stage::Preparing, started.0);
         Self {
             source,
@@ -155,6 +179,13 @@ impl Migration {
             readers,
             incomplete_buckets,
             error,
+            selected,
+            regions,
+            fingerprints,
+            changed,
+            leftovers,
+            drive_losses,
+            finished: None,
         }
     }
 }
@@ -168,7 +199,9 @@ impl Importer {
         Ok(self.registry().document(Registry::MIGRATION_DOCUMENT)?)
     }
 
-    pub(super) fn existing_migration(&self) -> Result<Arc<Migration>, ImportError> {
+    pub(in crate::bucket_import) fn existing_migration(
+        &self,
+    ) -> Result<Arc<Migration>, ImportError> {
         self.migration()?
             .ok_or_else(|| ImportError::Conflict("no migration has been started".to_owned()))
     }
@@ -185,6 +218,26 @@ impl Importer {
         self.registry().change_document(Registry::MIGRATION_DOCUMENT, edit).await
     }
 
+    /// Applies `edit` to the record of the migration, if it is in `stage`.
+    ///
+    /// # Errors
+    /// Returns an error if the registry is unavailable.
+    #[boxed]
+    pub async fn edit_migration(
+        &self,
+        stage: Stage,
+        edit: &(dyn Fn(&mut Migration) + Sync),
+    ) -> Result<(), ImportError> {
+        let change = |stored: &mut Option<Migration>| {
+            stored.iter_mut().filter(|it| it.stage == stage).for_each(edit);
+            Ok(())
+        };
+        let Some(known) = self.migration()? else { return Ok(()) };
+        let mut edited = Migration::clone(&known);
+        edit(&mut edited);
+        if edited == *known { Ok(()) } else { self.change_migration(&change).await }
+    }
+
     /// Starts the import of a bucket from the migration's source, or changes its bandwidth.
     /// `versioning` is the bucket's state at the source.
     ///
@@ -199,7 +252,8 @@ impl Importer {
     ) -> Result<(), ImportError> {
         crate::bucket_import::control::check_bucket(bucket)?;
         let is_running = quorate_catalog::is_migrating(bucket);
-        let is_unsorted = match self.origin_of_migration(bucket)? {
+        let is_unsorted = match self.source().await?.client(bucket.name.as_str()).map(RemoteOrigin)
+        {
             Some(origin) if !is_running && versioning == Versioning::Never => {
                 origin.is_product(&["SeaweedFS"]).await
             }

@@ -1,15 +1,16 @@
 //! The state of a migration, which is derived from the progress of its imports.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use quorate_catalog::is_migrating;
 
+use super::Leftovers;
 use super::record::{DirectoryKind, Migration, Stage};
-use super::scan::Amount;
+use crate::bucket_import::progress::Progress;
+use crate::bucket_import::verification::remaining_seconds;
 use crate::bucket_import::{ImportError, ImportPhase, ImportProblem, Importer};
-
-/// The number of bytes whose copy takes about as long as the fixed work for one key.
-const KEY_COST_BYTES: u64 = 256 << 10;
 
 /// The state of a migration or of one of its buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -89,6 +90,12 @@ pub struct MigrationStatus {
     pub buckets: Vec<MigratedBucket>,
     /// The settings and identities that were left out.
     pub not_kept: Vec<String>,
+    /// The settings and identities that the source has changed since they were copied.
+    #[serde(default)]
+    pub changed: Vec<String>,
+    /// The files that no version accounts for, which a takeover leaves on the drives.
+    #[serde(default)]
+    pub leftovers: Leftovers,
     /// The buckets whose data must stay at the source, because the cluster may lack some of it.
     pub incomplete_buckets: Vec<String>,
     /// The reason why the old files cannot be removed; `null` if there is none.
@@ -96,8 +103,7 @@ pub struct MigrationStatus {
 }
 
 impl Importer {
-    /// Returns the progress of a bucket, and the duration of its first pass in milliseconds.
-    fn migrated_bucket(&self, name: &str) -> (MigratedBucket, u64) {
+    fn migrated_bucket(&self, name: &str) -> (MigratedBucket, Arc<Progress>) {
         let bucket = self.registry().bucket(name);
         let progress = bucket.as_ref().and_then(|it| self.progress(it.id)).unwrap_or_default();
         let status = bucket
@@ -118,16 +124,9 @@ impl Importer {
             }
             _ => MigrationState::Comparing,
         };
-        let (verification, pass) =
-            (&progress.verification, progress.last.as_ref().unwrap_or(&progress.current));
-        let total = verification.total.unwrap_or_default();
-        let done = match verification.unverified {
-            Some(_) => total,
-            None => Amount {
-                keys: progress.current.objects.max(progress.copied_objects).min(total.keys),
-                bytes: progress.current.bytes.max(progress.copied_bytes).min(total.bytes),
-            },
-        };
+        let (verification, done) = (&progress.verification, progress.verification.reached());
+        let pass =
+            progress.last.as_ref().or(progress.partial.as_ref()).unwrap_or(&progress.current);
         let migrated = MigratedBucket {
             name: name.to_owned(),
             state,
@@ -142,48 +141,46 @@ impl Importer {
             has_skipped: verification.abandoned.is_some(),
             error: progress.error.clone(),
         };
-        (migrated, verification.active_ms)
+        (migrated, progress)
     }
 
     pub(super) fn describe_migration(&self, migration: &Migration) -> MigrationStatus {
-        let (buckets, times): (Vec<_>, Vec<_>) =
+        let (buckets, progress): (Vec<_>, Vec<_>) =
             migration.buckets.iter().map(|it| self.migrated_bucket(it)).unzip();
         let is_blocked = buckets.iter().any(|it| it.state == MigrationState::Blocked);
         let state = match (migration.stage, buckets.iter().map(|it| it.state).min()) {
             (Stage::Preparing, _) => MigrationState::Preparing,
             (Stage::Removing, _) => MigrationState::Finishing,
             (Stage::Finished, _) => MigrationState::Finished,
-            _ if is_blocked && buckets.iter().any(|it| it.error.is_some()) => {
+            _ if (is_blocked && buckets.iter().any(|it| it.error.is_some()))
+                || !migration.changed.is_empty() =>
+            {
                 MigrationState::Blocked
             }
             (Stage::Running, least) => {
                 least.map_or(MigrationState::Ready, |it| it.min(MigrationState::Ready))
             }
         };
-        let (mut done, mut left, mut remaining_bytes, mut is_counted) =
-            (0_u128, 0_u128, 0_u64, true);
-        let work = |keys: u64, bytes: u64| {
-            u128::from(keys) * u128::from(KEY_COST_BYTES) + u128::from(bytes)
-        };
-        for bucket in buckets.iter().filter(|it| it.state != MigrationState::Cancelled) {
-            let (keys, bytes) = (bucket.total_keys.unwrap_or(0), bucket.total_bytes.unwrap_or(0));
-            is_counted &= bucket.total_keys.is_some();
-            remaining_bytes = remaining_bytes.saturating_add(bytes - bucket.done_bytes);
-            done += work(bucket.done_keys, bucket.done_bytes);
-            left += work(keys - bucket.done_keys, bytes - bucket.done_bytes);
+        let running =
+            buckets.iter().zip(&progress).filter(|it| it.0.state != MigrationState::Cancelled);
+        let jobs: Vec<_> = running.map(|it| &it.1.verification).collect();
+        let left = jobs
+            .iter()
+            .map(|it| it.total.unwrap_or_default().bytes.saturating_sub(it.reached().bytes));
+        let mut leftovers = migration.leftovers.clone();
+        for job in jobs.iter().filter(|_| migration.stage != Stage::Finished) {
+            leftovers.merge(&job.leftovers);
         }
-        let elapsed = u128::from(times.into_iter().max().unwrap_or(0));
-        let estimate =
-            left.saturating_mul(elapsed).checked_div(done).filter(|_| is_counted && elapsed > 0);
         MigrationStatus {
             source: migration.source.to_string(),
             kind: migration.source.kind(),
             state,
             started_unix_ms: migration.started_unix_ms,
-            remaining_bytes,
-            remaining_seconds: estimate
-                .filter(|_| state == MigrationState::Copying)
-                .and_then(|it| u64::try_from(it.div_ceil(1_000)).ok()),
+            remaining_bytes: left.fold(0, u64::saturating_add),
+            remaining_seconds: remaining_seconds(&jobs)
+                .filter(|_| state == MigrationState::Copying),
+            changed: migration.changed.clone(),
+            leftovers,
             buckets,
             not_kept: migration.not_kept.clone(),
             incomplete_buckets: migration.incomplete_buckets.clone(),

@@ -11,8 +11,9 @@ use quorate_catalog::BodySource as _;
 use quorate_macros::boxed;
 use quorate_registry::Versioning;
 
-use super::source::{Data, Scope, Source, stored_body};
-use crate::bucket_import::remote::object_of;
+use super::Leftovers;
+use crate::bucket_import::remote::{intact, object_of};
+use crate::bucket_import::source::{Data, Scope, Source, stored_body};
 use crate::bucket_import::{ImportError, ImportProblem};
 use crate::bucket_replication::ListingCursor;
 
@@ -47,6 +48,8 @@ pub struct BucketSurvey {
     pub problems: Vec<ImportProblem>,
     /// The kinds of attributes that copies will lack, with the number of versions that have each.
     pub dropped: SortedMap<&'static str, u64>,
+    /// The files that no version accounts for.
+    pub leftovers: Leftovers,
 }
 
 /// Reads one object, and returns the kinds of attributes that its copy will lack.
@@ -69,7 +72,7 @@ async fn examine(
                 }
                 result => result?,
             };
-            head.as_ref().map(object_of).transpose()?;
+            head.as_ref().map(|it| object_of(it, Vec::new()).and_then(intact)).transpose()?;
             let class = head.as_ref().and_then(|it| it.header("x-amz-storage-class"));
             return Ok(class
                 .filter(|it| *it != "STANDARD")
@@ -84,7 +87,7 @@ async fn examine(
         while body.next().await.map_err(corrupt)?.is_some() {}
         body.verify().map_err(corrupt)?;
     }
-    Ok(stored.dropped_attributes())
+    intact(object).map(|_| stored.dropped_attributes())
 }
 
 impl Source {
@@ -107,9 +110,7 @@ impl Source {
         let mut cursor = Some(ListingCursor::default());
         while let Some(position) = cursor {
             let (page, mut reads) = (bucket.pass_page(position.token()).await?, Vec::new());
-            for (key, history) in
-                page.entries.iter().filter_map(|(key, it)| Some((key, it.as_ref()?)))
-            {
+            for (key, history) in page.histories() {
                 (survey.keys, survey.versions) =
                     (survey.keys + 1, survey.versions + history.versions.len() as u64);
                 survey.bytes = survey.bytes.saturating_add(history.size());
@@ -128,7 +129,7 @@ impl Source {
             report(&survey);
             cursor = position.follow(page.token())?;
         }
-        Ok(survey)
+        Ok(BucketSurvey { leftovers: self.leftovers(name).await?, ..survey })
     }
 }
 

@@ -1,21 +1,25 @@
 //! The interface to a source that consists of files, and its use from async code.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use quorate_base::env::{Tasks, UnixMillis, blocking};
 use quorate_catalog::OriginObject;
 
-use super::record::DirectorySpec;
-use crate::bucket_import::ImportError;
+use super::ImportError;
+use super::migration::DirectorySpec;
 
 /// The number of calls that one node makes at once. A hung drive holds no more threads than that.
 const CONCURRENT_CALLS: usize = 16;
+/// The number of leftover files that are named.
+const PATHS_MAX: usize = 10;
 
 /// The bytes of an object, in pieces of bounded size.
 pub type Pieces = Box<dyn Iterator<Item = Result<Vec<u8>, ImportError>> + Send>;
@@ -25,12 +29,54 @@ pub type Pieces = Box<dyn Iterator<Item = Result<Vec<u8>, ImportError>> + Send>;
 pub struct DirectoryOpener {
     /// Opens the directories of a source.
     pub open: fn(&DirectorySpec) -> Result<Arc<dyn Directory>, ImportError>,
-    /// Removes the first list of buckets from drives that were taken over. The source's own metadata
-    /// stays unless the second list, of the buckets that remain, is empty. The call can be repeated.
-    pub remove: Removal,
+    /// Removes files from drives that were taken over, and returns the rest. The call can be repeated.
+    pub remove: fn(&DirectorySpec, &Removal) -> Result<Leftovers, ImportError>,
 }
 
-type Removal = fn(&DirectorySpec, &[String], &[String]) -> Result<(), ImportError>;
+/// The files that the end of a takeover removes.
+pub struct Removal {
+    /// The buckets of which every version was verified.
+    pub buckets: Vec<String>,
+    /// Whether the source's own metadata stays, because some buckets do.
+    pub keeps_metadata: bool,
+    /// The end of the last comparison. Keys that have changed since then stay.
+    pub compared: UnixMillis,
+}
+
+/// The files that no version accounts for. They are never removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leftovers {
+    /// The number of files.
+    pub files: u64,
+    /// Their size, in bytes.
+    pub bytes: u64,
+    /// The first ten of their paths.
+    pub paths: Vec<String>,
+}
+
+impl Leftovers {
+    /// Adds one file.
+    pub fn add(&mut self, path: &Path, bytes: u64) {
+        self.merge(&Self { files: 1, bytes, paths: vec![path.display().to_string()] });
+    }
+
+    /// Adds the files of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        (self.files, self.bytes) =
+            (self.files + other.files, self.bytes.saturating_add(other.bytes));
+        self.paths
+            .extend(other.paths.iter().take(PATHS_MAX.saturating_sub(self.paths.len())).cloned());
+    }
+}
+
+/// The drives of the weakest erasure set that lack the source's data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DriveLosses {
+    /// Those that do not work.
+    pub absent: u8,
+    /// Those that work as disks of the cluster.
+    pub replaced: u8,
+}
 
 /// The attributes of an object that a listing shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,9 +95,6 @@ pub trait StoredObject: Send + Sync {
     /// Returns the bytes in a range.
     fn read(&self, range: Range<u64>) -> Result<Pieces, ImportError>;
 
-    /// Returns whether the ETag must equal the digest of the data.
-    fn has_digest(&self) -> bool;
-
     /// Returns the kinds of attributes that the copy will lack.
     fn dropped_attributes(&self) -> Vec<&'static str>;
 }
@@ -64,10 +107,6 @@ impl StoredObject for ImportError {
 
     fn read(&self, _range: Range<u64>) -> Result<Pieces, ImportError> {
         Err(self.clone())
-    }
-
-    fn has_digest(&self) -> bool {
-        false
     }
 
     fn dropped_attributes(&self) -> Vec<&'static str> {
@@ -83,6 +122,8 @@ pub struct StoredVersion {
     pub modified: UnixMillis,
     /// The object, or `None` for a delete marker.
     pub object: Option<(Listed, Arc<dyn StoredObject>)>,
+    /// The number of drives that the version survives without any [`DriveLosses`].
+    pub spare: u8,
 }
 
 /// The continuation of a listing.
@@ -116,6 +157,17 @@ pub trait Directory: Send + Sync {
     /// Returns the space that the fullest of them can spare, in bytes.
     fn check_space(&self, _bytes: u64) -> Result<u64, ImportError> {
         Ok(u64::MAX)
+    }
+
+    /// Returns the files of a bucket that no version accounts for. The empty name stands for the files
+    /// outside the buckets.
+    fn leftovers(&self, _bucket: &str) -> Result<Leftovers, ImportError> {
+        Ok(Leftovers::default())
+    }
+
+    /// Returns the drives that lack the source's data now.
+    fn drive_losses(&self) -> DriveLosses {
+        DriveLosses::default()
     }
 
     /// Removes the files of a key from drives that were taken over.

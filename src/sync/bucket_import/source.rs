@@ -1,4 +1,4 @@
-//! The versions in a migration's source, whichever kind it is.
+//! The versions in a source, whichever kind it is.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use http::Method;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{Clock, Tasks, UnixMillis};
-use quorate_base::types::Key;
+use quorate_base::types::{Key, SortedMap};
 use quorate_catalog::{CatalogError, OriginObject, OriginQuery, OriginVersion, VersionName};
 use quorate_macros::boxed;
 use quorate_network::client::outbound::{Connector, stream_body};
 use quorate_network::client::s3::{ListQuery, S3Client, S3Request};
 use quorate_registry::{BucketRecord, Target};
 
-use super::directory::{Caller, Directory, Listed, StoredObject, StoredVersion, Visit};
-use crate::bucket_import::ImportError;
-use crate::bucket_import::body::{EtagKind, OriginBody};
-use crate::bucket_import::listing::common_prefix;
-use crate::bucket_import::remote::RemoteOrigin;
+use super::ImportError;
+use super::body::{EtagKind, OriginBody};
+use super::directory::{Caller, Directory, Leftovers, Listed, StoredObject, StoredVersion, Visit};
+use super::listing::common_prefix;
+use super::remote::{RemoteOrigin, object_of};
 use crate::target_clients::s3_client;
 
 /// The number of versions at which a page of a pass ends.
@@ -33,7 +33,8 @@ pub struct Source(pub(super) Access);
 
 #[derive(Clone)]
 pub(super) enum Access {
-    Server(Box<S3Client>),
+    /// The map has the regions of the buckets that are not in that of the client.
+    Server(Box<S3Client>, SortedMap<String, String>),
     Directory(Arc<dyn Directory>, Caller),
 }
 
@@ -66,6 +67,8 @@ pub(super) struct History {
     pub(super) versions: Vec<SourceVersion>,
     /// Whether the source serves the key, but does not list it.
     pub(super) is_hidden: bool,
+    /// The number of drives that the weakest version of a directory survives.
+    pub(super) spare: u8,
 }
 
 /// A page of keys with all their versions. A common prefix has no history.
@@ -97,7 +100,16 @@ impl Source {
     ) -> Result<Self, ImportError> {
         let client = s3_client(target, connector, clock);
         let client = client.map_err(|error| ImportError::Invalid(error.to_string()))?;
-        Ok(Self(Access::Server(Box::new(client))))
+        Ok(Self(Access::Server(Box::new(client), SortedMap::new())))
+    }
+
+    /// Returns the source with the regions of its buckets.
+    #[must_use]
+    pub fn with_regions(self, regions: &SortedMap<String, String>) -> Self {
+        match self.0 {
+            Access::Server(client, _) => Self(Access::Server(client, regions.clone())),
+            Access::Directory(..) => self,
+        }
     }
 
     /// Wraps a directory, whose calls run on the blocking threads of `tasks`.
@@ -108,7 +120,28 @@ impl Source {
     /// Returns the client for a bucket of a server.
     #[must_use]
     pub fn client(&self, bucket: &str) -> Option<S3Client> {
-        if let Access::Server(client) = &self.0 { Some(client.for_bucket(bucket)) } else { None }
+        self.bucket(bucket, Scope::Objects).remote().map(|origin| origin.0.clone())
+    }
+
+    /// Calls a directory on a blocking thread. A server yields the default value.
+    pub(super) async fn call<T: Default + Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Directory) -> Result<T, ImportError> + Send + 'static,
+    ) -> Result<T, ImportError> {
+        match self.0.clone() {
+            Access::Directory(directory, caller) => caller.call(move || work(&*directory)).await,
+            Access::Server(..) => Ok(T::default()),
+        }
+    }
+
+    /// Works like [`Directory::leftovers`] for any source.
+    ///
+    /// # Errors
+    /// Returns an error if the directories cannot be read.
+    #[boxed]
+    pub async fn leftovers(&self, bucket: &str) -> Result<Leftovers, ImportError> {
+        let bucket = bucket.to_owned();
+        self.call(move |directory| directory.leftovers(&bucket)).await
     }
 
     /// Returns whether the source is a server that calls itself MinIO.
@@ -129,10 +162,7 @@ impl Source {
     /// Returns an error if the source cannot be read.
     #[boxed]
     pub async fn bucket_names(&self) -> Result<Vec<String>, ImportError> {
-        let client = match self.0.clone() {
-            Access::Server(client) => client.for_bucket(""),
-            Access::Directory(it, caller) => return caller.call(move || it.bucket_names()).await,
-        };
+        let Some(client) = self.client("") else { return self.call(|it| it.bucket_names()).await };
         let (mut names, mut token) = (Vec::new(), None::<String>);
         loop {
             let request = S3Request::bucket(Method::GET)
@@ -151,16 +181,19 @@ impl Source {
 
     /// Returns a bucket. A server lists versions only if `scope` asks for them.
     pub(super) fn bucket(&self, name: &str, scope: Scope) -> SourceBucket {
-        match (self.0.clone(), scope) {
-            (Access::Server(it), Scope::Objects) => {
-                SourceBucket::Unversioned(RemoteOrigin(it.for_bucket(name)))
+        let origin = match &self.0 {
+            Access::Server(client, regions) => RemoteOrigin(match regions.get(name) {
+                Some(region) => client.in_region(region).for_bucket(name),
+                None => client.for_bucket(name),
+            }),
+            Access::Directory(directory, caller) => {
+                let (directory, caller) = (Arc::clone(directory), caller.clone());
+                return SourceBucket::Directory { directory, caller, name: name.to_owned() };
             }
-            (Access::Server(it), Scope::Versions) => {
-                SourceBucket::Versioned(RemoteOrigin(it.for_bucket(name)))
-            }
-            (Access::Directory(directory, caller), _) => {
-                SourceBucket::Directory { directory, caller, name: name.to_owned() }
-            }
+        };
+        match scope {
+            Scope::Objects => SourceBucket::Unversioned(origin),
+            Scope::Versions => SourceBucket::Versioned(origin),
         }
     }
 }
@@ -175,10 +208,7 @@ impl Data {
     ) -> Result<Option<OriginObject>, ImportError> {
         match self.clone() {
             Self::Stored(object, caller) => caller.call(move || object.describe()).await.map(Some),
-            Self::Remote(origin) => match origin.head(bucket, key).await? {
-                Some(object) => Ok(Some(OriginObject { tags: origin.tags(key).await?, ..object })),
-                None => Ok(None),
-            },
+            Self::Remote(origin) => origin.describe(bucket, key).await,
         }
     }
 
@@ -211,18 +241,17 @@ impl Data {
     }
 }
 
-/// Returns an object of a directory, with a body that verifies its ETag and checksums.
+/// Returns an object of a directory, with a body that verifies its checksums. The directory checks
+/// its bytes itself.
 pub(super) async fn stored_body(
     stored: &Arc<dyn StoredObject>,
     caller: &Caller,
     clock: Arc<dyn Clock>,
 ) -> Result<(OriginObject, OriginBody), ImportError> {
     let described = Arc::clone(stored);
-    let (object, has_digest) =
-        caller.call(move || Ok((described.describe()?, described.has_digest()))).await?;
+    let object = caller.call(move || described.describe()).await?;
     let data = stream_body(caller.read(Arc::clone(stored), 0..object.size));
-    let kind = if has_digest { EtagKind::Digest } else { EtagKind::Opaque };
-    let body = OriginBody::new(data, &object, kind, clock);
+    let body = OriginBody::new(data, &object, EtagKind::Opaque, clock);
     Ok((object, body))
 }
 
@@ -236,11 +265,12 @@ impl SourceVersion {
 
 impl History {
     fn stored(versions: Vec<StoredVersion>, caller: &Caller) -> Self {
-        let convert = |StoredVersion { id, modified, object }| {
+        let convert = |StoredVersion { id, modified, object, .. }| {
             let object = object.map(|(listed, data)| (listed, Data::Stored(data, caller.clone())));
             SourceVersion { id, modified, object }
         };
-        Self { versions: versions.into_iter().map(convert).collect(), is_hidden: false }
+        let spare = versions.iter().map(|it| it.spare).min().unwrap_or(u8::MAX);
+        Self { versions: versions.into_iter().map(convert).collect(), is_hidden: false, spare }
     }
 
     /// Returns the total size of the versions, in bytes.
@@ -304,24 +334,22 @@ fn list_directory(
 }
 
 impl SourceBucket {
+    /// Returns the client of a bucket on a server.
+    pub(super) const fn remote(&self) -> Option<&RemoteOrigin> {
+        match self {
+            Self::Unversioned(origin) | Self::Versioned(origin) => Some(origin),
+            Self::Directory { .. } => None,
+        }
+    }
+
     /// Returns the versions of a key.
     #[boxed]
-    pub(super) async fn history(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<History, ImportError> {
+    pub(super) async fn history(&self, key: &Key) -> Result<History, ImportError> {
         match self.clone() {
-            Self::Versioned(origin) => origin.history(bucket, key).await,
+            Self::Versioned(origin) => origin.history(key).await,
             Self::Unversioned(origin) => {
-                let object = origin.head(bucket, key).await?;
-                let version = |it: OriginObject| {
-                    origin.current(Listed { size: it.size, etag: it.etag }, it.modified)
-                };
-                Ok(History {
-                    versions: object.map(version).into_iter().collect(),
-                    is_hidden: false,
-                })
+                let object = origin.head(key).await?.map(|it| object_of(&it, Vec::new()));
+                Ok(object.transpose()?.map(|it| origin.current(it)).unwrap_or_default())
             }
             Self::Directory { directory, caller, name } => {
                 let key = key.clone();
@@ -361,15 +389,19 @@ impl SourceBucket {
             ListQuery { continuation: token, max_keys: Some(PASS_VERSIONS), ..<_>::default() };
         let page = origin.0.list_objects(query).await?;
         let entries = page.objects.into_iter().map(|it| {
-            let versions =
-                vec![origin.current(Listed { size: it.size, etag: it.etag }, it.last_modified)];
-            (it.key.into(), Some(History { versions, is_hidden: false }))
+            let object = OriginObject::listed(it.size, it.etag, it.last_modified);
+            (it.key.into(), Some(origin.current(object)))
         });
         Ok(SourcePage { entries: entries.collect(), end: page.next.map(Bytes::from) })
     }
 }
 
 impl SourcePage {
+    /// Iterates over the keys.
+    pub(super) fn histories(&self) -> impl Iterator<Item = (&Bytes, &History)> {
+        self.entries.iter().filter_map(|(key, history)| Some((key, history.as_ref()?)))
+    }
+
     /// Returns the token of the next page of a pass.
     pub(super) fn token(&self) -> Option<String> {
         self.end.as_ref().map(|end| String::from_utf8_lossy(end).into_owned())

@@ -16,14 +16,15 @@ use quorate_macros::boxed;
 use quorate_network::client::s3::KMS_KEY_METADATA;
 use quorate_registry::{BucketRecord, RegistryError};
 
+use super::body::Transfer;
 use super::directory::{Caller, DirectoryOpener};
-use super::record::SourceSpec;
+use super::importer::{AWAITED_BYTES_MAX, BACKGROUND_COPIES_MAX, CopyOutcome, running_import};
+use super::listing::common_prefix;
+use super::migration::{LossKind, SourceSpec};
+use super::remote::{intact, malformed};
 use super::resume::Download;
-use super::source::{Access, History, Scope, Source, SourceBucket, SourceVersion};
-use crate::bucket_import::importer::{AWAITED_BYTES_MAX, BACKGROUND_COPIES_MAX, CopyOutcome};
-use crate::bucket_import::listing::common_prefix;
-use crate::bucket_import::remote::{RemoteOrigin, malformed};
-use crate::bucket_import::{ImportError, Importer};
+use super::source::{Access, Data, History, Scope, Source, SourceBucket, SourceVersion};
+use super::{ImportError, Importer};
 
 /// The number of versions up to which a read waits for the copy of its key.
 const AWAITED_VERSIONS_MAX: usize = 8;
@@ -33,7 +34,7 @@ const READ_SHARES: u64 = BACKGROUND_COPIES_MAX as u64;
 
 /// The opened source of this node.
 #[derive(Default)]
-pub(in crate::bucket_import) struct SourceCache {
+pub(super) struct SourceCache {
     opener: Mutex<Option<(DirectoryOpener, Caller)>>,
     opened: Mutex<Option<(SourceSpec, Source)>>,
 }
@@ -46,8 +47,7 @@ pub(super) fn started(bucket: &BucketRecord) -> UnixMillis {
 impl Importer {
     /// Lets this node migrate from directories.
     pub fn open_directories_with(&self, opener: DirectoryOpener) {
-        let tasks = Arc::clone(&self.catalog.coordinator().context().tasks);
-        *self.sources.opener.lock() = Some((opener, Caller::new(tasks)));
+        *self.sources.opener.lock() = Some((opener, Caller::new(Arc::clone(self.tasks()))));
     }
 
     pub(super) fn opener(&self) -> Result<(DirectoryOpener, Caller), ImportError> {
@@ -55,48 +55,42 @@ impl Importer {
         opener.ok_or_else(|| ImportError::Invalid("this node cannot read directories".to_owned()))
     }
 
-    fn cached_source(&self, spec: &SourceSpec) -> Option<Source> {
-        self.sources.opened.lock().as_ref().filter(|it| it.0 == *spec).map(|it| it.1.clone())
-    }
-
     #[boxed]
     pub(super) async fn source(&self) -> Result<Source, ImportError> {
-        let spec = &self.existing_migration()?.source;
-        let source = match (self.cached_source(spec), spec.clone()) {
-            (Some(source), _) => return Ok(source),
+        let migration = self.existing_migration()?;
+        let cached = self
+            .sources
+            .opened
+            .lock()
+            .as_ref()
+            .filter(|it| it.0 == migration.source)
+            .map(|it| it.1.clone());
+        let source = match (cached, &migration.source) {
+            (Some(source), _) => return Ok(source.with_regions(&migration.regions)),
             (None, SourceSpec::Server(target)) => {
-                Source::server(&target, &self.connector, self.clock())?
+                Source::server(target, &self.connector, self.clock())?
             }
-            (None, SourceSpec::Directory(directory)) => {
-                let (DirectoryOpener { open, .. }, caller) = self.opener()?;
-                Source(Access::Directory(caller.call(move || open(&directory)).await?, caller))
+            (None, SourceSpec::Directory(spec)) => {
+                let ((DirectoryOpener { open, .. }, caller), spec) = (self.opener()?, spec.clone());
+                Source(Access::Directory(caller.call(move || open(&spec)).await?, caller))
             }
         };
-        *self.sources.opened.lock() = Some((spec.clone(), source.clone()));
-        Ok(source)
+        *self.sources.opened.lock() = Some((migration.source.clone(), source.clone()));
+        Ok(source.with_regions(&migration.regions))
     }
 
     pub(super) fn close_source(&self) {
         *self.sources.opened.lock() = None;
     }
 
-    /// Returns the client of a bucket on the migration's server, or `None` for a directory.
-    pub(in crate::bucket_import) fn origin_of_migration(
-        &self,
-        bucket: &BucketRecord,
-    ) -> Result<Option<RemoteOrigin>, ImportError> {
-        let spec = &self.existing_migration()?.source;
-        let SourceSpec::Server(target) = spec else { return Ok(None) };
-        let source = self
-            .cached_source(spec)
-            .map_or_else(|| Source::server(target, &self.connector, self.clock()), Ok)?;
-        Ok(source.client(bucket.name.as_str()).map(RemoteOrigin))
-    }
-
     pub(super) async fn source_bucket(
         &self,
         bucket: &BucketRecord,
     ) -> Result<SourceBucket, ImportError> {
+        if !is_migrating(bucket) {
+            let origin = self.connect_for(bucket, &running_import(bucket)?.target)?;
+            return Ok(SourceBucket::Unversioned(origin));
+        }
         let is_versioned =
             self.progress(bucket.id).ok_or_else(unknown_progress)?.verification.is_versioned;
         let scope = if is_versioned { Scope::Versions } else { Scope::Objects };
@@ -105,10 +99,7 @@ impl Importer {
 
     /// Returns whether the bucket's source is a directory or has versions. A plain import can read
     /// any other source.
-    pub(in crate::bucket_import) async fn has_history(
-        &self,
-        bucket: &BucketRecord,
-    ) -> Result<bool, ImportError> {
+    pub(super) async fn has_history(&self, bucket: &BucketRecord) -> Result<bool, ImportError> {
         Ok(is_migrating(bucket)
             && (self.is_exhausted(bucket)
                 || !matches!(self.source_bucket(bucket).await?, SourceBucket::Unversioned(_))))
@@ -127,18 +118,18 @@ impl Importer {
     ) -> Result<History, ImportError> {
         match self.is_exhausted(bucket) {
             true => Ok(History::default()),
-            false => self.source_bucket(bucket).await?.history(bucket, key).await,
+            false => self.source_bucket(bucket).await?.history(key).await,
         }
     }
 
     /// Returns whether a client's request for a vacant key must copy anything.
-    pub(in crate::bucket_import) fn may_need_copy(&self, bucket: &BucketRecord) -> bool {
+    pub(super) fn may_need_copy(&self, bucket: &BucketRecord) -> bool {
         !(is_migrating(bucket) && self.is_exhausted(bucket))
     }
 
     /// Looks up a version for a client, and starts the copy of its key.
     #[boxed]
-    pub(in crate::bucket_import) async fn read_version(
+    pub(super) async fn read_version(
         &self,
         (bucket, key): (&BucketRecord, &Key),
         requested: Option<VersionId>,
@@ -156,7 +147,8 @@ impl Importer {
             self.keep_served(bucket, key, size).await?;
         }
         // A read must not use the space that the scan leaves for writes.
-        let has_room = self.check_space(size).await.is_ok_and(|spare| spare / READ_SHARES > size);
+        let has_room =
+            self.check_space(bucket, size).await.is_ok_and(|spare| spare / READ_SHARES > size);
         if size > AWAITED_BYTES_MAX || history.versions.len() > AWAITED_VERSIONS_MAX {
             // The scan copies the key if this node is too busy now.
             let start = || self.start_copy(bucket, (key, Some(size)), BACKGROUND_COPIES_MAX);
@@ -165,7 +157,7 @@ impl Importer {
             return Ok(VersionRead::Copied);
         }
         // The version stays readable although a full disk or another version prevents the copy.
-        let Some(object) = data.describe(bucket, key).await? else {
+        let Some(object) = data.describe(bucket, key).await?.map(intact).transpose()? else {
             return Ok(VersionRead::Absent);
         };
         let (catalog, bucket, key) = (self.catalog.clone(), bucket.clone(), key.clone());
@@ -182,7 +174,7 @@ impl Importer {
     }
 
     /// Returns the current object with the attributes of a listing, which decide whether it exists.
-    pub(in crate::bucket_import) async fn describe_current(
+    pub(super) async fn describe_current(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -197,7 +189,7 @@ impl Importer {
 
     /// Lists the current objects of a bucket that has a history.
     #[boxed]
-    pub(in crate::bucket_import) async fn list_current(
+    pub(super) async fn list_current(
         &self,
         bucket: &BucketRecord,
         query: &OriginQuery,
@@ -218,7 +210,7 @@ impl Importer {
 
     /// Works like [`quorate_catalog::Origin::list_histories`] for a bucket that has a history.
     #[boxed]
-    pub(in crate::bucket_import) async fn list_all_versions(
+    pub(super) async fn list_all_versions(
         &self,
         bucket: &BucketRecord,
         query: &OriginQuery,
@@ -235,8 +227,7 @@ impl Importer {
         if let Some(key) =
             Key::new(query.after.clone()).ok().filter(|_| marker.is_some() && is_selected)
         {
-            page.entries
-                .insert(0, (query.after.clone(), Some(source.history(bucket, &key).await?)));
+            page.entries.insert(0, (query.after.clone(), Some(source.history(&key).await?)));
         }
         for (position, history) in page.entries {
             let object =
@@ -260,15 +251,22 @@ impl Importer {
 
     /// Copies all versions of a key, oldest first.
     #[boxed]
-    pub(in crate::bucket_import) async fn copy_history(
+    pub(super) async fn copy_key(
         &self,
-        bucket: &BucketRecord,
-        key: &Key,
+        (bucket, key): (&BucketRecord, &Key),
+        transfer: &Arc<Transfer>,
     ) -> Result<CopyOutcome, ImportError> {
-        let history = self.source_bucket(bucket).await?.history(bucket, key).await?;
+        let history = match self.source_bucket(bucket).await? {
+            // The download describes the only version.
+            SourceBucket::Unversioned(origin) => {
+                let data = Data::Remote(Box::new(origin));
+                return self
+                    .copy_data((bucket, key), (&data, None), ImportPlace::Only, transfer)
+                    .await;
+            }
+            source => source.history(key).await?,
+        };
         let names = history.names(started(bucket));
-        let is_abandoned =
-            self.progress(bucket.id).is_some_and(|it| it.verification.is_abandoned(key.as_bytes()));
         let mut outcome = CopyOutcome::Absent;
         for (index, (version, name)) in history.versions.iter().zip(&names).enumerate().rev() {
             let noncurrent_null =
@@ -285,49 +283,76 @@ impl Importer {
                 ));
             }
             let place = if is_only { ImportPlace::Only } else { own_place };
-            let is_stored = match self.copy_version((bucket, key), version, place).await {
-                Err(error)
-                    if !is_abandoned || is_only || matches!(error, ImportError::Unavailable(_)) =>
-                {
+            let copied = match &version.object {
+                None => self.store_marker((bucket, key), place).await,
+                Some((_, data)) => {
+                    self.copy_data((bucket, key), (data, Some(version.modified)), place, transfer)
+                        .await
+                }
+            };
+            let copied = copied.and_then(|outcome| match outcome {
+                CopyOutcome::Absent => Err(malformed("a listed version does not exist")),
+                _ => Ok(outcome),
+            });
+            outcome = match copied {
+                Err(error) if is_only || !self.accepts((bucket, key), error.loss()) => {
                     return Err(error.in_version(&version.id));
                 }
                 Err(_) if index > 0 => continue,
                 // A delete marker keeps an older version from passing for the lost one.
-                Err(_) => self.migrator().store_imported((bucket, key), place, None).await?,
-                Ok(is_stored) => is_stored,
+                Err(_) => self.store_marker((bucket, key), place).await?,
+                Ok(outcome) => outcome,
             };
-            if !is_stored {
-                return Ok(CopyOutcome::Superseded);
+            if outcome == CopyOutcome::Superseded {
+                break;
             }
-            outcome = CopyOutcome::Copied;
         }
         Ok(outcome)
     }
 
-    #[boxed]
-    async fn copy_version(
+    /// Returns whether the operator has accepted this loss for the key.
+    fn accepts(&self, (bucket, key): (&BucketRecord, &Key), loss: Option<LossKind>) -> bool {
+        self.progress(bucket.id).is_some_and(|it| it.verification.accepts(key.as_bytes(), loss))
+    }
+
+    async fn store_marker(
         &self,
-        (bucket, key): (&BucketRecord, &Key),
-        version: &SourceVersion,
+        at: (&BucketRecord, &Key),
         place: ImportPlace,
-    ) -> Result<bool, ImportError> {
-        let Some((_, data)) = &version.object else {
-            return Ok(self.migrator().store_imported((bucket, key), place, None).await?);
+    ) -> Result<CopyOutcome, ImportError> {
+        let is_stored = self.migrator().store_imported(at, place, None).await?;
+        Ok(if is_stored { CopyOutcome::Copied } else { CopyOutcome::Superseded })
+    }
+
+    /// Copies one object. `modified` replaces the date in its headers.
+    #[boxed]
+    async fn copy_data(
+        &self,
+        at: (&BucketRecord, &Key),
+        (data, modified): (&Data, Option<UnixMillis>),
+        place: ImportPlace,
+        transfer: &Arc<Transfer>,
+    ) -> Result<CopyOutcome, ImportError> {
+        let copy = async || {
+            let Some((mut object, mut body)) = data.download(at, Arc::clone(self.clock())).await?
+            else {
+                return Ok(CopyOutcome::Absent);
+            };
+            object.defects.retain(|_| !self.accepts(at, Some(LossKind::Attributes)));
+            object.modified = modified.unwrap_or(object.modified);
+            body.transfer = Arc::clone(transfer);
+            self.store(at, place, intact(object)?, body).await
         };
-        let downloaded = data.download((bucket, key), Arc::clone(self.clock())).await?;
-        let (object, body) =
-            downloaded.ok_or_else(|| malformed("a listed version does not exist"))?;
-        let object = OriginObject { modified: version.modified, ..object };
-        self.store((bucket, key), place, object, body).await
+        *transfer.other_etag.lock() = None;
+        let first = copy().await;
+        let has_other_etag = transfer.other_etag.lock().is_some();
+        if has_other_etag { copy().await } else { first }
     }
 
     /// Creates the key that an object's encryption names. An object whose key cannot have that name
     /// gets the cluster's key instead.
     #[boxed]
-    pub(in crate::bucket_import) async fn provide_key(
-        &self,
-        object: &mut OriginObject,
-    ) -> Result<(), ImportError> {
+    pub(super) async fn provide_key(&self, object: &mut OriginObject) -> Result<(), ImportError> {
         let Some(index) = object.headers.iter().position(|it| it.0 == KMS_KEY_METADATA) else {
             return Ok(());
         };
@@ -341,14 +366,18 @@ impl Importer {
         }
     }
 
-    /// Works like [`super::Directory::check_space`] for any source.
+    /// Works like [`super::migration::Directory::check_space`] for any source.
     #[boxed]
-    pub(super) async fn check_space(&self, bytes: u64) -> Result<u64, ImportError> {
-        match self.source().await?.0 {
-            Access::Directory(directory, caller) => {
+    pub(super) async fn check_space(
+        &self,
+        bucket: &BucketRecord,
+        bytes: u64,
+    ) -> Result<u64, ImportError> {
+        match self.source_bucket(bucket).await? {
+            SourceBucket::Directory { directory, caller, .. } => {
                 caller.call(move || directory.check_space(bytes)).await
             }
-            Access::Server(_) => Ok(u64::MAX),
+            _ => Ok(u64::MAX),
         }
     }
 }

@@ -1,4 +1,6 @@
-//! The comparison of a key's copy with the source. It reads the copy's bytes from the cluster.
+//! The comparison of a key's copy with the source: its versions, dates, bytes, metadata, tags and locks.
+
+use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
@@ -8,15 +10,15 @@ use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{
     ByteStream, CatalogError, ChecksumAlgorithm, ChecksumHasher, ObjectReader, OriginObject,
-    OriginVersion, VersionId,
+    OriginVersion, VersionId, attribute_digest, is_migrating,
 };
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, ReplicationRule, Tags};
 
-use super::copy::started;
+use super::copier::started;
 use super::source::{Data, History, SourceVersion};
-use crate::bucket_import::{ImportError, Importer};
+use super::{ImportError, Importer};
 
 /// The findings of comparisons.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +27,21 @@ pub(super) struct Tally {
     pub(super) verified: u64,
     /// The number of versions that a client or a lifecycle rule has deleted or replaced.
     pub(super) superseded: u64,
+}
+
+/// The extent of a comparison.
+#[derive(Clone, Copy)]
+pub(super) struct Scrutiny {
+    pub(super) reads_bytes: bool,
+    pub(super) reads_attributes: bool,
+    /// Whether the source may have gained a version with an earlier date.
+    pub(super) has_source_changed: bool,
+}
+
+fn changed(what: &str) -> ImportError {
+    ImportError::Conflict(format!(
+        "the source has {what} since the key was copied; repeat that here"
+    ))
 }
 
 /// What the bucket has under the ID of a source's version.
@@ -90,55 +107,53 @@ impl Importer {
         Ok(Counterpart::Absent)
     }
 
-    /// Compares all versions of a key that is not vacant. Tags and locks are exempt, because clients
-    /// may have changed them.
+    /// Compares all versions of a key that is not vacant.
     ///
     /// # Errors
-    /// Returns [`ImportError::Conflict`] if the source has a write that the bucket lacks.
+    /// Returns [`ImportError::Conflict`] if the source has a change that the bucket lacks.
     #[boxed]
     pub(super) async fn verify(
         &self,
-        (bucket, key): (&BucketRecord, &Key),
+        at @ (bucket, _): (&BucketRecord, &Key),
         history: &History,
+        scrutiny: Scrutiny,
     ) -> Result<Tally, ImportError> {
-        let (start, mut tally, mut copies) = (started(bucket), Tally::default(), Vec::new());
-        for (version, name) in history.versions.iter().zip(history.names(start)).rev() {
+        let (mut tally, mut copies) = (Tally::default(), Vec::new());
+        // An import's bucket may have objects of its own, and its pass has judged the keys that differ.
+        let is_import = !is_migrating(bucket);
+        for (version, name) in history.versions.iter().zip(history.names(started(bucket))).rev() {
             // Metadata that cannot be read has no date, and must not pass for a deleted version.
             if let (0, Some((_, data))) = (version.modified.0, &version.object) {
-                data.describe(bucket, key).await?;
+                data.describe(at.0, at.1).await?;
             }
-            let counterpart = self.counterpart((bucket, key), version, name).await?;
-            let written = match &counterpart {
-                Counterpart::Absent => None,
-                Counterpart::Marker(_, modified) => Some(*modified),
-                Counterpart::Object(reader) => Some(reader.head.modified),
+            let counterpart = self.counterpart(at, version, name).await?;
+            let (written, is_imported) = match &counterpart {
+                Counterpart::Absent => (None, false),
+                Counterpart::Marker(_, modified) => (Some(*modified), false),
+                Counterpart::Object(it) => (Some(it.head.modified), it.imported.is_some()),
             };
             let is_same_time = written.is_some_and(|it| it.0 / 1_000 == version.modified.0 / 1_000);
+            let is_copy = if is_import { is_imported } else { is_same_time };
             match (counterpart, &version.object) {
-                (Counterpart::Marker(id, _), None) if is_same_time => copies.push((id, None)),
+                (Counterpart::Marker(id, _), None) if is_copy => copies.push((id, None)),
                 (Counterpart::Object(reader), Some((listed, data)))
-                    if is_same_time
+                    if is_copy
                         && (reader.head.size, &reader.head.etag) == (listed.size, &listed.etag) =>
                 {
-                    copies.push((
-                        reader.head.version.unwrap_or(VersionId::Null),
-                        Some(reader.head.settings.tags.clone()),
-                    ));
-                    let compared = self.compare_data((bucket, key), *reader, data).await;
+                    let id = reader.head.version.unwrap_or(VersionId::Null);
+                    copies.push((id, Some(reader.head.settings.tags.clone())));
+                    let compared = self.compare_version(at, (*reader, data), scrutiny).await;
                     compared.map_err(|error| error.in_version(&version.id))?;
                 }
-                _ if self.is_superseded((bucket, key), name, written).await? => {
-                    tally.superseded += 1
+                _ if is_import || self.is_superseded(at, (name, written), scrutiny).await? => {
+                    tally.superseded += 1;
                 }
-                _ => {
-                    let reason = "the source was written after the key had been copied; repeat that write here".to_owned();
-                    return Err(ImportError::Conflict(reason).in_version(&version.id));
-                }
+                _ => return Err(changed("written a version").in_version(&version.id)),
             }
         }
         tally.verified = copies.len() as u64;
-        if history.versions.len() > 1 {
-            self.replicate_history((bucket, key), &copies).await?;
+        if history.versions.len() > 1 && scrutiny.reads_bytes {
+            self.replicate_history(at, &copies).await?;
         }
         Ok(tally)
     }
@@ -148,18 +163,40 @@ impl Importer {
     async fn is_superseded(
         &self,
         (bucket, key): (&BucketRecord, &Key),
-        version: OriginVersion,
-        written: Option<UnixMillis>,
+        (version, written): (OriginVersion, Option<UnixMillis>),
+        scrutiny: Scrutiny,
     ) -> Result<bool, ImportError> {
         let start = started(bucket);
         let changed = match written {
             // The version existed when the key was copied or first written here.
-            None if version.modified < start => return Ok(true),
+            None if version.modified < start && !scrutiny.has_source_changed => return Ok(true),
             None => self.catalog.last_change(bucket, key).await?,
             Some(written) => Some(written),
         };
         // Only a `null` version can be replaced, and only it can be deleted without a copy.
         Ok(version.is_null && changed.is_some_and(|it| it >= start.max(version.modified)))
+    }
+
+    async fn compare_version(
+        &self,
+        at: (&BucketRecord, &Key),
+        (copy, source): (ObjectReader, &Data),
+        scrutiny: Scrutiny,
+    ) -> Result<(), ImportError> {
+        let own = attribute_digest(&copy.head.headers, &copy.head.settings.tags, copy.head.lock);
+        // Clients may have changed the copy, but not the source.
+        let is_known =
+            |it: &OriginObject| [Some(own), copy.imported].contains(&Some(it.attributes()));
+        if scrutiny.reads_attributes
+            && !source.describe(at.0, at.1).await?.as_ref().is_none_or(is_known)
+        {
+            // Some servers send other headers for a GET.
+            let downloaded = source.download(at, Arc::clone(self.clock())).await?;
+            if !downloaded.is_none_or(|(object, _)| is_known(&object)) {
+                return Err(changed("changed the lock, the tags or the metadata"));
+            }
+        }
+        if scrutiny.reads_bytes { self.compare_data(at, copy, source).await } else { Ok(()) }
     }
 
     async fn compare_data(

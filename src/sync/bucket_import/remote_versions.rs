@@ -2,17 +2,15 @@
 
 use bytes::Bytes;
 
-use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, SortSmall as _, SortedSet};
 use quorate_catalog::{OriginObject, OriginQuery};
 use quorate_network::client::s3::{ListQuery, RemoteObject, RemoteVersion};
-use quorate_registry::BucketRecord;
 
+use super::ImportError;
 use super::directory::Listed;
+use super::listing::acceptable_start;
+use super::remote::{RemoteOrigin, is_unstorable_name, malformed, object_of};
 use super::source::{Data, History, SourcePage, SourceVersion};
-use crate::bucket_import::ImportError;
-use crate::bucket_import::listing::acceptable_start;
-use crate::bucket_import::remote::{RemoteOrigin, is_unstorable_name, malformed};
 
 /// The maximum number of pages for one key, which bounds the memory of its history.
 const PAGES_MAX: usize = 110;
@@ -22,12 +20,13 @@ const PAGE_VERSIONS: usize = 1000;
 
 impl RemoteOrigin {
     /// Returns the current object as the `null` version.
-    pub(super) fn current(&self, listed: Listed, modified: UnixMillis) -> SourceVersion {
-        SourceVersion {
-            id: "null".to_owned(),
-            modified,
-            object: Some((listed, Data::Remote(Box::new(self.clone())))),
-        }
+    pub(super) fn current(
+        &self,
+        OriginObject { size, etag, modified, .. }: OriginObject,
+    ) -> History {
+        let object = Some((Listed { size, etag }, Data::Remote(Box::new(self.clone()))));
+        let versions = vec![SourceVersion { id: "null".to_owned(), modified, object }];
+        History { versions, ..History::default() }
     }
 
     /// Groups the entries of a listing by key. Some servers list all delete markers separately.
@@ -49,7 +48,7 @@ impl RemoteOrigin {
                 SourceVersion { id: it.version_id.clone(), modified, object }
             };
             let history =
-                History { versions: versions.iter().map(convert).collect(), is_hidden: false };
+                History { versions: versions.iter().map(convert).collect(), ..History::default() };
             entries.push((versions[0].object.key.clone().into(), Some(history)));
         }
         entries
@@ -125,11 +124,7 @@ impl RemoteOrigin {
     }
 
     /// Returns the versions of one key.
-    pub(super) async fn history(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<History, ImportError> {
+    pub(super) async fn history(&self, key: &Key) -> Result<History, ImportError> {
         let query =
             OriginQuery { prefix: key.to_bytes(), max: FIRST_PAGE_VERSIONS, ..<_>::default() };
         let first = self.list_histories(&query).await?.entries.into_iter().next();
@@ -137,12 +132,9 @@ impl RemoteOrigin {
         {
             return Ok(history);
         }
-        let Some(OriginObject { size, etag, modified, .. }) = self.head(bucket, key).await? else {
-            return Ok(History::default());
-        };
-        let id = self.0.head_object(key.as_str(), None).await?.and_then(|head| head.version_id);
-        let current = self.current(Listed { size, etag }, modified);
-        let version = SourceVersion { id: id.unwrap_or(current.id), ..current };
-        Ok(History { versions: vec![version], is_hidden: true })
+        let Some(head) = self.head(key).await? else { return Ok(History::default()) };
+        let mut history = self.current(object_of(&head, Vec::new())?);
+        history.versions.iter_mut().zip(head.version_id).for_each(|(it, id)| it.id = id);
+        Ok(History { is_hidden: true, ..history })
     }
 }
