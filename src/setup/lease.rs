@@ -5,6 +5,8 @@
 //! - *The holder crashes.* Another node takes the lease after it has seen the same token for
 //!   [`DURATION`] on its own monotonic clock. The holder itself takes it at once after a restart.
 //! - *The holder is slow.* It replaces its token between writes, and stops if it has lost the lease.
+//! - *Many nodes wait.* They take turns in the order of the members. Every loser of a race writes to all
+//!   members, so a race after each release would grow with the cube of the cluster's size.
 
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ use super::scope::Scope;
 const DURATION: Duration = Duration::from_secs(30);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a waiting node leaves a free lease to each member before it.
+const TURN: Duration = Duration::from_millis(50);
 
 pub(super) struct Lease<'a> {
     scope: &'a Scope<'a>,
@@ -31,6 +35,16 @@ fn lost() -> SetupError {
     SetupError::Unavailable("another node is applying a setup file".to_owned())
 }
 
+/// Returns the turns of the members between the node that held `token` and this node.
+fn turns_after(token: &str, scope: &Scope<'_>) -> Duration {
+    let coordinator = scope.catalog.coordinator();
+    let Ok(layout) = coordinator.layout() else { return Duration::ZERO };
+    let ring = layout.members().iter().chain(layout.members()).map(|it| it.node);
+    let mut from_holder = ring.skip_while(|it| !token.starts_with(&it.to_string()));
+    let distance = from_holder.position(|it| it == coordinator.context().node).unwrap_or(0);
+    TURN * u32::try_from(distance.saturating_sub(1)).unwrap_or(0)
+}
+
 impl<'a> Lease<'a> {
     /// Returns a token, which has the form `node/boot/random`.
     fn new_token(scope: &Scope<'_>) -> String {
@@ -38,26 +52,29 @@ impl<'a> Lease<'a> {
         format!("{}/{}/{}", context.node, context.boot, hex::encode(context.entropy.next_id()))
     }
 
-    /// Waits until the lease is free or has lapsed, and returns the token that may be replaced.
+    /// Waits until it is this node's turn or the lease has lapsed, and returns the token that may be replaced.
     #[boxed]
     pub(super) async fn await_turn(scope: &Scope<'_>) -> Result<Option<String>, SetupError> {
         let context = scope.catalog.coordinator().context();
         let (node, boot) =
             (format!("{}/", context.node), format!("{}/{}/", context.node, context.boot));
-        let (mut seen, mut since) = (None, context.clock.monotonic());
-        let started = since;
+        let (mut seen, mut since) = (None::<String>, context.clock.monotonic());
+        let (started, mut patience) = (since, Duration::ZERO);
         loop {
-            let held = scope.stored_history()?.lease.clone();
-            if held.as_ref().is_none_or(|it| it.starts_with(&node) && !it.starts_with(&boot)) {
+            let (held, now) = (scope.stored_history()?.lease.clone(), context.clock.monotonic());
+            if held.as_ref().is_some_and(|it| it.starts_with(&node) && !it.starts_with(&boot)) {
                 return Ok(held);
             }
             if held != seen {
                 // The holder is alive, and the caller must not wait in silence.
-                if context.clock.monotonic().since(started) > 2 * RENEWAL_INTERVAL {
+                if held.is_some() && now.since(started) > 2 * RENEWAL_INTERVAL {
                     return Err(lost());
                 }
-                (seen, since) = (held, context.clock.monotonic());
-            } else if context.clock.monotonic().since(since) >= DURATION {
+                let released = seen.filter(|_| held.is_none());
+                patience = released.map_or(DURATION, |it| turns_after(&it, scope));
+                (seen, since) = (held.clone(), now);
+            }
+            if now.since(since) >= patience {
                 return Ok(held);
             }
             context.clock.sleep(POLL_INTERVAL).await;

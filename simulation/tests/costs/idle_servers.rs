@@ -163,3 +163,23 @@ fn cut_off_server_loses_its_time_confirmation_and_later_fetches_a_missed_change(
         await_condition(servers, 8, || count(&last, has_confirmed_time) == 2).await;
     });
 }
+
+/// Each node records its initial buckets, and every member stores each record.
+#[test]
+fn first_start_grows_with_the_square_of_the_nodes() {
+    let events = |disks| {
+        let start = async {
+            let world = World::new(Seed(1), WorldOptions::default());
+            let options = ServerOptions { servers: SERVERS, disks, blocking_max: Duration::ZERO };
+            let servers = Servers::start(&world, options).await.unwrap();
+            let events = world.trace().summary().events;
+            assert_eq!(servers.shut_down(), [""; 0]);
+            events
+        };
+        simulate(Box::pin(start)).unwrap()
+    };
+
+    let (few, many) = (events(4), events(8));
+
+    assert!(many < 5 * few, "{few} events for 12 nodes, and {many} for 24");
+}
