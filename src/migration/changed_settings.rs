@@ -1,9 +1,10 @@
 //! The comparison of a source's settings and identities with their state at the start.
 
+use quorate_base::env::log;
 use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
 use quorate_sync::bucket_import::ImportError;
-use quorate_sync::bucket_import::migration::{LossKind, Migration, Source, Stage};
+use quorate_sync::bucket_import::migration::{LossKind, Migration, Source, SourceSpec, Stage};
 
 use super::inventory::Inventory;
 use super::start::Migrator;
@@ -18,14 +19,21 @@ pub(super) fn changed(migration: &Migration, now: &Fingerprints) -> Vec<String> 
 }
 
 impl Migrator<'_> {
+    /// Reads the digests of `spec`. Intact drives whose settings can no longer be read have none, because
+    /// another server has changed them.
     pub(super) async fn fingerprints(
         &self,
-        migration: &Migration,
+        mut spec: SourceSpec,
+        selected: &[String],
     ) -> Result<(Fingerprints, Source), ImportError> {
-        let (mut spec, readers) = (migration.source.clone(), self.readers());
-        let (inventory, source) =
-            Inventory::read(&mut spec, ("", &migration.selected), &readers).await?;
-        Ok((inventory.fingerprints, source))
+        match Inventory::read(&mut spec, ("", selected), &self.readers()).await {
+            Ok((inventory, source)) => Ok((inventory.fingerprints, source)),
+            Err(error @ ImportError::Invalid(_)) => {
+                log::warn!(%error, "cannot compare the settings of the migration's source");
+                Ok((Fingerprints::new(), self.importer.intact_drives().await.ok_or(error)?))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Records the settings and identities that the source has changed, and the files outside its
@@ -39,7 +47,8 @@ impl Migrator<'_> {
         else {
             return Ok(());
         };
-        let (now, source) = self.fingerprints(&migration).await?;
+        let (now, source) =
+            self.fingerprints(migration.source.clone(), &migration.selected).await?;
         let leftovers = source.leftovers("").await?;
         let record = |stored: &mut Migration| {
             // Version 0.4.0 stores no fingerprints.

@@ -11,6 +11,7 @@ use quorate_base::codec::murmur128;
 use quorate_base::env::{Clock, OsEntropy, Tasks, UnixMillis, blocking};
 use quorate_base::types::{SortedMap, SortedSet};
 use quorate_macros::boxed;
+use quorate_minio::RUSTFS_DIRECTORY;
 use quorate_minio::iam_export::Export;
 use quorate_network::client::outbound::Connector;
 use quorate_registry::identities::Secret;
@@ -217,6 +218,13 @@ impl Inventory {
             && matches!(&spec.paths[..], [only] if is_export(only))
         {
             spec.kind = DirectoryKind::Salvaged;
+        }
+        if let Some(path) = spec.paths.iter().find(|it| it.join(RUSTFS_DIRECTORY).exists()) {
+            return Err(ImportError::Invalid(format!(
+                "RustFS has used '{}' ({RUSTFS_DIRECTORY}), so any settings and identities of \
+                 MinIO on it are outdated; start RustFS, and migrate from the running server instead",
+                path.display()
+            )));
         }
         let opened = OpenDirectory::of(spec)?;
         spec.id = opened.id()?;

@@ -51,7 +51,7 @@ pub struct MinioSettings {
     pub has_default_root: bool,
     /// The directory of the certificate with which it served HTTPS.
     pub certificates: Option<PathBuf>,
-    /// Whether the node serves S3 over HTTPS with a certificate of the operator.
+    /// Whether the node serves S3 over HTTPS with a certificate of the operator, in place of plain HTTP.
     pub serves_https: bool,
 }
 
@@ -114,12 +114,20 @@ impl Inventory {
     /// Reads the configuration of a running MinIO. `admin` is the client of the bucket `minio`.
     #[boxed]
     pub(super) async fn read_server_config(&mut self, admin: &S3Client, secret_key: &str) {
-        let fetch = async {
-            let response = admin.send(S3Request::new(Method::GET, "admin/v3/config")).await?;
-            Ok::<_, RemoteError>(read_body(response.into_body(), EXPORT_BYTES_MAX).await?)
+        let fetch = async |request: S3Request| {
+            let body = read_body(admin.send(request).await?.into_body(), EXPORT_BYTES_MAX).await?;
+            Ok::<_, RemoteError>(ServerConfig::from_export(secret_key, &body))
         };
-        let cause = match fetch.await.map(|body| ServerConfig::from_export(secret_key, &body)) {
-            Ok(Some(config)) => return self.add_config(config),
+        let cause = match fetch(S3Request::new(Method::GET, "admin/v3/config")).await {
+            Ok(Some(mut config)) => {
+                // The export omits this subsystem, which MinIO has deprecated but still enforces.
+                let request = S3Request::new(Method::GET, "admin/v3/get-config-kv");
+                if let Ok(Some(opa)) = fetch(request.query("key", "policy_opa")).await {
+                    config.stored.extend(opa.stored);
+                    config.variables.extend(opa.variables);
+                }
+                return self.add_config(config);
+            }
             Ok(None) => "its export cannot be decrypted".to_owned(),
             Err(error) => error.to_string(),
         };
@@ -286,6 +294,10 @@ mod tests {
             ("AUDIT_WEBHOOK_QUEUE_SIZE", "10", None),
             ("AUDIT_WEBHOOK_ENABLE_MY_QUEUE_1", "on", Some(LossKind::Access)),
             ("IDENTITY_OPENID_CLAIM_NAME", "policy", None),
+            ("API_PORT", "tcp://10.0.0.7:9000", None),
+            ("API_PORT_9000_TCP_ADDR", "10.0.0.7", None),
+            ("SERVICE_HOST", "10.0.0.7", None),
+            ("PROMETHEUS_AUTH_TYPE", "public", None),
             ("OPTS", "--console-address :9001", None),
             ("OPTS", "--certs-dir /certs", Some(LossKind::Access)),
             ("STORAGE_CLASS_STANDARD", "EC:2", Some(LossKind::Settings)),

@@ -36,8 +36,8 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["SITE_REPLICATION"], SETTING, "join the clusters with 'quorate site'"),
     (&["NOTIFY_"], SETTING, "add a webhook, Kafka, NATS or AMQP target with 'quorate target add'"),
     (&["LOG"], SETTING, "collect the output of the process, and set log.format and log.filter"),
-    (&["PROMETHEUS_"], SETTING, "scrape /metrics at admin.listen"),
     (&["ROOTDRIVE_", "ROOTDISK_"], SETTING, "Quorate recognizes an unmounted disk by its missing identity file, not by its size"),
+    (&["PROMETHEUS_"], HARMLESS, "scrape /metrics at admin.listen"),
     (&["COMPRESS"], HARMLESS, "run 'quorate bucket set NAME --compression on' to compress a bucket"),
     (&["API_STALE_UPLOADS_CLEANUP"], HARMLESS, "remove the setting; uploads are checked every six hours"),
     (&["API_REQUESTS_MAX"], HARMLESS, "set limits.requests"),
@@ -51,8 +51,7 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["CACHE"], HARMLESS, "set limits.read_cache"),
     (&["SHUTDOWN_TIMEOUT"], HARMLESS, "set node.stop_timeout"),
     (&["UPDATE", "CALLHOME_", "SUBNET_"], HARMLESS, "remove the setting; Quorate never contacts a vendor"),
-    // Kubernetes sets the last two for a service that is named minio.
-    (&["API_LIST_QUORUM", "API_REPLICATION_", "API_EXTEND_LIST", "CI_CD", "SITE_NAME", "PORT", "SERVICE_"], HARMLESS, NO_EQUIVALENT),
+    (&["API_LIST_QUORUM", "API_REPLICATION_", "API_EXTEND_LIST", "CI_CD", "SITE_NAME"], HARMLESS, NO_EQUIVALENT),
 ];
 
 /// Parts of the names that only tune or describe something, in any subsystem.
@@ -62,15 +61,17 @@ const TUNING: [&str; 15] = [
     "_ODIRECT", "_OPTIMIZE", "_QUEUE_", "_RETRY", "_TIMEOUT", "_TTL", "_WORKERS",
 ];
 
-/// MinIO's defaults other than `off`, in the releases since 2023, by name after `MINIO_`.
-const DEFAULTS: [(&str, &[&str]); 11] = [
+/// MinIO's defaults other than `off`, in the releases since 2020, by name after `MINIO_`.
+const DEFAULTS: [(&str, &[&str]); 13] = [
     ("ADDRESS", &[":9000", "0.0.0.0:9000"]),
     ("API_OBJECT_MAX_VERSIONS", &["9223372036854775807", "10000"]),
     ("API_STALE_UPLOADS_EXPIRY", &["24h"]),
     ("CREDENTIALS_ACCESS_KEY", &["minioadmin"]),
     ("CREDENTIALS_SECRET_KEY", &["minioadmin"]),
     ("ETCD_COREDNS_PATH", &["/skydns"]),
+    ("IDENTITY_LDAP_STS_EXPIRY", &["1h"]),
     ("IDENTITY_OPENID_CLAIM_NAME", &["policy"]),
+    ("KMS_VAULT_AUTH_TYPE", &["approle"]),
     ("REGION", &["us-east-1"]),
     ("REGION_NAME", &["us-east-1"]),
     ("SITE_REGION", &["us-east-1"]),
@@ -117,6 +118,9 @@ pub(super) fn loss_of(variable: &str, value: &str) -> Option<LossKind> {
         && !["_ENABLE", "_URL"].iter().any(|it| variable.contains(it));
     let mut flags = value.split_whitespace().filter(|it| it.starts_with('-'));
     let is_console_flag = name == "OPTS" && flags.all(|it| it.starts_with("--console-address"));
-    let is_harmless = is_default || is_tuning || is_console_flag;
+    // Kubernetes describes each service whose name starts with minio.
+    let is_service = ["_SERVICE_HOST", "_SERVICE_PORT"].iter().any(|it| variable.contains(it))
+        || variable.contains("_PORT") && (variable.contains("_TCP") || value.starts_with("tcp://"));
+    let is_harmless = is_default || is_tuning || is_console_flag || is_service;
     rule_of(variable).0.filter(|_| requests_feature(variable, value) && !is_harmless)
 }

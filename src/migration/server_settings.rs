@@ -197,6 +197,12 @@ impl Inventory {
             let document = match read(client, request).await {
                 Ok(Some(document)) => document,
                 Ok(None) => continue,
+                // Only an operator sees it, and a note says that such limits stay behind.
+                Err(error)
+                    if is_refusal(&error) && (product, resource) == (Product::Quorate, "quota") =>
+                {
+                    continue;
+                }
                 // Without its versioning state, the copy of a bucket could lack versions.
                 Err(error) if is_refusal(&error) && resource != "versioning" => {
                     plan.drop_resource(resource, &error.to_string());

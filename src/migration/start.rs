@@ -173,7 +173,7 @@ impl Migrator<'_> {
             inventory.buckets.retain(|plan| !earlier.buckets.contains(&plan.name.to_string()));
         }
         if earlier.as_ref().is_some_and(|it| it.stage == Stage::Running) {
-            (inventory.identities, inventory.config) = <_>::default();
+            inventory.identities = None;
             let known = earlier.iter().flat_map(|it| &it.not_kept);
             inventory.not_kept.retain(|(kind, what)| {
                 *kind == LossKind::Buckets && !known.clone().any(|it| it.starts_with(what))

@@ -114,7 +114,11 @@ impl Migrator<'_> {
     /// returns whether the port is open. MinIO may have run since the last start, and withdrawn access
     /// that this cluster still gives, so the call first waits until the operator has resolved that.
     #[boxed]
-    pub async fn open_after_take_over(&self, is_closed: &AtomicBool) -> bool {
+    pub async fn open_after_take_over(
+        &self,
+        request: Option<&TakeOver>,
+        is_closed: &AtomicBool,
+    ) -> bool {
         let is_takeover =
             |it: &Migration| it.source.kind().is_some_and(DirectoryKind::is_taken_over);
         let current = || {
@@ -128,8 +132,12 @@ impl Migrator<'_> {
             return !is_closed.load(Ordering::Relaxed);
         };
         let clock = &*self.catalog.coordinator().context().clock;
-        let read = Box::pin(self.fingerprints(&migration));
-        // MinIO cannot have used drives that cannot be read.
+        let read = Box::pin(async {
+            let source = self.source_after_restart(request, &migration).await;
+            let source = source.unwrap_or_else(|_| migration.source.clone());
+            self.fingerprints(source, &migration.selected).await
+        });
+        // Failed drives must not keep the copies from being served.
         let now = match migration.stage {
             Stage::Running if is_takeover(&migration) => {
                 timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), read).await
@@ -161,7 +169,7 @@ impl Migrator<'_> {
     #[boxed]
     pub async fn take_over(&self, request: Option<&TakeOver>, is_closed: &AtomicBool) {
         let mut reported = None;
-        while !self.open_after_take_over(is_closed).await {
+        while !self.open_after_take_over(request, is_closed).await {
             let is_leader = self.importer.leads_migration();
             let source = |request: &TakeOver| SourceSpec::Directory(request.spec.clone());
             let problem = match request.filter(|_| is_leader) {
@@ -194,6 +202,25 @@ impl Migrator<'_> {
         }
     }
 
+    /// Returns the source of `current` with the drives, the key and the mode of this start.
+    #[boxed]
+    async fn source_after_restart(
+        &self,
+        request: Option<&TakeOver>,
+        current: &Migration,
+    ) -> Result<SourceSpec, ImportError> {
+        let Some(spec) = request.map(|it| it.spec.clone()) else {
+            return Ok(current.source.clone());
+        };
+        let identify =
+            move || OpenDirectory::of(&spec)?.id().map(|id| DirectorySpec { id, ..spec });
+        let stopped = || Err(ImportError::Unavailable("this node is shutting down".to_owned()));
+        let spec = blocking(self.tasks, identify).await.unwrap_or_else(stopped)?;
+        let mut source = SourceSpec::Directory(spec);
+        continued(Some(current), &mut source)?;
+        Ok(source)
+    }
+
     async fn try_to_update(&self, request: Option<&TakeOver>) -> Result<(), ImportError> {
         let importer = self.importer;
         let Some(current) =
@@ -201,16 +228,8 @@ impl Migrator<'_> {
         else {
             return Ok(());
         };
-        let mut source = current.source.clone();
+        let source = self.source_after_restart(request, &current).await?;
         if let Some(request) = request {
-            let spec = request.spec.clone();
-            let identify =
-                move || OpenDirectory::of(&spec)?.id().map(|id| DirectorySpec { id, ..spec });
-            let Some(spec) = blocking(self.tasks, identify).await.transpose()? else {
-                return Ok(());
-            };
-            source = SourceSpec::Directory(spec);
-            continued(Some(&current), &mut source)?;
             importer.edit_migration(Stage::Running, &|it| it.source = source.clone()).await?;
             self.set_bandwidth(&current, request.options.bandwidth).await?;
         }

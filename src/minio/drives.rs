@@ -181,13 +181,6 @@ impl Drives {
     /// Returns an error if the paths are not the drives of one installation, or if so many drives
     /// are missing that keys could be overlooked.
     pub fn open(paths: &[PathBuf], secrets: Secrets) -> Result<Self, DriveError> {
-        if let Some(path) = paths.iter().find(|it| it.join(RUSTFS_DIRECTORY).exists()) {
-            return Err(DriveError::Unsupported(format!(
-                "RustFS has used '{}' ({RUSTFS_DIRECTORY}), so any settings and identities of \
-                 MinIO on it are outdated; start RustFS, and migrate from the running server instead",
-                path.display()
-            )));
-        }
         let (mut found, mut warnings) = (Vec::new(), Vec::new());
         for path in paths {
             match Format::read(path) {

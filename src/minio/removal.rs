@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
-use crate::drives::{Drives, FORMAT_FILE, Format, METADATA_DIRECTORY, path_of};
+use crate::drives::{DIRECTORY_SUFFIX, Drives, FORMAT_FILE, Format, METADATA_DIRECTORY, path_of};
 use crate::error::{DriveError, is_absence};
 use crate::own_files::{OwnFile, key_of_file};
 use crate::xl_meta::{self, BACKUP_NAME, Contents, FILE_NAME, Record, is_uuid, uuid};
@@ -241,8 +241,8 @@ impl<'a> Sweep<'a> {
         }
         let listing = self.list(relative, entry.directories);
         let inner = match scope {
-            Scope::Bucket => self.key(relative, &listing)?,
-            Scope::Metadata | Scope::Foreign => Accounted::new(),
+            Scope::Bucket if is_listed(relative) => self.key(relative, &listing)?,
+            _ => Accounted::new(),
         };
         for (name, child) in listing {
             self.entry((&relative.join(name), child), scope, [&inner, outer[0]])?;
@@ -263,6 +263,12 @@ impl<'a> Sweep<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns whether a directory, which starts with its bucket, belongs to a key that a walk can find.
+fn is_listed(relative: &Path) -> bool {
+    let path = relative.to_str().and_then(|it| it.split_once('/'));
+    path.and_then(|(_, it)| path_of(it.strip_suffix(DIRECTORY_SUFFIX).unwrap_or(it))).is_some()
 }
 
 /// The extent of the removal at the end of a takeover.

@@ -269,12 +269,23 @@ fn only_an_unfinished_healing_counts_as_a_lost_drive() {
 }
 
 #[test]
-fn drives_that_rustfs_has_used_are_refused() {
+fn objects_that_no_walk_finds_are_not_removed() {
+    use std::os::unix::ffi::OsStrExt;
     let fixture = Fixture::of(RELEASES[2]);
-    fixture.write("d3/.rustfs.sys/format.json", b"{}");
+    let (drives, mut expected) = (fixture.open().unwrap(), Vec::new());
+    let listed = keys(&drives, "", "");
+    for bucket in fixture.paths().iter().map(|it| it.join(BUCKET)) {
+        for name in [&b"caf\xe9"[..], b"__XLDIR__", b""] {
+            let file = bucket.join(std::ffi::OsStr::from_bytes(name)).join("xl.meta");
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::copy(bucket.join("inline/xl.meta"), &file).unwrap();
+            expected.push(file);
+        }
+    }
+    expected.sort();
 
-    let message = fixture.open().err().unwrap().to_string();
-    assert!(message.contains("RustFS") && message.contains("running server"), "{message}");
+    assert_eq!(keys(&drives, "", ""), listed);
+    assert_eq!(fixture.finish(drives.id()), expected);
 }
 
 #[test]

@@ -88,9 +88,8 @@ impl Drives {
         let mut positions = Vec::new();
         for name in self.subdirectories(&path)? {
             positions.push(format!("{name}/"));
-            positions.push(
-                name.strip_suffix(DIRECTORY_SUFFIX).map_or(name.clone(), |it| format!("{it}/")),
-            );
+            let directory = name.strip_suffix(DIRECTORY_SUFFIX).filter(|it| path_of(it).is_some());
+            positions.push(directory.map_or(name.clone(), |it| format!("{it}/")));
         }
         positions.sort_small();
         positions.dedup();

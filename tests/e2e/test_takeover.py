@@ -313,7 +313,7 @@ def test_locks_tags_and_backdated_versions_after_a_return_block_the_finish(new_t
         old.put_object(**at("backdated"), Body=b"earlier")
     untouched = it.files()
 
-    it.server.start()
+    it.server.start("--take-over")
 
     assert problems() == keys
     repeat(it.s3)
@@ -331,11 +331,28 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     with it.minio:
         it.minio.mc("mc anonymous set none store/photos; mc admin user rm store ada")
 
-    it.server.launch()
+    it.server.launch("--take-over")
 
     until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
     assert attempt(s3_client(it.server.s3_url, None).get_object, Bucket="photos", Key="a") == {"Error": 503}
     assert it.migrate("finish", "--yes", code=3)["changed"] == ["the settings of the bucket 'photos'", "the users"]
+    assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
+    until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
+
+
+def test_drives_that_rustfs_has_used_since_the_takeover_open_nothing(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc anonymous set download store/photos")
+        it.minio.s3.put_object(Bucket="photos", Key="a", Body=b"a")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    (it.drives[0] / ".rustfs.sys").mkdir()
+
+    it.server.launch("--take-over")
+
+    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+    assert attempt(s3_client(it.server.s3_url, None).get_object, Bucket="photos", Key="a") == {"Error": 503}
     assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
     until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
 

@@ -58,7 +58,7 @@ def test_the_finish_leaves_what_no_version_accounts_for(it: Takeover, flags: lis
 
     assert it.files() == expected
     it.server.kill()
-    it.server.start()
+    it.server.start("--take-over")
     assert it.s3.get_object(Bucket="photos", Key="intact")["Body"].read() == data(1, 2 * MIB)
 
 

@@ -9,6 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cluster import PATIENCE_SECONDS, until
+from installations import Services
 from minio_server import ROOT, s3_client
 from servers import Server
 from test_takeover import EVERY_RELEASE, new_takeover  # noqa: F401 (fixture)
@@ -58,6 +59,7 @@ def test_stored_settings_and_variables_are_listed_without_their_values(new: Any)
             mc admin config set store api stale_uploads_expiry=2h
             mc admin config set store site region=eu-west-9
         """)
+    with it.minio:
         running = it.server.local_cli("migrate", "check", it.minio.endpoint).stdout
     drives = it.server.local_cli(
         "migrate", "check", *it.server.arguments, MINIO_FUTURE="hunter2", MINIO_STS_DURATION="1h"
@@ -70,6 +72,16 @@ def test_stored_settings_and_variables_are_listed_without_their_values(new: Any)
     assert "MINIO_FUTURE" in drives and "MINIO_STS_DURATION, which prevents the start" in drives
     it.server.env |= {"QUORATE_S3__REGION": "eu-west-9", "MINIO_API_STALE_UPLOADS_EXPIRY": "2h"}
     assert "site region" not in (replaced := losses(it.check().stdout)) and "stale" not in replaced.lower()
+
+
+def test_the_deprecated_authorizer_of_a_running_minio_is_listed(new: Any) -> None:
+    it = new("2025", 1)
+    with Services() as authorizer:
+        it.minio.variables["MINIO_POLICY_OPA_URL"] = f"http://127.0.0.1:{authorizer.server_port}"
+        with it.minio:
+            checked = it.server.local_cli("migrate", "check", it.minio.endpoint)
+
+    assert "POLICY_OPA" in losses(checked.stdout), checked.stdout + checked.stderr
 
 
 def test_disabled_root_access_needs_consent_and_keeps_its_service_accounts_disabled(new: Any) -> None:
@@ -132,12 +144,13 @@ def test_a_migration_opens_no_other_bucket_to_web_pages(new: Any, tmp_path: path
     it = new("2025", 1)
     root = {"MINIO_ROOT_USER": ROOT[0], "MINIO_ROOT_PASSWORD": ROOT[1]}
     with it.minio, Server(tmp_path, "target", disks=2, env=root) as target:
-        it.minio.s3.create_bucket(Bucket="moved")
+        it.minio.mc("mc mb store/moved store/later")
         s3_client(target.s3_url, ROOT).create_bucket(Bucket="resident")
 
-        target.cli("migrate", "start", it.minio.endpoint)
+        for bucket in ("moved", "later"):
+            target.cli("migrate", "start", it.minio.endpoint, "--bucket", bucket, "--skip-unsupported=hidden-keys")
 
-        until(lambda: allows(target.s3_url, "moved", PAGE), PATIENCE_SECONDS, target.tail)
+        until(lambda: all(allows(target.s3_url, at, PAGE) for at in ("moved", "later")), PATIENCE_SECONDS, target.tail)
         assert not allows(target.s3_url, "resident", PAGE)
 
 

@@ -405,6 +405,7 @@ impl Attributes {
             None => ident.to_owned(),
             Some("lowercase") => ident.to_lowercase(),
             Some("snake_case") => words.to_lowercase(),
+            Some("kebab-case") => words.to_lowercase().replace('_', "-"),
             Some("SCREAMING_SNAKE_CASE") => words.to_uppercase(),
             Some(rule) => panic!("the schema generator does not support rename_all = {rule:?}"),
         }

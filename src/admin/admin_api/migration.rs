@@ -29,8 +29,10 @@ pub struct StartMigrationRequest {
     /// Whether to accept losses of the kind `settings`.
     pub skip_unsupported: bool,
     /// The kinds of losses to accept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<LossKind>,
     /// The only buckets to migrate, or nothing for all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub buckets: Vec<String>,
 }
 
@@ -66,6 +68,7 @@ pub struct CompareMigrationRequest {
     /// Whether to accept all losses that the last comparison reported.
     pub skip_failed: bool,
     /// The kinds of those losses to accept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<LossKind>,
 }
 

@@ -299,7 +299,9 @@ impl Config {
         ];
         settings.replaced =
             equivalents.iter().filter(|it| it.0).flat_map(|it| it.1).copied().collect();
-        settings.serves_https = self.has_own_https();
+        let has_moved = s3.listen.ip().is_loopback()
+            || s3.tls_listen.is_some_and(|it| it.port() == super::S3::default().listen.port());
+        settings.serves_https = self.has_own_https() && has_moved;
     }
 
     /// Returns whether the node serves S3 over HTTPS with a certificate of the operator.

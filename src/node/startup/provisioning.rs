@@ -156,7 +156,7 @@ impl NodeProcess {
         // A restarted node serves even if the next steps must wait for other nodes.
         let migrator = self.node.migrator().ok();
         if let Some(migrator) = &migrator {
-            migrator.open_after_take_over(&self.node.awaits_take_over).await;
+            migrator.open_after_take_over(take_over.as_ref(), &self.node.awaits_take_over).await;
         }
         if resources.encrypts_all {
             self.turn_on_encryption().await;

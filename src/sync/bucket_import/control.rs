@@ -78,9 +78,13 @@ impl Importer {
         let warning = "the origin is versioned; only current objects are imported, without their \
                        version IDs";
         let hides_keys = origin.hides_keys().await == Ok(true);
-        let warnings = [(is_versioned, warning), (hides_keys, HIDDEN_KEYS)];
+        let has_lock = origin.has_object_lock().await?;
+        let unknown = "the origin does not say whether its objects are locked, so their locks may be \
+                       lost; allow s3:GetBucketObjectLockConfiguration";
+        let warnings =
+            [(is_versioned, warning), (hides_keys, HIDDEN_KEYS), (has_lock.is_none(), unknown)];
         let warnings = warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned());
-        Ok((origin.has_object_lock().await, warnings.collect()))
+        Ok((has_lock == Some(true), warnings.collect()))
     }
 
     /// Starts to import from `target` into `bucket`. If that import is running, only its options

@@ -73,7 +73,7 @@ impl Scan {
             keys.extend(found.into_iter().flatten());
             next = page.next.filter(|_| keys.len() < PAGE_VERSIONS);
         }
-        for key in keys.iter().filter(|key| verification.note_failure(key.as_bytes())) {
+        for key in keys.iter().filter(|key| verification.note_failure(key.as_bytes(), None)) {
             self.progress.current.report(key.as_bytes(), &ImportError::Conflict(REASON.to_owned()));
         }
         Ok(())

@@ -4,18 +4,29 @@ use http::Method;
 
 use quorate_base::types::Key;
 use quorate_macros::boxed;
-use quorate_network::client::s3::{RemoteHead, S3Request};
+use quorate_network::client::s3::{RemoteError, RemoteHead, S3Request};
 
 use super::error::ImportError;
 use super::remote::RemoteOrigin;
 
+/// Returns whether an error says that a lock, or the whole feature, does not exist.
+fn is_absent(error: &RemoteError) -> bool {
+    matches!(error.status(), Some(400 | 404 | 405 | 501))
+}
+
 impl RemoteOrigin {
-    /// Returns whether the origin shows that its objects can have locks of their own.
-    pub(super) async fn has_object_lock(&self) -> bool {
+    /// Returns whether the origin's objects can have locks of their own, or `None` if it denies the answer.
+    pub(super) async fn has_object_lock(&self) -> Result<Option<bool>, ImportError> {
         let request = S3Request::bucket(Method::GET).query("object-lock", "");
-        let rule = self.0.document(request, "ObjectLockConfiguration").await;
-        !self.0.is_archive()
-            && rule.is_ok_and(|(_, it)| it.text_of("ObjectLockEnabled") == Some("Enabled"))
+        match self.0.document(request, "ObjectLockConfiguration").await {
+            _ if self.0.is_archive() => Ok(Some(false)),
+            Ok((_, it)) => Ok(Some(it.text_of("ObjectLockEnabled") == Some("Enabled"))),
+            Err(error) if error.status() == Some(403) => Ok(None),
+            // A store without the operation may answer with a listing.
+            Err(RemoteError::Malformed(_)) => Ok(Some(false)),
+            Err(error) if is_absent(&error) => Ok(Some(false)),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Fails if the origin may have withheld a lock from `head`. S3 omits the headers that a caller may
@@ -39,7 +50,7 @@ impl RemoteOrigin {
                     let reason = format!("the target's access key needs s3:{action}");
                     return Err(ImportError::Invalid(reason));
                 }
-                Err(error) if !matches!(error.status(), Some(400 | 404 | 405 | 501)) => {
+                Err(error) if !is_absent(&error) => {
                     return Err(error.into());
                 }
                 _ => {}

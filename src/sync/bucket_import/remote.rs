@@ -21,6 +21,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::Tags;
 
 use super::body::{EtagKind, OriginBody};
+use super::copier::started;
 use super::error::ImportError;
 use crate::bucket_replication::{is_irregular_key, lacks_tagging};
 
@@ -263,7 +264,7 @@ impl RemoteOrigin {
         let lock: Vec<_> = object.headers.extract_if(.., |it| is_lock(&it.0)).collect();
         let lock = ObjectLock::of_headers(&lock).unwrap_or_default();
         // The locks of an archive protect the backup, and not the original.
-        if !self.0.is_archive() && lock.check_deletion(<_>::default(), UnixMillis(0)).is_err() {
+        if !self.0.is_archive() && lock.check_deletion(<_>::default(), started(bucket)).is_err() {
             object.defects.push("it is locked, but the bucket has no object lock".to_owned());
         }
         Ok(object)

@@ -51,6 +51,17 @@ pub(super) struct Scan {
     pub(super) progress: Progress,
     last_checkpoint: Monotonic,
     pass_delay: Duration,
+    count: Count,
+}
+
+/// The part of the source that is counted. It outlasts a failed request.
+#[derive(Default)]
+struct Count {
+    cursor: ListingCursor,
+    is_complete: bool,
+    total: Amount,
+    original: Fingerprint,
+    spare: Option<u8>,
 }
 
 /// Returns whether a listing cannot continue, for example because its token has expired.
@@ -75,6 +86,7 @@ impl Scan {
             progress: Progress { unlisted: BTreeMap::new(), ..progress.clone() },
             last_checkpoint: importer.clock().monotonic(),
             pass_delay: PASS_BACKOFF.first(),
+            count: Count::default(),
         }
     }
 
@@ -128,10 +140,13 @@ impl Scan {
         if self.progress.error.take().is_some() || self.progress.is_unsorted != was_unsorted {
             self.checkpoint().await?;
         }
-        self.importer.release_settled(bucket, &page).await?;
         self.settle(bucket, &page.keys).await?;
-        let Some(next) = page.next else {
+        self.importer
+            .release_settled(bucket, &page, &self.progress.verification)
+            .await
             // The keys of this page are counted, so a failure must repeat the whole pass.
+            .inspect_err(|_| drop(self.progress.rewind()))?;
+        let Some(next) = page.next else {
             let found = self.find_leftovers(bucket).await;
             found.inspect_err(|_| drop(self.progress.rewind()))?;
             return self.end_pass(bucket).await;
@@ -153,29 +168,29 @@ impl Scan {
             return Ok(());
         }
         let source = self.importer.source_bucket(bucket).await?;
-        let (mut total, mut original, mut spare) =
-            (Amount::default(), Fingerprint::default(), u8::MAX);
-        let mut cursor = Some(ListingCursor::default());
-        while let Some(position) = cursor.take() {
-            let page = match source.pass_page(position.token()).await {
+        let Count { cursor, is_complete, total, original, spare } = &mut self.count;
+        while !*is_complete {
+            let page = match source.pass_page(cursor.token()).await {
                 // The first pass reports this.
-                Err(error) if ends_listing(&error) && position.token().is_some() => break,
+                Err(error) if ends_listing(&error) && cursor.token().is_some() => break,
                 page => page?,
             };
             for (key, history) in page.histories() {
-                total = Amount {
-                    keys: total.keys + 1,
-                    bytes: total.bytes.saturating_add(history.size()),
-                };
-                spare = spare.min(history.spare);
+                (total.keys, total.bytes) =
+                    (total.keys + 1, total.bytes.saturating_add(history.size()));
+                *spare = Some(history.spare.min(spare.unwrap_or(u8::MAX)));
                 if is_migrating(bucket) {
                     original.add(key, history, started(bucket));
                 }
             }
-            cursor = position.follow(page.token()).unwrap_or_default();
+            match cursor.follow(page.token()).unwrap_or_default() {
+                Some(next) => *cursor = next,
+                None => *is_complete = true,
+            }
         }
         self.checkpoint().await?;
-        self.progress.verification.count(total, original, spare);
+        let Count { total, original, spare, .. } = std::mem::take(&mut self.count);
+        self.progress.verification.count(total, original, spare.unwrap_or(u8::MAX));
         // A pass that an earlier release began has no fingerprint.
         if self.progress.passes > 0 {
             self.progress.rewind();

@@ -44,11 +44,14 @@ const UNCONFIRMED_COST_MAX: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 
 impl Importer {
-    /// Fails if the source is a server that cannot list the bucket.
+    /// Fails if the source is a server that cannot list the bucket, twice in a row.
     #[boxed]
     async fn probe_server(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
         if let Some(origin) = self.source_bucket(bucket).await?.remote() {
-            origin.0.list_objects(ListQuery { max_keys: Some(1), ..<_>::default() }).await?;
+            let probe = || origin.0.list_objects(ListQuery { max_keys: Some(1), ..<_>::default() });
+            if probe().await.is_err() {
+                probe().await?;
+            }
         }
         Ok(())
     }
@@ -267,7 +270,7 @@ impl Scan {
             }
             Err(error) if progress.verification.accepts(key, error.loss()) => {}
             Err(error) => {
-                progress.verification.note_failure(key);
+                progress.verification.note_failure(key, error.loss());
                 pass.report(key, &error);
             }
         }

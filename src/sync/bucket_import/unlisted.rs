@@ -16,6 +16,7 @@ use super::importer::{CopyOutcome, Importer};
 use super::pass::PassPage;
 use super::progress::Progress;
 use super::remote::{RemoteOrigin, is_unstorable_name};
+use super::verification::Verification;
 
 /// Maximum number of recorded keys. Requests for further keys wait for their copies.
 const RECORDS_MAX: usize = 100;
@@ -89,14 +90,16 @@ impl Importer {
         }
     }
 
-    /// Removes the records of the keys that are settled in `page`.
+    /// Removes the records of the keys of `page` that are settled or given up.
     pub(super) async fn release_settled(
         &self,
         bucket: &BucketRecord,
         page: &PassPage,
+        state: &Verification,
     ) -> Result<(), ImportError> {
         let is_settled = |key: &String| {
-            page.keys.iter().any(|it| it.key == key && it.state == ImportState::Settled)
+            let found = page.keys.iter().find(|it| it.key == key);
+            found.is_some_and(|it| it.state == ImportState::Settled || state.is_given_up(&it.key))
         };
         if !self.progress(bucket.id).is_some_and(|it| it.unlisted.keys().any(is_settled)) {
             return Ok(());

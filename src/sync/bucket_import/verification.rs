@@ -17,8 +17,8 @@ use super::pass::Examined;
 use super::source::History;
 use super::verify::Tally;
 
-/// The maximum number of failed keys that are remembered.
-const FAILED_KEYS_MAX: usize = 5_000;
+/// The maximum number of hashes in a set. A key whose versions cannot be copied has two.
+const FAILED_KEYS_MAX: usize = 10_000;
 /// The number of bytes whose copy takes about as long as the fixed work for one key.
 const KEY_COST_BYTES: u128 = 256 << 10;
 
@@ -55,6 +55,12 @@ impl KeySet {
 /// second is possible only if its cell has changed since the count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fingerprint(SortedMap<u8, u32>);
+
+/// Returns the name under which a set has a key with this loss. An operator who gives up an attribute of
+/// a key must not lose its bytes to a later error.
+fn name_of(key: &[u8], loss: Option<LossKind>) -> Vec<u8> {
+    [key, if loss == Some(LossKind::Versions) { b"\0versions" } else { b"" }].concat()
+}
 
 fn cell_of(key: &[u8]) -> u8 {
     murmur128(key) as u8
@@ -140,8 +146,16 @@ impl Verification {
     }
 
     pub(super) fn accepts(&self, key: &[u8], loss: Option<LossKind>) -> bool {
-        self.is_abandoned(key)
-            && loss.is_some_and(|it| self.accepted.is_empty() || self.accepted.contains(&it))
+        match loss {
+            Some(_) if self.accepted.is_empty() => self.is_abandoned(key),
+            Some(kind) => self.accepted.contains(&kind) && self.is_abandoned(&name_of(key, loss)),
+            None => false,
+        }
+    }
+
+    /// Returns whether the current pass has reached a key, and found only losses that are accepted.
+    pub(super) fn is_given_up(&self, key: &[u8]) -> bool {
+        self.is_abandoned(key) && !self.failed.contains(key)
     }
 
     /// Accepts these losses for the keys that are known to have failed. An overflow never extends that
@@ -165,9 +179,10 @@ impl Verification {
     }
 
     /// Notes that a key has failed in the current pass, and returns whether that is new.
-    pub(super) fn note_failure(&mut self, key: &[u8]) -> bool {
+    pub(super) fn note_failure(&mut self, key: &[u8], loss: Option<LossKind>) -> bool {
         let is_new = !self.failed.hashes.contains(&Crc32c::of(key).0);
         self.failed.insert(key);
+        self.failed.insert(&name_of(key, loss));
         is_new
     }
 
@@ -184,7 +199,7 @@ impl Verification {
                 self.is_thorough &= !self.changed.insert(cell);
             }
         }
-        !self.changed.is_empty()
+        !self.frees && !self.changed.is_empty()
     }
 
     /// Prepares a pass that verifies every key.
@@ -218,4 +233,34 @@ pub(super) fn remaining_seconds(jobs: &[&Verification]) -> Option<u64> {
     let elapsed = jobs.iter().map(|it| it.active_ms).max().filter(|it| *it > 0)?;
     let left = Some(total.saturating_sub(done)).filter(|it| *it > 0)?;
     left.saturating_mul(elapsed.into()).checked_div(done)?.div_ceil(1_000).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LossKind, PassCounts, Verification};
+
+    #[test]
+    fn accepted_attribute_does_not_give_up_the_bytes_of_its_key() {
+        let mut state = Verification::default();
+        state.note_failure(b"tagged", Some(LossKind::Attributes));
+        state.note_failure(b"rotten", Some(LossKind::Versions));
+        state.end_pass(&PassCounts::default());
+
+        state.accept(&[LossKind::Attributes, LossKind::Versions]);
+
+        assert!(state.accepts(b"tagged", Some(LossKind::Attributes)));
+        assert!(!state.accepts(b"tagged", Some(LossKind::Versions)));
+        assert!(state.accepts(b"rotten", Some(LossKind::Versions)));
+    }
+
+    #[test]
+    fn freed_keys_are_not_taken_for_deletions_at_the_source() {
+        let mut state = Verification::default();
+        state.changed.insert(7);
+        assert!(state.note_changes());
+
+        state.frees = true;
+
+        assert!(!state.note_changes());
+    }
 }

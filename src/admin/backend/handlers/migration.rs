@@ -73,12 +73,13 @@ impl AdminBackend {
             let message = "cannot finish the migration while the cluster's health is critical";
             return Err(AdminError::new(ErrorKind::Conflict, message).next("quorate status"));
         }
-        let compared = self.node.compare_migrated_settings(&[]).await;
-        compared.or_else(|error| if force { Ok(()) } else { Err(migration_error(error)) })?;
-        self.migrator()?
-            .finish_migration(if force { &[LossKind::Buckets] } else { &[] })
-            .await
-            .map_err(migration_error)
+        let accepted: &[_] = match (self.node.compare_migrated_settings(&[]).await, force) {
+            (Ok(()), false) => &[],
+            (Ok(()), true) => &[LossKind::Buckets],
+            (Err(_), true) => &[LossKind::Buckets, LossKind::Changes],
+            (Err(error), false) => return Err(migration_error(error)),
+        };
+        self.migrator()?.finish_migration(accepted).await.map_err(migration_error)
     }
 
     async fn later_changes(&self, name: &str, query: ChangesQuery) -> ApiResult<ChangesPage> {

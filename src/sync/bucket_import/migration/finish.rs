@@ -10,7 +10,7 @@ use quorate_registry::BucketRecord;
 
 use super::record::{Migration, SourceSpec, Stage};
 use super::status::{MigrationState, MigrationStatus};
-use super::{DirectoryKind, Leftovers, LossKind, Removal};
+use super::{DirectoryKind, Leftovers, LossKind, Removal, Source};
 use crate::bucket_import::progress::Progress;
 use crate::bucket_import::{ImportError, ImportPhase, Importer};
 
@@ -36,7 +36,7 @@ impl Importer {
         accepted: &[LossKind],
     ) -> Result<MigrationStatus, ImportError> {
         let migration = self.existing_migration()?;
-        let buckets = self.migrating_buckets(&migration);
+        let (buckets, now) = (self.migrating_buckets(&migration), self.clock().wall());
         for bucket in buckets.iter().filter(|_| migration.stage == Stage::Running) {
             let generation = self.new_generation();
             let restart = |progress: &mut Progress| {
@@ -47,10 +47,12 @@ impl Importer {
             };
             self.change_progress(bucket.id, restart).await?;
         }
+        self.edit_migration(Stage::Running, &|it| it.compared = Some(now)).await?;
         Ok(self.describe_migration(&migration))
     }
 
-    /// Finishes a migration whose requested comparison was clean. A worker does the rest.
+    /// Finishes a migration whose requested comparison was clean. A worker does the rest. If the
+    /// settings could not be compared, which `accepted` shows with `Changes`, all old files stay.
     ///
     /// # Errors
     /// Returns [`ImportError::Conflict`] if the comparison is missing or was not clean, or if the
@@ -76,7 +78,7 @@ impl Importer {
         }
         let state_of = |name: &String| status.buckets.iter().find(|it| it.name == *name);
         let names = async { self.source().await?.bucket_names().await }.await;
-        let is_unreachable = names.is_err() && forced;
+        let is_unreachable = forced && (names.is_err() || accepted.contains(&LossKind::Changes));
         let mut incomplete = if is_unreachable { migration.buckets.clone() } else { names? };
         let is_missing = |name: &&String| {
             state_of(name).map_or(!migration.omitted_buckets.contains(*name), |it| {
@@ -97,14 +99,12 @@ impl Importer {
                 || state_of(name)
                     .is_none_or(|it| it.state != MigrationState::Ready || it.has_skipped)
         });
-        let now = self.clock().wall();
         let decide = |stored: &mut Option<Migration>| {
             let stored = stored.as_mut().filter(|it| **it == *migration);
             let stored = stored.ok_or_else(|| {
                 ImportError::Conflict("the migration has changed; repeat the command".to_owned())
             })?;
             (stored.stage, stored.incomplete_buckets) = (Stage::Removing, incomplete.clone());
-            stored.finished = Some(now);
             Ok(())
         };
         self.change_migration(&decide).await?;
@@ -135,6 +135,15 @@ impl Importer {
         // Drives that cannot be opened serve nothing.
         let losses = losses.unwrap_or(super::DriveLosses { absent: u8::MAX, replaced: 0 });
         self.edit_migration(Stage::Running, &|it| it.drive_losses = losses).await
+    }
+
+    /// Returns the drives of a takeover if none of them is absent or replaced.
+    #[boxed]
+    pub async fn intact_drives(&self) -> Option<Source> {
+        self.migration().ok()??.source.kind().filter(|it| it.is_taken_over())?;
+        let source = self.source().await.ok()?;
+        let losses = source.call(|it| Ok(it.drive_losses())).await.ok()?;
+        (losses == super::DriveLosses::default()).then_some(source)
     }
 
     /// Returns the number of further disks that the keys survive which are only on the drives of a
@@ -183,7 +192,7 @@ impl Importer {
                         .cloned()
                         .collect(),
                     keeps_metadata: !kept.is_empty(),
-                    compared: migration.finished.unwrap_or_else(|| self.clock().wall()),
+                    compared: migration.compared.unwrap_or_else(|| self.clock().wall()),
                 };
                 caller.call(move || (access.remove)(&spec, &removal)).await
             }

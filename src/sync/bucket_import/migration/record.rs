@@ -156,9 +156,9 @@ pub struct Migration {
     /// The drives that lack the source's data, while some keys are only there.
     #[serde(default)]
     pub drive_losses: DriveLosses,
-    /// The time at which the operator finished the migration.
+    /// The start of the latest comparison that was requested.
     #[serde(default)]
-    pub finished: Option<UnixMillis>,
+    pub compared: Option<UnixMillis>,
 }
 
 impl Migration {
@@ -185,7 +185,7 @@ impl Migration {
             changed,
             leftovers,
             drive_losses,
-            finished: None,
+            compared: None,
         }
     }
 }
