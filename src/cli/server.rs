@@ -104,10 +104,8 @@ impl ServerArgs {
         if let Some(take_over) = &options.take_over {
             let now = OsClock::new().wall();
             take_over.check(initial_resources.minio_root(), now)?;
-            self.minio.check_https(config).unwrap_or_else(|error| log::warn!("{error}"));
-        } else {
-            self.minio.check_https(config)?;
         }
+        self.minio.check_https(config)?;
         for (remedy, names) in options.source.minio_variables()?.ignored_by_remedy() {
             log::warn!(
                 remedy,

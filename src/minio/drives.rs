@@ -209,7 +209,7 @@ impl Drives {
         drives.warnings.extend(
             (missing > 0).then(|| format!("MinIO lacks {}", counted(missing as u64, "drive"))),
         );
-        match (drives.recorded_pools()?.0, drives.count_pools(&|_| true)) {
+        match (drives.recorded_pools().unwrap_or_default().0, drives.count_pools(&|_| true)) {
             (active, found) if active <= found => Ok(drives),
             (active, found) => Err(DriveError::Damaged(format!(
                 "MinIO has {active} pools, but the directories belong to {found}; list all drives"
@@ -218,12 +218,13 @@ impl Drives {
     }
 
     /// Returns the number of pools that MinIO has recorded, without and with the decommissioned ones.
-    fn recorded_pools(&self) -> Result<(usize, usize), DriveError> {
-        let file = self.read_own("pool.bin")?.unwrap_or_default();
+    /// MinIO does not heal this record, so it can be unreadable while all data is intact.
+    fn recorded_pools(&self) -> Option<(usize, usize)> {
+        let file = self.read_own("pool.bin").ok()?.unwrap_or_default();
         let root = decode(&mut file.get(4..).unwrap_or_default()).unwrap_or(ValueRef::Nil);
         let is_drained = |pool| *field(field(pool, "dec"), "cmp") == ValueRef::Boolean(true);
         let pools = elements(field(&root, "pls"));
-        Ok((pools.iter().filter(|it| !is_drained(it)).count(), pools.len()))
+        Some((pools.iter().filter(|it| !is_drained(it)).count(), pools.len()))
     }
 
     /// Returns the number of pools with a drive that `counts`.
@@ -232,13 +233,14 @@ impl Drives {
         sets.map(|set| set.pool.as_str()).collect::<SortedSet<_>>().len()
     }
 
-    /// Returns whether a decommissioned pool may have been listed in place of an active one. Only
-    /// its emptiness tells such a pool from the others.
+    /// Returns whether the number of pools is unknown, or a decommissioned pool may have been listed in
+    /// place of an active one. Only its emptiness tells such a pool from the others.
     ///
     /// # Errors
-    /// Returns an error if the list of pools or of buckets cannot be read.
+    /// Returns an error if the list of buckets cannot be read.
     pub fn may_lack_pool(&self) -> Result<bool, DriveError> {
-        let ((active, all), mut trees) = (self.recorded_pools()?, self.buckets()?);
+        let Some((active, all)) = self.recorded_pools() else { return Ok(true) };
+        let mut trees = self.buckets()?;
         trees.push(format!("{METADATA_DIRECTORY}/config"));
         let is_used = |drive: &Path| trees.iter().any(|it| has_objects(&drive.join(it)));
         Ok(self.count_pools(&|_| true) < all && self.count_pools(&is_used) < active)

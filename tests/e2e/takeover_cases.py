@@ -404,6 +404,8 @@ DRIVES = [
     # Without the healed drive, the remaining one would not be enough.
     Case(
         "healed",
+        # MinIO does not heal its list of pools.
+        word="pool that may be missing",
         claims=("layout", "drives", "finish"),
         reshape=heal,
         damage=lambda it, _: [*map(it.server.erase, it.drives[2:])],
@@ -465,7 +467,7 @@ RETURNS = [
     changed_key("backdated", backdate),
     changed_setting(
         "removed_user",
-        "leaver|identities",
+        "the users",
         lambda it, _: it.add_user("leaver", "readonly"),
         mc("mc admin user remove store leaver"),
     ),

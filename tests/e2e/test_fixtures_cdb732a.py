@@ -225,7 +225,7 @@ def test_a_salvage_export_is_loaded_into_a_new_cluster(new_cluster: NewCluster, 
     facts, (node,) = unpack(stored.path("backup"), tmp_path), new_cluster(1, partitions=32).nodes
 
     # A migration does not restore the replication rules of the backup.
-    migrate(node, "start", tmp_path / "salvaged", "--skip-unsupported")
+    migrate(node, "start", tmp_path / "salvaged", "--skip-unsupported=settings,access,entries")
     assert migrate(node, "finish")["state"] == "finished"
 
     for bucket in stored.BACKED_UP:
