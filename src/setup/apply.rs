@@ -162,7 +162,8 @@ impl Run<'_> {
     /// Applies the file, and returns the differences that it found.
     #[boxed]
     pub(super) async fn apply(&self) -> Result<SetupReport, SetupError> {
-        let mut lapsed = None;
+        // Starting nodes wait for their turn, because they often start together.
+        let (mut lapsed, mut has_turn) = (None, self.is_command());
         let (mut lease, stored) = loop {
             // A command always commits, because this replica may be stale.
             if !self.is_command()
@@ -170,10 +171,10 @@ impl Run<'_> {
             {
                 return Ok(report);
             }
-            match Lease::take(&self.scope, lapsed).await? {
-                Some(taken) => break taken,
-                None => lapsed = Lease::await_turn(&self.scope).await?,
+            if has_turn && let Some(taken) = Lease::take(&self.scope, lapsed).await? {
+                break taken;
             }
+            (lapsed, has_turn) = (Lease::await_turn(&self.scope).await?, true);
         };
         let mut history = self.completed(&stored)?;
         let result = self.change(&mut history, &mut lease).await;

@@ -35,14 +35,16 @@ fn lost() -> SetupError {
     SetupError::Unavailable("another node is applying a setup file".to_owned())
 }
 
-/// Returns the turns of the members between the node that held `token` and this node.
+/// Returns the turns of the members between the node that held `token` and this node. An empty token
+/// stands for the last member.
 fn turns_after(token: &str, scope: &Scope<'_>) -> Duration {
     let coordinator = scope.catalog.coordinator();
     let Ok(layout) = coordinator.layout() else { return Duration::ZERO };
     let ring = layout.members().iter().chain(layout.members()).map(|it| it.node);
-    let mut from_holder = ring.skip_while(|it| !token.starts_with(&it.to_string()));
-    let distance = from_holder.position(|it| it == coordinator.context().node).unwrap_or(0);
-    TURN * u32::try_from(distance.saturating_sub(1)).unwrap_or(0)
+    let holder = ring.clone().position(|it| token.starts_with(&it.to_string()));
+    let mut following = ring.skip(holder.map_or(0, |it| it + 1));
+    let turns = following.position(|it| it == coordinator.context().node).unwrap_or(0);
+    TURN * u32::try_from(turns).unwrap_or(0)
 }
 
 impl<'a> Lease<'a> {
@@ -59,7 +61,7 @@ impl<'a> Lease<'a> {
         let (node, boot) =
             (format!("{}/", context.node), format!("{}/{}/", context.node, context.boot));
         let (mut seen, mut since) = (None::<String>, context.clock.monotonic());
-        let (started, mut patience) = (since, Duration::ZERO);
+        let (started, mut patience) = (since, turns_after("", scope));
         loop {
             let (held, now) = (scope.stored_history()?.lease.clone(), context.clock.monotonic());
             if held.as_ref().is_some_and(|it| it.starts_with(&node) && !it.starts_with(&boot)) {
@@ -70,8 +72,8 @@ impl<'a> Lease<'a> {
                 if held.is_some() && now.since(started) > 2 * RENEWAL_INTERVAL {
                     return Err(lost());
                 }
-                let released = seen.filter(|_| held.is_none());
-                patience = released.map_or(DURATION, |it| turns_after(&it, scope));
+                let lapse = if held.is_some() { DURATION } else { Duration::ZERO };
+                patience = lapse + turns_after(&held.clone().or(seen).unwrap_or_default(), scope);
                 (seen, since) = (held.clone(), now);
             }
             if now.since(since) >= patience {
