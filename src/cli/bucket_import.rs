@@ -251,6 +251,9 @@ fn render(BucketImportReport { status, warnings }: &BucketImportReport) -> Strin
             "Objects that were not copied are only in the origin.\n".to_owned()
         }
         ImportPhase::Ready => format!("Next: quorate bucket import finish {bucket}\n"),
+        _ if !warnings.is_empty() && status.obstacle().is_some() && problems.is_empty() => {
+            format!("Next: quorate bucket import finish {bucket}\n")
+        }
         _ if status.obstacle().is_some() => {
             format!(
                 "Next: resolve the problem, or accept it with --skip-failed, and run: quorate bucket import finish {bucket}\n"

@@ -179,6 +179,9 @@ impl Inventory {
         if value(ROOT_ACCESS).is_some_and(|it| requests_feature(ROOT_ACCESS, it)) {
             self.disable_root_keys();
         }
+        let note = "Bucket policies and built-in policies follow AWS's rules, so 's3:GetObject' and \
+                    'readonly' allow no reads by version ID; see docs/reference/iam-and-sts.md.";
+        self.notes.push(note.to_owned());
         if !node.replaced.contains(&UPLOAD_EXPIRY) {
             let note = "MinIO aborts stale multipart uploads. Quorate does so only with \
                         s3.abort_uploads_after or a lifecycle rule.";

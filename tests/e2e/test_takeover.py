@@ -330,13 +330,17 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
     with it.minio:
         it.minio.mc("mc anonymous set none store/photos; mc admin user rm store ada")
+        it.minio.mc("mc tag set store/photos/a changed=yes")
 
     it.server.launch("--take-over")
 
     until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
     assert attempt(s3_client(it.server.s3_url, None).get_object, Bucket="photos", Key="a") == {"Error": 503}
-    assert it.migrate("finish", "--yes", code=3)["changed"] == ["the settings of the bucket 'photos'", "the users"]
-    assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
+    blocked = it.migrate("finish", "--yes", code=3)
+    assert blocked["changed"] == ["the settings of the bucket 'photos'", "the users"]
+    assert [found["key"] for found in blocked["buckets"][0]["problems"]] == ["a"]
+    accepted = it.server.cli("migrate", "compare", "--skip-failed=changes")
+    assert accepted.returncode == 0 and "the users" in accepted.stderr and "photos/a" in accepted.stderr
     until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
 
 
@@ -355,6 +359,25 @@ def test_drives_that_rustfs_has_used_since_the_takeover_open_nothing(new_takeove
     assert attempt(s3_client(it.server.s3_url, None).get_object, Bucket="photos", Key="a") == {"Error": 503}
     assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
     until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
+
+
+def test_copies_that_were_damaged_after_their_verification_block_the_finish(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.s3.create_bucket(Bucket="photos")
+        it.minio.s3.put_object(Bucket="photos", Key="a", Body=data(1, 2 * MIB))
+    untouched = it.files()
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    segment = max(it.drives[0].glob(".quorate/segments/*.seg"), key=lambda at: at.stat().st_size)
+    with segment.open("r+b") as file:
+        file.seek(MIB)
+        file.write(b"rot")
+    it.server.start("--take-over")
+
+    finished = it.server.cli("migrate", "finish", "--yes", check=False)
+
+    assert finished.returncode != 0 and it.files() == untouched, finished.stdout + finished.stderr
 
 
 def test_the_protection_covers_uncopied_objects_and_the_finish_asks(new_takeover: Any) -> None:

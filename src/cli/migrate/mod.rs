@@ -21,7 +21,7 @@ use quorate_base::types::{ByteCount, counted};
 use quorate_macros::boxed;
 use quorate_migration::{check, source_of};
 use quorate_sync::bucket_import::migration::{
-    BucketSurvey, DirectoryKind, MigrationState, MigrationStatus, SurveyDepth,
+    BucketSurvey, DirectoryKind, LossKind, MigrationState, MigrationStatus, SurveyDepth,
 };
 
 use super::bucket::parse_byte_limit;
@@ -206,7 +206,11 @@ async fn settled(admin: &AdminClient) -> anyhow::Result<MigrationStatus> {
     let progress = Progress::new();
     loop {
         let status = status(admin).await?;
-        if !matches!(status.state, Copying | Comparing | Finishing) || status.error.is_some() {
+        // The operator must see everything that --skip-failed would give up.
+        let is_incomplete = status.buckets.iter().any(|it| it.state == Comparing)
+            && status.buckets.iter().all(|it| it.error.is_none());
+        let is_busy = is_incomplete || matches!(status.state, Copying | Comparing | Finishing);
+        if !is_busy || status.error.is_some() {
             return Ok(status);
         }
         progress.show(&output::summary(&status));
@@ -218,7 +222,14 @@ async fn compare(
     admin: &AdminClient,
     request: CompareMigrationRequest,
 ) -> anyhow::Result<MigrationStatus> {
-    settled(admin).await?;
+    let before = settled(admin).await?;
+    if !request.accept.is_empty() && before.state == MigrationState::Blocked {
+        let (kinds, found) = (LossKind::names(&request.accept), output::differences(&before));
+        drop(writeln!(
+            std::io::stderr(),
+            "Giving up the {kinds} among these differences:\n{found}"
+        ));
+    }
     admin.call(endpoints::COMPARE_MIGRATION, [], &request).await?;
     settled(admin).await
 }

@@ -159,6 +159,17 @@ fn row(bucket: &MigratedBucket) -> [String; 6] {
     ]
 }
 
+/// Returns one line for each setting and key that blocks the migration.
+pub(super) fn differences(status: &MigrationStatus) -> String {
+    let mut lines = status.changed.clone();
+    for MigratedBucket { name, problems, failed_keys, .. } in &status.buckets {
+        lines.extend(problems.iter().map(|it| format!("{name}/{}: {}", it.key, it.reason)));
+        let more = failed_keys.saturating_sub(problems.len() as u64);
+        lines.extend((more > 0).then(|| format!("{name}: {}", counted(more, "further key"))));
+    }
+    lines.iter().map(|it| format!("  {}\n", escape(it))).collect()
+}
+
 /// Returns the consequences of the migration's state, and the next step.
 fn advice(status: &MigrationStatus) -> Vec<String> {
     let is_taken_over = status.kind.is_some_and(DirectoryKind::is_taken_over);
@@ -179,9 +190,13 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
         (MigrationState::Preparing, _) if !is_taken_over => {
             &["Next: if no command is starting it, run: quorate migrate start"]
         }
+        (MigrationState::Blocked, _) if !status.changed.is_empty() && is_taken_over => &[
+            "The S3 port is closed, because Quorate may still give access that MinIO has withdrawn.",
+            "Next: to start over and lose all writes to Quorate, delete .quorate on every drive.",
+            "Or keep clients away, run 'quorate migrate compare --skip-failed=changes', and then repeat these changes here.",
+        ],
         (MigrationState::Blocked, _) if !status.changed.is_empty() => &[
             "Next: repeat these changes here, and run: quorate migrate compare --skip-failed=changes",
-            "A takeover keeps its S3 port closed until then. To start it over and lose all writes to Quorate, delete .quorate on every drive.",
         ],
         (MigrationState::Blocked, _) if status.buckets.iter().any(|it| it.error.is_some()) => {
             &["The migration continues by itself once the cause is removed."]

@@ -87,6 +87,8 @@ pub(super) struct Verification {
     pub(super) is_versioned: bool,
     /// Whether the old files of each verified key are removed.
     pub(super) frees: bool,
+    /// Whether a thorough pass reads every copy again, because the old files may be removed after it.
+    pub(super) rereads: bool,
     /// The contents of the source, once they are counted.
     pub(super) total: Option<Amount>,
     /// The most that the first pass has reached, including the copies in flight.
@@ -173,6 +175,7 @@ impl Verification {
     /// Returns whether a pass must copy a key or read it back.
     pub(super) fn needs_bytes(&self, it: &Examined, start: UnixMillis) -> bool {
         self.frees
+            || (self.rereads && self.is_thorough)
             || it.state == ImportState::Missing
             || self.is_unverified(&it.key)
             || it.history.versions.iter().any(|version| version.modified >= start)

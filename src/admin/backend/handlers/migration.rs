@@ -25,7 +25,11 @@ pub(super) fn routes() -> Routes {
             audit::parameter("losses", &LossKind::names(accepted));
             // The scans report a source that cannot be read, and the finish repeats this.
             drop(call.control.node.compare_migrated_settings(accepted).await);
-            call.control.migrator()?.compare_migration(accepted).await.map_err(migration_error)
+            call.control
+                .migrator()?
+                .compare_migration(accepted, true)
+                .await
+                .map_err(migration_error)
         })
         .serve(endpoints::FINISH_MIGRATION, async |call| {
             call.control.finish_migration(call.input?).await

@@ -19,6 +19,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a failed removal.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// Returns whether the finish removes a second copy of the data.
+fn keeps_old_files(migration: &Migration) -> bool {
+    migration.source.kind() == Some(DirectoryKind::TakenOver)
+}
+
 impl Importer {
     fn migrating_buckets(&self, migration: &Migration) -> Vec<Arc<BucketRecord>> {
         let buckets = migration.buckets.iter().filter_map(|name| self.registry().bucket(name));
@@ -26,7 +31,8 @@ impl Importer {
     }
 
     /// Starts a new comparison in each bucket whose first pass has ended. It gives up the
-    /// `accepted` losses of the keys that have failed so far.
+    /// `accepted` losses of the keys that have failed so far. If the operator has requested it, a
+    /// takeover also reads its copies again, which may have been damaged since they were verified.
     ///
     /// # Errors
     /// Returns an error if there is no migration, or if the registry is unavailable.
@@ -34,6 +40,7 @@ impl Importer {
     pub async fn compare_migration(
         &self,
         accepted: &[LossKind],
+        is_requested: bool,
     ) -> Result<MigrationStatus, ImportError> {
         let migration = self.existing_migration()?;
         let (buckets, now) = (self.migrating_buckets(&migration), self.clock().wall());
@@ -42,6 +49,7 @@ impl Importer {
             let restart = |progress: &mut Progress| {
                 if progress.verification.unverified.is_some() {
                     progress.compare_again(generation, accepted);
+                    progress.verification.rereads |= is_requested && keeps_old_files(&migration);
                 }
                 Ok(())
             };
@@ -68,8 +76,10 @@ impl Importer {
         if matches!(migration.stage, Stage::Removing | Stage::Finished) {
             return Ok(status);
         }
-        let is_compared =
-            |bucket: &Arc<BucketRecord>| self.progress(bucket.id).is_some_and(|it| it.is_confirmed);
+        let is_compared = |bucket: &Arc<BucketRecord>| {
+            let progress = self.progress(bucket.id).filter(|it| it.is_confirmed);
+            progress.is_some_and(|it| it.verification.rereads || !keeps_old_files(&migration))
+        };
         if status.state != MigrationState::Ready
             || !self.migrating_buckets(&migration).iter().all(is_compared)
         {
