@@ -83,6 +83,7 @@ impl Run<'_> {
             "secret_access_key": SECRET_KEY,
             "region": REGION,
             "bandwidth": bandwidth,
+            "accept": ["entries"],
         });
         let plan = self.call(Method::POST, "", request).await;
         assert_eq!(plan["started"], true, "{plan:#}");

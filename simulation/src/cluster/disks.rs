@@ -45,12 +45,13 @@ impl Cluster {
         );
     }
 
-    /// Makes `node` a disk of `server` with an automatic code for `STANDARD`, from its next start on.
+    /// Makes `node` a disk of `server` from its next start on. The code of `STANDARD` is automatic,
+    /// unless the options name one.
     pub fn set_server(&self, node: NodeId, server: &str) {
         let mut media = self.media.lock();
         let settings = media.entry(node).or_default();
         settings.server = Some(server.to_owned());
-        settings.automatic.0.insert(StorageClass::Standard);
+        settings.automatic.0.extend(self.options.code.is_none().then_some(StorageClass::Standard));
     }
 
     /// Returns the disk in a bay of `node`, as of the current boot.
