@@ -235,7 +235,7 @@ impl Migrator<'_> {
         }
         // MinIO may have run since the last comparison.
         if source.kind() == Some(DirectoryKind::TakenOver) && importer.leads_migration() {
-            importer.compare_migration(&[], false).await?;
+            importer.compare_migration(None).await?;
             self.compare_settings(&[]).await?;
         }
         Ok(())

@@ -27,7 +27,7 @@ pub(super) fn routes() -> Routes {
             drop(call.control.node.compare_migrated_settings(accepted).await);
             call.control
                 .migrator()?
-                .compare_migration(accepted, true)
+                .compare_migration(Some(accepted))
                 .await
                 .map_err(migration_error)
         })

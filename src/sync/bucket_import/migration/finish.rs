@@ -31,16 +31,15 @@ impl Importer {
     }
 
     /// Starts a new comparison in each bucket whose first pass has ended. It gives up the
-    /// `accepted` losses of the keys that have failed so far. If the operator has requested it, a
-    /// takeover also reads its copies again, which may have been damaged since they were verified.
+    /// `accepted` losses of the keys that have failed so far, which are `None` unless the operator has
+    /// requested it. A takeover then also reads its copies again, which may have been damaged since.
     ///
     /// # Errors
     /// Returns an error if there is no migration, or if the registry is unavailable.
     #[boxed]
     pub async fn compare_migration(
         &self,
-        accepted: &[LossKind],
-        is_requested: bool,
+        accepted: Option<&[LossKind]>,
     ) -> Result<MigrationStatus, ImportError> {
         let migration = self.existing_migration()?;
         let (buckets, now) = (self.migrating_buckets(&migration), self.clock().wall());
@@ -48,8 +47,9 @@ impl Importer {
             let generation = self.new_generation();
             let restart = |progress: &mut Progress| {
                 if progress.verification.unverified.is_some() {
-                    progress.compare_again(generation, accepted);
-                    progress.verification.rereads |= is_requested && keeps_old_files(&migration);
+                    progress.compare_again(generation, accepted.unwrap_or_default());
+                    progress.verification.rereads |=
+                        accepted.is_some() && keeps_old_files(&migration);
                 }
                 Ok(())
             };
