@@ -261,8 +261,8 @@ impl Run {
         let node = self.servers.all[0].gateway_nodes().pop().context("the server has no node")?;
         let bucket = node.registry().bucket(BUCKET).context("the bucket does not exist")?;
         for round in 0..20 {
-            // A pack needs a stripe of bodies in one of 16 shards, which for 8+4 takes 11 of these.
-            let bodies = [40, 160][round / 10] * usize::from(round % 10 == 0);
+            // A pack of 8+4 needs 18 of these bodies in one of 16 shards, or it would waste parity.
+            let bodies = [40, 260][round / 10] * usize::from(round % 10 == 0);
             for _ in 0..bodies {
                 self.ledger.write(&self.client(), Kind::Object(200_000)).await?;
             }
