@@ -69,6 +69,7 @@ def test_locks_are_never_dropped(cluster: Cluster, new_cluster: Any) -> None:
 
     assert "object lock" in m.command(m.name, "--from", m.name, code=1)
     m.new.delete_bucket(Bucket=m.name)
+    m.start("--owner", cluster.key[0])
     m.finish()
 
     assert locks(m.new, m) == LOCKS
