@@ -422,3 +422,116 @@ impl ClusterView<'_> {
         parts
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_base::env::UnixMillis;
+    use quorate_base::reconfiguration::{Protection, Reencoder, StoredBodies};
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{BucketId, ClusterId, Code, NodeId, ReencodingProgress, Zone};
+    use quorate_cluster::tables::Level;
+    use quorate_registry::{BucketRecord, OwnerId};
+
+    use super::{ClusterView, Margins, Topology};
+
+    /// The bodies of a cluster that has finished its re-encoding.
+    struct Settled(Protection);
+
+    impl Reencoder for Settled {
+        fn progress(&self, _: &Layout) -> ReencodingProgress {
+            <_>::default()
+        }
+
+        fn notes(&self, _: &Layout, _: &Layout) -> Vec<String> {
+            Vec::new()
+        }
+
+        fn standard_parity(&self) -> usize {
+            self.0.code.map_or(0, Code::parity)
+        }
+
+        fn is_standard_automatic(&self) -> bool {
+            true
+        }
+
+        fn stored_bodies(&self, _: u8, _: &[Code]) -> StoredBodies {
+            let disks_survived = if self.0.is_uniform { self.standard_parity() } else { 0 };
+            StoredBodies {
+                disks_survived,
+                codes: Vec::from_iter(self.0.code),
+                older_replicas: None,
+            }
+        }
+    }
+
+    fn servers(sizes: &[u8]) -> Layout {
+        let disk = |server: u8, number: u8| {
+            let node = NodeId::from_bytes([server * 20 + number + 1; 16]);
+            Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() }
+                .with_server(&server.to_string())
+        };
+        let all = (0..).zip(sizes).flat_map(|(it, size)| (0..*size).map(move |n| disk(it, n)));
+        let (cluster, partitions) = (ClusterId::from_bytes([9; 16]), PartitionCount::new(256));
+        Layout::first(cluster, partitions.unwrap(), all.collect()).unwrap()
+    }
+
+    fn assess(layout: &Layout, bodies: &Settled) -> Margins {
+        let bucket = BucketRecord {
+            id: BucketId::from_bytes([0; 16]),
+            name: "photos".parse().unwrap(),
+            owner: OwnerId("o".into()),
+            created: UnixMillis(0),
+            epoch: 1,
+            n: 3,
+            index_shards: 16,
+            level: Level::Strong,
+            versioning: <_>::default(),
+            lock: None,
+            asked: None,
+            plain_since: None,
+            settings: Arc::default(),
+        };
+        let (down, uncounted, fetching, voteless, unverified) = <_>::default();
+        let view = ClusterView {
+            layout,
+            reencoder: Some(bodies),
+            down,
+            uncounted,
+            fetching,
+            voteless,
+            unverified,
+            bodies: <_>::default(),
+            records: <_>::default(),
+        };
+        view.parts(&bucket).iter().map(|it| it.survives).reduce(Margins::weaker).unwrap()
+    }
+
+    /// A plan describes a layout whose ranges do not exist yet, so it cannot be assessed directly.
+    #[test]
+    fn plan_predicts_the_assessment_of_its_result() {
+        let equal = (1..=7).flat_map(|count| [1, 2, 3, 4, 12].map(|disks| vec![disks; count]));
+        let unequal =
+            [vec![12, 1, 1], vec![4, 4, 2], vec![8, 4, 4], vec![12, 4], vec![6, 4, 4, 2, 1]];
+        let mut wrong = Vec::new();
+        for sizes in equal.chain(unequal) {
+            let target = servers(&sizes);
+            let code = target.fragment_placement().automatic_code(3);
+            let mut predicted = Protection::of(&target, code, 3);
+            if target.can_be_uniform(code.map_or(0, Code::parity)) {
+                predicted = predicted.made_uniform();
+            }
+            let requests = Topology::requests_survive(&target, &predicted);
+            let stored = predicted.data.weaker(predicted.replicated);
+
+            let actual = assess(&target.with_server_ranges().unwrap(), &Settled(predicted));
+
+            let (promised, found) =
+                ([requests, stored].map(Some), [actual.available, actual.durable]);
+            wrong
+                .extend((promised != found).then(|| format!("{sizes:?}: {promised:?}, {found:?}")));
+        }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
+}
