@@ -51,6 +51,9 @@ pub(super) struct ImportArgs {
     /// Import although an earlier import from this target has ended, which restores deleted objects
     #[arg(long)]
     again: bool,
+    /// Import although the target's access key may not read object locks, which are then lost
+    #[arg(long)]
+    skip_unsupported: bool,
 }
 
 #[derive(Subcommand, Debug)]
@@ -95,10 +98,20 @@ pub(super) async fn run(
     args: ImportArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let ImportArgs { command, name, from, owner, bandwidth, manual_finish, again } = args;
+    let ImportArgs {
+        command,
+        name,
+        from,
+        owner,
+        bandwidth,
+        manual_finish,
+        again,
+        skip_unsupported,
+    } = args;
     let Some(command) = command else {
         let (name, from) = name.zip(from).context("specify a bucket and --from TARGET")?;
-        let request = StartImportRequest { from, owner, bandwidth, manual_finish, again };
+        let request =
+            StartImportRequest { from, owner, bandwidth, manual_finish, again, skip_unsupported };
         let report = admin.call(endpoints::START_IMPORT, [&name], &request).await?;
         return Report::formatted(output, &report, render_start);
     };
@@ -107,7 +120,7 @@ pub(super) async fn run(
             && from.is_none()
             && owner.is_none()
             && bandwidth.is_none()
-            && !(manual_finish || again),
+            && !(manual_finish || again || skip_unsupported),
         "a subcommand takes no options of a new import; to import a bucket that has the name of a \
          subcommand, run: quorate bucket import --from TARGET -- NAME"
     );

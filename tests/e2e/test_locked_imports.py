@@ -101,3 +101,17 @@ def test_an_object_is_not_copied_if_its_lock_is_withheld(cluster: Cluster, new_c
     status = m.command("wait", m.name, "--timeout", "60", code=3)
 
     assert "needs s3:GetObjectRetention" in str(status) and status["state"] != "finished"
+
+
+def test_an_origin_that_hides_its_locks_needs_consent(cluster: Cluster, new_cluster: Any) -> None:
+    account = Account(new_cluster(1).nodes[0])
+    m = locked_origin(cluster, account.node.endpoint, account.key)
+    key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject", "s3:GetObjectTagging"]))
+    m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
+    m.new.create_bucket(Bucket=m.name)
+
+    assert "may not read object locks" in m.command(m.name, "--from", m.name, code=1)
+    m.start("--skip-unsupported")
+    m.finish()
+
+    assert stored(m.new, m.name) == BODIES

@@ -22,6 +22,9 @@ pub struct StartImportRequest {
     /// Whether to import although an earlier import from the same target has ended.
     #[serde(default)]
     pub again: bool,
+    /// Whether to import although the origin does not reveal its object locks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_unsupported: bool,
 }
 
 /// The state of a bucket's import, with the limits of its comparison.

@@ -86,6 +86,7 @@ impl Transfer<'_> {
             bandwidth: None,
             manual_finish: false,
             again: true,
+            skip_unsupported: false,
         };
         local.admin.call(endpoints::START_IMPORT, [into], &request).await?;
         let mut obstructed = 0;

@@ -224,7 +224,8 @@ fn is_stored_header((name, value): &(String, String)) -> bool {
         "x-amz-website-redirect-location" => {
             ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
         }
-        name => name.starts_with("x-amz-meta-"),
+        // Only a migrated object has the second prefix.
+        name => name.starts_with("x-amz-meta-") || name.starts_with("x-minio-meta-"),
     }
 }
 

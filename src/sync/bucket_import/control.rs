@@ -64,27 +64,27 @@ pub(super) fn check_bucket(bucket: &BucketRecord) -> Result<(), ImportError> {
 
 impl Importer {
     /// Checks that the origin which `target` names can be listed. Returns whether it has object lock,
-    /// and the warnings that the operator should see before relying on an import from it.
+    /// or `None` if it hides its locks, and the warnings about an import from it.
     ///
     /// # Errors
     /// Returns an error if the target is not a readable S3 bucket.
     #[boxed]
-    pub async fn check_origin(&self, target: &str) -> Result<(bool, Vec<String>), ImportError> {
+    pub async fn check_origin(
+        &self,
+        target: &str,
+    ) -> Result<(Option<bool>, Vec<String>), ImportError> {
         let origin = self.connect(&*self.target(target)?)?;
-        origin.0.list_objects(ListQuery { max_keys: Some(1), ..ListQuery::default() }).await?;
+        let first =
+            origin.0.list_objects(ListQuery { max_keys: Some(1), ..ListQuery::default() }).await?;
         let request = S3Request::bucket(Method::GET).query("versioning", "");
         let versioning = origin.0.document(request, "VersioningConfiguration").await;
         let is_versioned = versioning.is_ok_and(|(_, it)| it.text_of("Status").is_some());
         let warning = "the origin is versioned; only current objects are imported, without their \
                        version IDs";
         let hides_keys = origin.hides_keys().await == Ok(true);
-        let has_lock = origin.has_object_lock().await?;
-        let unknown = "the origin does not say whether its objects are locked, so their locks may be \
-                       lost; allow s3:GetBucketObjectLockConfiguration";
-        let warnings =
-            [(is_versioned, warning), (hides_keys, HIDDEN_KEYS), (has_lock.is_none(), unknown)];
-        let warnings = warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned());
-        Ok((has_lock == Some(true), warnings.collect()))
+        let has_lock = origin.has_object_lock(&first).await?;
+        let warnings = [(is_versioned, warning), (hides_keys, HIDDEN_KEYS)];
+        Ok((has_lock, warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect()))
     }
 
     /// Starts to import from `target` into `bucket`. If that import is running, only its options

@@ -104,9 +104,8 @@ pub fn with_attributes<'a>(
     all: &mut dyn Iterator<Item = (&'a str, &'a [u8])>,
     tags: Vec<(String, String)>,
 ) -> OriginObject {
-    let is_kept = |name: &str| {
-        STORED_HEADERS.contains(&name) || name.starts_with("x-amz-meta-") || is_lock(name)
-    };
+    let is_kept =
+        |name: &str| STORED_HEADERS.contains(&name) || is_user_metadata(name) || is_lock(name);
     let mut headers: Vec<(String, String)> = Vec::new();
     for (name, value) in all.filter(|it| is_kept(it.0)) {
         // Stored headers have one character for each byte.
@@ -134,7 +133,7 @@ pub fn with_attributes<'a>(
         object
             .defects
             .push(format!("it has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}"));
-        headers.retain(|(name, value)| !name.starts_with("x-amz-meta-") && value.len() <= 1 << 10);
+        headers.retain(|(name, value)| !is_user_metadata(name) && value.len() <= 1 << 10);
     }
     object.headers.extend(headers.into_iter().chain(lock));
     match Tags::imported(tags) {
@@ -142,6 +141,10 @@ pub fn with_attributes<'a>(
         Err(error) => object.defects.push(format!("it has an invalid tag: {error}")),
     }
     object
+}
+
+fn is_user_metadata(header: &str) -> bool {
+    ["x-amz-meta-", "x-minio-meta-"].iter().any(|prefix| header.starts_with(prefix))
 }
 
 fn is_lock(header: &str) -> bool {
@@ -258,7 +261,7 @@ impl RemoteOrigin {
         // Only a backup may choose among this cluster's keys.
         object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
         if bucket.lock.is_some() {
-            self.confirm_lock(key, head).await?;
+            self.confirm_lock(key.as_str(), &head.headers).await?;
             return Ok(object);
         }
         let lock: Vec<_> = object.headers.extract_if(.., |it| is_lock(&it.0)).collect();

@@ -84,13 +84,14 @@ async fn status(Call { control, path: [name], .. }: Call<1>) -> ApiResult<Bucket
 async fn start(
     Call { control, path: [name], input }: Call<1, StartImportRequest>,
 ) -> ApiResult<StartImportReport> {
-    let StartImportRequest { from, owner, bandwidth, manual_finish, again } = input?;
+    let StartImportRequest { from, owner, bandwidth, manual_finish, again, skip_unsupported } =
+        input?;
     audit::parameter("from", &from);
     let (importer, (registry, _)) = (importer(&control)?, control.identity_registry()?);
     let earlier = registry.bucket(&name).and_then(|bucket| importer.status(&bucket));
     let (has_lock, warnings) = match earlier.filter(|status| status.target == from) {
         // The options of a running import can be changed while its origin is down.
-        Some(status) if !status.state.has_ended() => <_>::default(),
+        Some(status) if !status.state.has_ended() => (Some(false), Vec::new()),
         Some(_) if !again => {
             let message = format!(
                 "the import of bucket '{name}' from '{from}' has ended, and a new import would \
@@ -101,6 +102,18 @@ async fn start(
         }
         _ => importer.check_origin(&from).await?,
     };
+    // A bucket with object lock confirms the lock of each object.
+    if has_lock.is_none()
+        && !skip_unsupported
+        && registry.bucket(&name).is_none_or(|it| it.lock.is_none())
+    {
+        let message = format!(
+            "the access key of '{from}' may not read object locks, so the import could drop them"
+        );
+        let next =
+            "allow s3:GetBucketObjectLockConfiguration, or accept that with --skip-unsupported";
+        return Err(AdminError::new(ErrorKind::Dangerous, message).next(next));
+    }
     let created = registry.bucket(&name).is_none();
     if created {
         let owner = owner.clone().or_else(|| default_owner(&registry, &from));
@@ -108,7 +121,7 @@ async fn start(
         control.create_bucket(CreateBucketRequest { name, level, n: None, owner, kv }).await?;
     }
     let mut bucket = bucket(&control, &name)?;
-    if has_lock && bucket.lock.is_none() {
+    if has_lock == Some(true) && bucket.lock.is_none() {
         if !created {
             let message = format!("the origin has object lock, which the bucket '{name}' lacks");
             let next = "enable versioning and object lock for the bucket, or import into a new one";
