@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use quorate_api::s3::BucketConfiguration;
 use quorate_network::client::s3::XmlElement;
-use quorate_registry::settings::policy::Policy;
+use quorate_registry::settings::policy::{Policy, implied_in_minio};
 use quorate_registry::settings::{BucketSettings, KvMode, NotificationRule, Quota, SettingsChange};
 use quorate_registry::{BucketName, LockRule, OwnerId, Versioning, parse_target_arn};
 use quorate_sync::bucket_import::migration::LossKind;
@@ -48,11 +48,19 @@ fn take_elements(document: &mut String, name: &str) -> Vec<String> {
     std::iter::from_fn(|| Some(document.drain(element(document, name)?).collect())).collect()
 }
 
-/// Restricts each statement of a policy to anonymous requests.
+/// Restricts each statement of a policy to anonymous requests, and extends it to versions.
 fn for_anonymous(document: &str) -> Option<String> {
     const KEY: &str = "aws:PrincipalType";
     let mut policy: Value = serde_json::from_str(document).ok()?;
     for statement in policy.get_mut("Statement")?.as_array_mut()? {
+        for field in ["Action", "NotAction"] {
+            // MinIO stores a single action as a list too.
+            if let Some(Value::Array(actions)) = statement.get_mut(field) {
+                let names = actions.iter().filter_map(Value::as_str);
+                let implied: Vec<_> = names.flat_map(implied_in_minio).map(Value::from).collect();
+                actions.extend(implied);
+            }
+        }
         let conditions = statement.as_object_mut()?.entry("Condition").or_insert_with(|| json!({}));
         // An operator holds each key once, and the statement's own condition must remain.
         let operator = ["StringEquals", "StringEqualsIgnoreCase"].into_iter().find(|it| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::pattern::Pattern;
+use super::pattern::{Pattern, Variables, Wildcards};
 use super::statement::Effect;
 
 /// The S3 actions that MinIO accepts in a policy. MinIO compares them case-sensitively.
@@ -157,6 +157,22 @@ pub(crate) fn minio_action(action: &str) -> &str {
         return "admin:CreateServiceAccount";
     }
     SUBSTITUTES.iter().find(|(aws, _)| *aws == action).map_or(action, |(_, minio)| *minio)
+}
+
+/// Returns the further actions of AWS that an action of a bucket policy covers in MinIO, which does not
+/// distinguish requests for versions.
+#[must_use]
+pub fn implied_in_minio(action: &str) -> Vec<&'static str> {
+    if action == "s3:GetObjectVersion" {
+        return vec!["s3:GetObject"];
+    }
+    let pattern = Pattern::parse(action, Wildcards::Enabled, Variables::Disabled);
+    let is_implied = |(aws, minio): &&(&str, &str)| {
+        aws.contains("Version")
+            && !aws.ends_with("Acl")
+            && pattern.as_ref().is_ok_and(|it| it.may_match(minio) && !it.may_match(aws))
+    };
+    SUBSTITUTES.iter().filter(is_implied).map(|it| it.0).collect()
 }
 
 /// Returns whether a pattern matches an S3 action of MinIO.

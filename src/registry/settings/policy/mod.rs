@@ -41,6 +41,7 @@ pub use condition_key::{ConditionContext, ConditionKey, LOCATION_KEY, TLS_VERSIO
 pub use denial::EntryDenial;
 pub use identity::{IdentityPolicy, TrustPolicy};
 pub use json::describe_syntax_error;
+pub use minio_actions::implied_in_minio;
 pub use principal::PrincipalRef;
 pub use requester::{AccountNumber, Requester};
 
