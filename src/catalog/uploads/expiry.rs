@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::origin::history::is_migrating;
 use crate::service::Catalog;
 use quorate_base::env::UnixMillis;
 use quorate_cluster::tables::Level;
@@ -46,9 +47,12 @@ impl Catalog {
         self.jobs.upload_expiry.get().copied()
     }
 
-    /// Returns whether the bucket is strong, and has an enabled rule or the default for uploads.
+    /// Returns whether the bucket is strong, and has an enabled rule or the default for uploads. A
+    /// migration suspends both, because its source may have withdrawn a rule or locked a version since.
     pub fn has_lifecycle_rules(&self, bucket: &BucketRecord) -> bool {
         let has_own = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        bucket.level == Level::Strong && (has_own || self.default_upload_expiry().is_some())
+        bucket.level == Level::Strong
+            && !is_migrating(bucket)
+            && (has_own || self.default_upload_expiry().is_some())
     }
 }
