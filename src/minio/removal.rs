@@ -268,7 +268,8 @@ impl<'a> Sweep<'a> {
 /// Returns whether a directory, which starts with its bucket, belongs to a key that a walk can find.
 fn is_listed(relative: &Path) -> bool {
     let path = relative.to_str().and_then(|it| it.split_once('/'));
-    path.and_then(|(_, it)| path_of(it.strip_suffix(DIRECTORY_SUFFIX).unwrap_or(it))).is_some()
+    let name = path.map(|(_, it)| it.strip_suffix(DIRECTORY_SUFFIX).unwrap_or(it));
+    name.is_some_and(|it| !it.ends_with('/') && path_of(it).is_some())
 }
 
 /// The extent of the removal at the end of a takeover.

@@ -275,7 +275,7 @@ fn objects_that_no_walk_finds_are_not_removed() {
     let (drives, mut expected) = (fixture.open().unwrap(), Vec::new());
     let listed = keys(&drives, "", "");
     for bucket in fixture.paths().iter().map(|it| it.join(BUCKET)) {
-        for name in [&b"caf\xe9"[..], b"__XLDIR__", b""] {
+        for name in [&b"caf\xe9"[..], b"__XLDIR__", b"x/__XLDIR__", b""] {
             let file = bucket.join(std::ffi::OsStr::from_bytes(name)).join("xl.meta");
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::copy(bucket.join("inline/xl.meta"), &file).unwrap();
