@@ -211,6 +211,20 @@ impl Catalog {
         Ok(stored.is_some_and(|it| it.written == version.written()))
     }
 
+    /// Returns whether a version has a row of its own, which a deletion leaves until it is purged.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[boxed]
+    pub async fn remembers_version(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        version: OriginVersion,
+    ) -> Result<bool, CatalogError> {
+        let row = version_row(bucket, key, version.name);
+        Ok(self.read_row_of_version(bucket, &row).await?.is_some())
+    }
+
     /// Prepares a conditional write of a key that the import has not copied yet.
     pub(super) async fn prepare_condition(
         &self,

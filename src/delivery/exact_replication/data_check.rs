@@ -345,13 +345,22 @@ impl<'a> ExactReplication<'a> {
         wanted: &DamagedBody,
         detail: ReadDetail,
     ) -> Result<Option<(LocalBody, Bytes)>, CatalogError> {
-        let (key, version) = (wanted.key.clone(), wanted.version);
-        let rows = self.read_version_rows(bucket, (&key, version), detail).await?;
+        let found = self.local_body(bucket, (&wanted.key, wanted.version), detail).await?;
+        Ok(found.filter(|(body, _)| body.has_data_of(wanted)))
+    }
+
+    /// Returns a version with data, and its inline data if requested.
+    pub(super) async fn local_body(
+        self,
+        bucket: &BucketRecord,
+        (key, version): (&Key, VersionId),
+        detail: ReadDetail,
+    ) -> Result<Option<(LocalBody, Bytes)>, CatalogError> {
+        let rows = self.read_version_rows(bucket, (key, version), detail).await?;
         let Some((name, contents)) = rows.found else { return Ok(None) };
-        let own_row = rows.row.map(|_| version_row(bucket, &key, name));
-        let Some(object) = contents.object else { return Ok(None) };
-        let body = LocalBody { key, version, object, own_row };
-        Ok(body.has_data_of(wanted).then_some((body, contents.inline)))
+        let own_row = rows.row.map(|_| version_row(bucket, key, name));
+        let body = |object| LocalBody { key: key.clone(), version, object, own_row };
+        Ok(contents.object.map(|object| (body(object), contents.inline)))
     }
 
     /// Returns whether this cluster has an object with the key and version ID of `body`, even with

@@ -28,7 +28,7 @@ use quorate_catalog::operations::{SmallBodies, VersionTarget};
 use quorate_catalog::stored::{BodyLocation, StoredObject, object_row};
 use quorate_catalog::{
     BodySource, CatalogError, Encryption, MasterKeyRef, NewObject, ObjectLock, ObjectReader,
-    ObjectRecord,
+    ObjectRecord, VersionId,
 };
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
@@ -213,6 +213,28 @@ impl ReplicaReceiver<'_> {
             self.discard_staged(&damaged.key, upload).await?;
         }
         result
+    }
+
+    /// Replaces the body that the caller has just failed to read for `head`, unless the version has other
+    /// data by now.
+    ///
+    /// # Errors
+    /// Returns an error if the data is rejected or too few replicas respond.
+    #[boxed]
+    pub async fn restore_body(
+        &self,
+        head: &ObjectRecord,
+        data: &mut dyn BodySource,
+    ) -> Result<(), ReplicaError> {
+        let version = (&head.key, head.version.unwrap_or(VersionId::Null));
+        let found =
+            self.catalog.exact_replication().local_body(self.bucket, version, ReadDetail::Record);
+        match found.await? {
+            Some((body, _)) if (&body.object.etag, body.object.size) == (&head.etag, head.size) => {
+                Box::pin(self.replace_damaged(&body, head.size, ReplicaData::Attached(data))).await
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn replace_damaged(

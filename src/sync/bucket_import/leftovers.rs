@@ -1,38 +1,72 @@
 //! The other direction of a comparison: the copies whose originals the source has deleted since, and
 //! the files of the source that belong to no version.
 
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use quorate_base::types::Key;
 use quorate_catalog::{ListVersions, ListedVersion, VersionEntry, is_migrating};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
-use super::ImportError;
 use super::copier::started;
 use super::error::LossKind;
+use super::progress::Progress;
 use super::scan::Scan;
 use super::settle::CONCURRENT_COPIES;
-use super::source::{SourceBucket, SourceVersion};
+use super::source::SourceVersion;
+use super::verify::Counterpart;
+use super::{ImportError, Importer};
 
 const PAGE_VERSIONS: usize = 1000;
+/// The number of keys at which a search ends. So many keys reach every cell.
+const CHANGED_KEYS_MAX: usize = 4000;
+/// The number of deleted keys that a takeover remembers once it frees files.
+const STORED_KEYS_MAX: usize = 200;
 const REASON: &str = "the source has deleted a version since it was copied; delete it here too";
 
-/// Returns the key of `copies` if the source lacks one of them.
-async fn key_if_deleted(
-    source: &SourceBucket,
-    copies: &[Box<ListedVersion>],
-) -> Result<Option<Key>, ImportError> {
-    let Some(key) = copies.first().map(|it| &it.head.key) else { return Ok(None) };
-    let history = source.history(key).await?;
-    let identity = |it: &SourceVersion| (it.modified.0 / 1_000, it.listed().map(|it| it.etag));
-    let mut originals: Vec<_> = history.versions.iter().map(identity).collect();
-    let is_deleted = copies.iter().any(|copy| {
-        let etag = (!copy.is_marker).then(|| copy.head.etag.clone());
-        let own = (copy.head.modified.0 / 1_000, etag);
-        originals.iter().position(|it| *it == own).map(|it| originals.remove(it)).is_none()
-    });
-    Ok(is_deleted.then(|| key.clone()))
+/// The differences that a search of the bucket's own keys finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Search {
+    /// The copies that the source lacks, in the cells that have changed.
+    Deleted,
+    /// Those in any cell, and the old versions of the source that the bucket has never had.
+    DeletedOrBackdated,
+}
+
+impl Importer {
+    /// Returns the key of `own`, which are some of its versions, if the source differs.
+    #[boxed]
+    async fn key_if_changed(
+        &self,
+        bucket: &BucketRecord,
+        own: &[Box<ListedVersion>],
+        search: Search,
+    ) -> Result<Option<String>, ImportError> {
+        let (start, finds_backdated) =
+            (started(bucket), search == Search::DeletedOrBackdated && bucket.is_versioned());
+        let copies: Vec<_> = own.iter().filter(|it| it.head.modified < start).collect();
+        let first = own.first().filter(|_| finds_backdated || !copies.is_empty());
+        let Some(key) = first.map(|it| &it.head.key) else { return Ok(None) };
+        // The copy of a vacant key is still being made.
+        if finds_backdated && self.catalog.origin_if_vacant(bucket, key).await?.is_some() {
+            return Ok(None);
+        }
+        let history = self.source_bucket(bucket).await?.history(key).await?;
+        let identity = |it: &SourceVersion| (it.modified.0 / 1_000, it.listed().map(|it| it.etag));
+        let mut originals: Vec<_> = history.versions.iter().map(identity).collect();
+        let mut differs = copies.iter().any(|copy| {
+            let etag = (!copy.is_marker).then(|| copy.head.etag.clone());
+            let own = (copy.head.modified.0 / 1_000, etag);
+            originals.iter().position(|it| *it == own).map(|it| originals.remove(it)).is_none()
+        });
+        for (version, name) in history.versions.iter().zip(history.names(start)) {
+            if finds_backdated && !differs && !name.is_null && version.modified < start {
+                let counterpart = self.counterpart((bucket, key), version, name).await?;
+                differs = matches!(counterpart, Counterpart::Absent)
+                    && !self.catalog.remembers_version((bucket, key), name).await?;
+            }
+        }
+        Ok(differs.then(|| key.as_str().to_owned()))
+    }
 }
 
 impl Scan {
@@ -48,34 +82,77 @@ impl Scan {
             verification.leftovers =
                 self.importer.source().await?.leftovers(bucket.name.as_str()).await?;
         }
-        if !verification.note_changes() {
-            return Ok(());
+        let mut keys = verification.deleted.clone();
+        if verification.note_changes() {
+            keys = self.changed_keys(bucket, Search::Deleted).await?;
         }
-        let (source, mut keys) = (self.importer.source_bucket(bucket).await?, Vec::new());
-        let mut next = Some(<_>::default());
+        let Progress { verification, current, .. } = &mut self.progress;
+        for key in keys.iter().map(String::as_bytes) {
+            if !verification.accepts(key, Some(LossKind::Changes))
+                && verification.note_failure(key, None)
+            {
+                current.report(key, &ImportError::Conflict(REASON.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the keys that the source has deleted, before freed keys look the same.
+    pub(super) async fn note_deletions(
+        &mut self,
+        bucket: &BucketRecord,
+    ) -> Result<(), ImportError> {
+        if self.progress.verification.has_any_changed() {
+            self.progress.verification.deleted = self.changed_keys(bucket, Search::Deleted).await?;
+            self.progress.verification.deleted.truncate(STORED_KEYS_MAX);
+        }
+        Ok(())
+    }
+
+    /// Notes the keys that the source changed after a client's request had copied them, but before the
+    /// count reached them.
+    #[boxed]
+    pub(super) async fn find_early_changes(
+        &mut self,
+        bucket: &BucketRecord,
+    ) -> Result<(), ImportError> {
+        // A count of version 0.4.0 may be days old, so its total is compared instead.
+        if is_migrating(bucket) && self.progress.verification.total.is_none() {
+            let keys = self.changed_keys(bucket, Search::DeletedOrBackdated).await?;
+            keys.iter().for_each(|key| self.progress.verification.note_change(key.as_bytes()));
+        }
+        Ok(())
+    }
+
+    #[boxed]
+    async fn changed_keys(
+        &self,
+        bucket: &BucketRecord,
+        search: Search,
+    ) -> Result<Vec<String>, ImportError> {
+        let (importer, verification) = (&self.importer, &self.progress.verification);
+        let (mut next, mut keys) = (Some(<_>::default()), Vec::new());
         while let Some((after_key, after_version)) = next {
             let request =
                 ListVersions { after_key, after_version, max: PAGE_VERSIONS, ..<_>::default() };
-            let page = self.importer.catalog.list_own_versions(bucket, &request).await?;
-            let copy = |entry| match entry {
-                VersionEntry::Version(it) if it.head.modified < started(bucket) => Some(it),
-                _ => None,
-            };
-            let mut copies: Vec<_> = page.entries.into_iter().filter_map(copy).collect();
-            copies.retain(|it| {
+            let page = importer.catalog.list_own_versions(bucket, &request).await?;
+            let selected = |entry| {
+                let VersionEntry::Version(it) = entry else { return None };
                 let key = it.head.key.as_bytes();
-                verification.has_changed(key) && !verification.accepts(key, Some(LossKind::Changes))
-            });
-            let groups = copies.chunk_by(|one, other| one.head.key == other.head.key);
-            let lookups: Vec<_> = groups.map(|it| key_if_deleted(&source, it).boxed()).collect();
+                // The first search finds the cells that have changed, and the later ones their keys.
+                (verification.has_changed(key) == (search == Search::Deleted)
+                    && !verification.accepts(key, Some(LossKind::Changes)))
+                .then_some(it)
+            };
+            let own: Vec<_> = page.entries.into_iter().filter_map(selected).collect();
+            let groups = own.chunk_by(|one, other| one.head.key == other.head.key);
+            let lookups: Vec<_> =
+                groups.map(|it| importer.key_if_changed(bucket, it, search)).collect();
             let found: Vec<_> =
                 stream::iter(lookups).buffered(CONCURRENT_COPIES).try_collect().await?;
             keys.extend(found.into_iter().flatten());
-            next = page.next.filter(|_| keys.len() < PAGE_VERSIONS);
+            next = page.next.filter(|_| keys.len() < CHANGED_KEYS_MAX);
         }
-        for key in keys.iter().filter(|key| verification.note_failure(key.as_bytes(), None)) {
-            self.progress.current.report(key.as_bytes(), &ImportError::Conflict(REASON.to_owned()));
-        }
-        Ok(())
+        Ok(keys)
     }
 }

@@ -164,7 +164,8 @@ impl Scan {
         {
             self.importer.clock().sleep(PREPARATION_POLL).await;
         }
-        if self.progress.verification.original.is_some() {
+        let state = &self.progress.verification;
+        if state.original.is_some() && !state.awaits_recount {
             return Ok(());
         }
         let source = self.importer.source_bucket(bucket).await?;
@@ -188,6 +189,7 @@ impl Scan {
                 None => *is_complete = true,
             }
         }
+        self.find_early_changes(bucket).await?;
         self.checkpoint().await?;
         let Count { total, original, spare, .. } = std::mem::take(&mut self.count);
         self.progress.verification.count(total, original, spare.unwrap_or(u8::MAX));
@@ -195,7 +197,15 @@ impl Scan {
         if self.progress.passes > 0 {
             self.progress.rewind();
         }
-        self.checkpoint().await
+        let is_recount = self.progress.verification.awaits_recount;
+        if is_recount {
+            self.note_deletions(bucket).await?;
+        }
+        self.progress.verification.awaits_recount = false;
+        // No file may be freed while another scan would count again.
+        self.checkpoint()
+            .await
+            .inspect_err(|_| self.progress.verification.awaits_recount = is_recount)
     }
 
     async fn begin_pass(&mut self, bucket: &BucketRecord) -> Result<(), ImportError> {
@@ -213,6 +223,10 @@ impl Scan {
         });
         progress.verification.is_thorough =
             progress.passes > 0 && may_be_last && progress.may_end();
+        // The removal also sees the drives that have been mounted since the source was opened.
+        if progress.verification.is_thorough && progress.verification.rereads {
+            self.importer.close_source();
+        }
         Ok(())
     }
 

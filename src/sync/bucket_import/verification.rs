@@ -87,6 +87,11 @@ pub(super) struct Verification {
     pub(super) is_versioned: bool,
     /// Whether the old files of each verified key are removed.
     pub(super) frees: bool,
+    /// Whether the source must be counted again before its first file is freed. Afterward, a count would
+    /// no longer show its changes.
+    pub(super) awaits_recount: bool,
+    /// Some of the keys whose copies the source lacked at that count.
+    pub(super) deleted: Vec<String>,
     /// Whether a thorough pass reads every copy again, because the old files may be removed after it.
     pub(super) rereads: bool,
     /// The contents of the source, once they are counted.
@@ -123,9 +128,13 @@ pub(super) struct Verification {
 
 impl Verification {
     pub(super) fn count(&mut self, total: Amount, original: Fingerprint, spare: u8) {
-        // Version 0.4.0 counted only the total.
-        if self.total.is_some_and(|it| it != total) && !self.frees {
-            self.changed.extend(0..=u8::MAX);
+        if !self.frees || self.awaits_recount {
+            let differs = |cell: &u8| match &self.original {
+                Some(earlier) => earlier.0.get(cell) != original.0.get(cell),
+                // Version 0.4.0 counted only the total.
+                None => self.total.is_some_and(|it| it != total),
+            };
+            self.changed.extend((0..=u8::MAX).filter(differs));
         }
         self.total.get_or_insert(total);
         (self.original, self.spare) = (Some(original), Some(spare));
@@ -192,6 +201,14 @@ impl Verification {
     /// Returns whether the source may have gained or lost an old version of the key.
     pub(super) fn has_changed(&self, key: &[u8]) -> bool {
         self.changed.contains(&cell_of(key))
+    }
+
+    pub(super) fn has_any_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    pub(super) fn note_change(&mut self, key: &[u8]) {
+        self.changed.insert(cell_of(key));
     }
 
     /// Compares a thorough pass that has seen every key with the count, and returns whether any cell

@@ -9,13 +9,16 @@ use quorate_base::codec::Md5;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    ByteStream, CatalogError, ChecksumAlgorithm, ChecksumHasher, ObjectReader, OriginObject,
-    OriginVersion, VersionId, attribute_digest, is_migrating,
+    ByteStream, CatalogError, ChecksumAlgorithm, ChecksumHasher, MIGRATION_TARGET, ObjectReader,
+    ObjectRecord, OriginObject, OriginVersion, VersionId, attribute_digest, is_migrating,
 };
+use quorate_delivery::{ChangeDelivery as _, ReplicaSender};
 use quorate_macros::boxed;
+use quorate_network::client::outbound::stream_body;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, ReplicationRule, Tags};
 
+use super::body::{EtagKind, OriginBody};
 use super::copier::started;
 use super::source::{Data, History, SourceVersion};
 use super::{ImportError, Importer};
@@ -205,10 +208,12 @@ impl Importer {
         mut reader: ObjectReader,
         source: &Data,
     ) -> Result<(), ImportError> {
-        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
-        let (head, all) = (&reader.head, 0..reader.head.size);
-        let parts: Vec<u64> = head.parts.iter().map(|part| part.size).collect();
-        let own = digests(reader.read(all.clone()), &parts).await?;
+        let mut own = self.read_back((bucket, key), &mut reader).await;
+        if own.is_err() && self.copy_body_again(bucket, &reader.head, source).await? {
+            let mut again = self.catalog.get_object(bucket, key, reader.head.version).await?;
+            own = self.read_back((bucket, key), &mut again).await;
+        }
+        let (own, head, all) = (own?, &reader.head, 0..reader.head.size);
         if own.etag == head.etag || all.is_empty() {
             return Ok(());
         }
@@ -220,6 +225,40 @@ impl Importer {
                 Err(ImportError::Corrupt("the copy has other bytes than the source".to_owned()))
             }
         }
+    }
+
+    #[boxed]
+    async fn read_back(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        reader: &mut ObjectReader,
+    ) -> Result<Digests, CatalogError> {
+        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
+        let parts: Vec<u64> = reader.head.parts.iter().map(|part| part.size).collect();
+        digests(reader.read(0..reader.head.size), &parts).await
+    }
+
+    /// Replaces the unreadable bytes of a copy, and returns whether it did. Only a directory proves its
+    /// bytes before they are stored.
+    #[boxed]
+    async fn copy_body_again(
+        &self,
+        bucket: &BucketRecord,
+        head: &ObjectRecord,
+        source: &Data,
+    ) -> Result<bool, ImportError> {
+        let Data::Stored(stored, caller) = source else { return Ok(false) };
+        let whole = OriginObject::listed(head.size, head.etag.clone(), head.modified);
+        let data = stream_body(caller.read(Arc::clone(stored), 0..head.size));
+        let mut body = OriginBody::new(data, &whole, EtagKind::Opaque, Arc::clone(self.clock()));
+        let sender = ReplicaSender::Site(MIGRATION_TARGET.to_owned());
+        let restored = async {
+            let receiver = self.catalog.exact_replication().replica_receiver(bucket, &sender)?;
+            receiver.restore_body(head, &mut body).await
+        };
+        restored.await.map(|()| true).map_err(|error| {
+            ImportError::Unavailable(format!("cannot replace the unreadable copy: {error}"))
+        })
     }
 
     /// Queues the versions for backups and replicas, which learn only of the newest one from its write.

@@ -22,6 +22,8 @@ pub use super::directory::{
 pub use super::error::LossKind;
 pub use super::source::Source;
 pub use changes::{ChangeKind, ChangesPage, LaterChange};
-pub use record::{DirectoryKind, DirectorySpec, Migration, SourceSpec, Stage};
+pub use record::{
+    DirectoryKind, DirectorySpec, Migration, SourceSpec, Stage, UNREADABLE, UNRECORDED,
+};
 pub use status::{MigratedBucket, MigrationState, MigrationStatus};
 pub use survey::{BucketSurvey, SurveyDepth};

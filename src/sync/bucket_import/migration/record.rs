@@ -117,6 +117,20 @@ pub enum Stage {
     Finished,
 }
 
+/// The subject that stands for all others in a migration that version 0.4.0 began. It has always changed.
+pub const UNRECORDED: &str = "an unknown part of its settings and identities";
+
+/// The subject that stands for all others while they cannot be read.
+pub const UNREADABLE: &str = "settings or identities that can no longer be read";
+
+fn unrecorded() -> SortedMap<String, u32> {
+    [(UNRECORDED.to_owned(), 0)].into_iter().collect()
+}
+
+fn only_unrecorded() -> Vec<String> {
+    vec![UNRECORDED.to_owned()]
+}
+
 /// A migration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
@@ -145,10 +159,10 @@ pub struct Migration {
     #[serde(default)]
     pub regions: SortedMap<String, String>,
     /// The digests of the source's settings and identities when they were copied, by subject.
-    #[serde(default)]
+    #[serde(default = "unrecorded")]
     pub fingerprints: SortedMap<String, u32>,
     /// The subjects that the source has changed since then.
-    #[serde(default)]
+    #[serde(default = "only_unrecorded")]
     pub changed: Vec<String>,
     /// The files outside the buckets that no version accounts for, or all that the end has left.
     #[serde(default)]
@@ -278,6 +292,7 @@ impl Importer {
             if frees && !std::mem::replace(&mut progress.verification.frees, true) {
                 progress.rewind();
                 progress.verification.restart();
+                progress.verification.awaits_recount = true;
                 (progress.last, progress.error) = (None, None);
             }
             (progress.options, progress.generation, progress.is_confirmed) =

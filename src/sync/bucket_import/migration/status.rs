@@ -179,7 +179,12 @@ impl Importer {
             remaining_bytes: left.fold(0, u64::saturating_add),
             remaining_seconds: remaining_seconds(&jobs)
                 .filter(|_| state == MigrationState::Copying),
-            changed: migration.changed.clone(),
+            changed: migration
+                .changed
+                .iter()
+                .filter(|_| migration.stage == Stage::Running)
+                .cloned()
+                .collect(),
             leftovers,
             buckets,
             not_kept: migration.not_kept.clone(),
