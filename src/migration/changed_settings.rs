@@ -1,66 +1,212 @@
-//! The comparison of a source's settings and identities with their state at the start.
+//! The comparison of a source's settings and identities with their state at the start. Each *subject*, such
+//! as one user or the settings of one bucket, has its own digest.
 
+use serde::Serialize;
+
+use quorate_admin::admin_api::ImportedKind;
 use quorate_base::env::log;
 use quorate_base::types::SortedMap;
 use quorate_macros::boxed;
+use quorate_minio::iam_export::Export;
 use quorate_sync::bucket_import::ImportError;
-use quorate_sync::bucket_import::migration::{LossKind, Migration, Source, SourceSpec, Stage};
+use quorate_sync::bucket_import::migration::{
+    DirectoryKind, LossKind, Migration, Source, SourceSpec, Stage, UNREADABLE, UNRECORDED,
+};
 
 use super::inventory::Inventory;
-use super::start::Migrator;
+use super::start::{Migrator, note_losses};
+
+/// The start of the subject of a bucket's settings.
+pub(super) const BUCKET_SUBJECT: &str = "the settings of the bucket";
+pub(super) const CONFIG_SUBJECT: &str = "the server's configuration";
+const EXTERNAL_SUBJECT: &str = "the rights of external identities";
+/// The loss that the operator accepts with [`UNREADABLE`].
+const UNREAD_CHANGES: &str =
+    "any later changes of the source's settings and identities: they cannot be read";
 
 /// The digests of a source's settings and identities, by subject.
 pub(super) type Fingerprints = SortedMap<String, u32>;
 
-/// Returns the subjects that differ between the migration's record and `now`.
-pub(super) fn changed(migration: &Migration, now: &Fingerprints) -> Vec<String> {
-    let differing = migration.fingerprints.iter().filter(|it| now.get(it.0) != Some(it.1));
-    differing.map(|it| it.0.clone()).collect()
+fn subject_of(kind: ImportedKind, name: &str) -> String {
+    format!("the {} '{name}'", kind.noun())
+}
+
+/// Returns the identity that a subject stands for, if any.
+pub(super) fn identity_of(subject: &str) -> Option<(ImportedKind, String)> {
+    use ImportedKind::{AccessKey, Group, Policy, User};
+
+    let (noun, name) = subject.strip_prefix("the ")?.strip_suffix('\'')?.split_once(" '")?;
+    let kind = [Policy, Group, User, AccessKey].into_iter().find(|it| it.noun() == noun)?;
+    Some((kind, name.to_owned()))
+}
+
+/// Returns the subjects that differ between the migration's record and `now`, which is `None` if the
+/// source's settings cannot be read.
+pub(super) fn changed(migration: &Migration, now: Option<&Fingerprints>) -> Vec<String> {
+    let known = &migration.fingerprints;
+    let Some(now) = now else {
+        let is_accepted = migration.not_kept.iter().any(|it| it == UNREAD_CHANGES);
+        return Vec::from_iter((!is_accepted).then(|| UNREADABLE.to_owned()));
+    };
+    let differing = known.iter().filter(|it| now.get(it.0) != Some(it.1));
+    // The finish reports new buckets.
+    let new = now.iter().filter(|(subject, _)| {
+        known.get(*subject).or(known.get(UNRECORDED)).is_none() && identity_of(subject).is_some()
+    });
+    differing.chain(new).map(|it| it.0.clone()).collect()
+}
+
+/// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
+fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[String]) {
+    let Some(now) = now else {
+        if changed(migration, None).iter().any(|it| resolved.contains(it)) {
+            migration.not_kept.push(UNREAD_CHANGES.to_owned());
+        }
+        return;
+    };
+    let known = &mut migration.fingerprints;
+    let lacks_baseline = known.get(UNRECORDED).is_some();
+    for (subject, digest) in now.iter().filter(|_| lacks_baseline) {
+        known.entry(subject.clone()).or_insert(*digest);
+    }
+    for subject in resolved {
+        known.remove(subject);
+        known.extend(now.get(subject).map(|it| (subject.clone(), *it)));
+    }
+}
+
+impl Inventory {
+    /// Gives each identity its own subject, so that a second copy leaves the others alone.
+    pub(super) fn fingerprint_identities(&mut self, export: &Export) {
+        use ImportedKind::{AccessKey, Group, Policy, User};
+
+        let mut add = |kind: Option<ImportedKind>, name: &str, part: serde_json::Value| {
+            let subject = kind.map_or(EXTERNAL_SUBJECT.to_owned(), |it| subject_of(it, name));
+            self.fingerprint(&subject, serde_json::json!({ name: part }).to_string().as_bytes());
+        };
+        add(None, "", serde_json::Value::Null);
+        export.policies.iter().for_each(|(name, it)| add(Some(Policy), name, it.clone()));
+        export.users.iter().for_each(|(name, it)| add(Some(User), name, json(it)));
+        for (name, group) in &export.groups {
+            add(Some(Group), name, json(&group.status));
+            group.members.iter().flatten().for_each(|member| add(Some(User), member, json(name)));
+        }
+        for (id, account) in &export.service_accounts {
+            add((!account.is_external()).then_some(AccessKey), id, json(account));
+        }
+        for (name, it) in export.user_policies.iter().chain(&export.external_user_policies) {
+            add(export.users.contains_key(name).then_some(User), name, json(it));
+        }
+        for (name, it) in &export.group_policies {
+            add(export.groups.contains_key(name).then_some(Group), name, json(it));
+        }
+    }
+}
+
+fn json(value: &impl Serialize) -> serde_json::Value {
+    serde_json::to_value(value).unwrap_or_default()
 }
 
 impl Migrator<'_> {
-    /// Reads the digests of `spec`. Intact drives whose settings can no longer be read have none, because
-    /// another server has changed them.
-    pub(super) async fn fingerprints(
+    /// Reads `spec` again. The inventory is `None` if the drives are intact, but their settings cannot be
+    /// read, for example because another server has changed them.
+    #[boxed]
+    pub(super) async fn reread(
         &self,
         mut spec: SourceSpec,
         selected: &[String],
-    ) -> Result<(Fingerprints, Source), ImportError> {
+    ) -> Result<(Option<Inventory>, Source), ImportError> {
         match Inventory::read(&mut spec, ("", selected), &self.readers()).await {
-            Ok((inventory, source)) => Ok((inventory.fingerprints, source)),
             Err(error @ ImportError::Invalid(_)) => {
                 log::warn!(%error, "cannot compare the settings of the migration's source");
-                Ok((Fingerprints::new(), self.importer.intact_drives().await.ok_or(error)?))
+                Ok((None, self.importer.intact_drives().await.ok_or(error)?))
             }
-            Err(error) => Err(error),
+            read => read.map(|(inventory, source)| (Some(inventory), source)),
         }
     }
 
-    /// Records the settings and identities that the source has changed, and the files outside its
-    /// buckets. If changes are `accepted`, those that were reported before become the known state.
+    /// Records the settings and identities that the source has changed, the new ones that cannot be
+    /// kept, and the files outside its buckets. If changes are `accepted`, those that were reported
+    /// before become the known state, and a takeover copies them.
     ///
     /// # Errors
-    /// Returns an error if the source cannot be read.
+    /// Returns an error if the source cannot be read, or if the registry is unavailable.
     #[boxed]
     pub async fn compare_settings(&self, accepted: &[LossKind]) -> Result<(), ImportError> {
         let Some(migration) = self.importer.migration()?.filter(|it| it.stage == Stage::Running)
         else {
             return Ok(());
         };
-        let (now, source) =
-            self.fingerprints(migration.source.clone(), &migration.selected).await?;
-        let leftovers = source.leftovers("").await?;
+        let (mut inventory, source) =
+            self.reread(migration.source.clone(), &migration.selected).await?;
+        let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
+        let resolved = match accepted.contains(&LossKind::Changes) {
+            true => &migration.changed[..],
+            false => &[],
+        };
+        if let Some(inventory) = &mut inventory
+            && !changed(&migration, Some(&inventory.fingerprints)).is_empty()
+        {
+            inventory.judge_config(None);
+            if migration.source.kind().is_some_and(DirectoryKind::is_taken_over) {
+                self.copy_again(&migration, inventory, resolved).await?;
+            }
+            losses = inventory.plan(&self.event_targets(), &[]).not_kept;
+        }
+        let now = inventory.as_ref().map(|it| &it.fingerprints);
         let record = |stored: &mut Migration| {
-            // Version 0.4.0 stores no fingerprints.
-            if stored.fingerprints.is_empty() {
-                stored.fingerprints = now.clone();
-            }
-            for subject in stored.changed.iter().filter(|_| accepted.contains(&LossKind::Changes)) {
-                stored.fingerprints.remove(subject);
-                stored.fingerprints.extend(now.get(subject).map(|it| (subject.clone(), *it)));
-            }
-            (stored.changed, stored.leftovers) = (changed(stored, &now), leftovers.clone());
+            resolve(stored, now, resolved);
+            note_losses(stored, &losses);
+            (stored.changed, stored.leftovers) = (changed(stored, now), leftovers.clone());
         };
         self.importer.edit_migration(Stage::Running, &record).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_sync::bucket_import::migration::{Migration, UNREADABLE, UNRECORDED};
+
+    use super::{Fingerprints, changed, resolve};
+
+    /// The record of a takeover as version 0.4.0 stores it.
+    const OLD_RECORD: &str = r#"{
+        "source": {"directory": {"kind": "taken_over", "paths": ["/d1"], "id": "x", "kms_key": null, "root": null}},
+        "stage": "running", "started_unix_ms": 1, "buckets": ["photos"], "omitted_buckets": [], "not_kept": [],
+        "readers": [], "incomplete_buckets": [], "error": null
+    }"#;
+
+    fn users(names: &[&str]) -> Fingerprints {
+        names.iter().map(|name| (format!("the user '{name}'"), 1)).collect()
+    }
+
+    #[test]
+    fn takeover_without_digests_is_blocked_until_the_operator_accepts_that() {
+        let (mut migration, now) =
+            (serde_json::from_str::<Migration>(OLD_RECORD).unwrap(), users(&["ada"]));
+        assert_eq!(migration.changed, [UNRECORDED]);
+
+        resolve(&mut migration, Some(&now), &[]);
+        assert_eq!(changed(&migration, Some(&now)), [UNRECORDED]);
+        resolve(&mut migration, Some(&now), &[UNRECORDED.to_owned()]);
+
+        assert_eq!(changed(&migration, Some(&now)), [""; 0]);
+        assert_eq!(
+            changed(&migration, Some(&users(&["bob"]))),
+            ["the user 'ada'", "the user 'bob'"]
+        );
+    }
+
+    #[test]
+    fn unreadable_settings_resolve_no_change() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        migration.fingerprints = users(&["ada"]);
+
+        resolve(&mut migration, None, &["the user 'ada'".to_owned()]);
+        assert_eq!(changed(&migration, None), [UNREADABLE]);
+        resolve(&mut migration, None, &[UNREADABLE.to_owned()]);
+
+        assert_eq!(changed(&migration, None), [""; 0]);
+        assert_eq!(changed(&migration, Some(&users(&[]))), ["the user 'ada'"]);
     }
 }

@@ -22,6 +22,7 @@ use quorate_sync::bucket_import::migration::{
 };
 
 use super::bucket_plan::BucketPlan;
+use super::changed_settings::BUCKET_SUBJECT;
 use super::drives::{DriveDirectory, remove};
 use super::minio_config::MinioConfig;
 use super::salvaged::{SUMMARY_FILE, SalvagedDirectory, read_file};
@@ -200,7 +201,7 @@ impl Inventory {
             }
         };
         for plan in &inventory.buckets {
-            let subject = format!("the settings of the bucket '{}'", plan.name);
+            let subject = format!("{BUCKET_SUBJECT} '{}'", plan.name);
             inventory.fingerprints.insert(subject, plan.digest as u32);
         }
         Ok((inventory, source))
@@ -274,14 +275,9 @@ impl Inventory {
     }
 
     pub(super) fn add_identities(&mut self, export: Export, root: &str) {
-        let files = serde_json::to_value(&export).unwrap_or_default();
-        for (name, entities) in files.as_object().into_iter().flatten() {
-            self.fingerprint(
-                &format!("the {}", name.replace('_', " ")),
-                entities.to_string().as_bytes(),
-            );
-        }
-        let mut plan = IamPlan::new(export, root);
+        self.fingerprint_identities(&export);
+        let mut plan = IamPlan::new(&export, root);
+        plan.add_defaults(&export);
         loop {
             let known = plan.skipped.len();
             plan.skip(rejected_identities(&plan.request, self.now, &OsEntropy::new()));

@@ -3,7 +3,7 @@
 //! # Invariants
 //! 1. Nothing is created until the operator has accepted everything that cannot be kept.
 //! 2. A bucket has all its settings before its import starts.
-//! 3. Identities are imported once, so a repeated start revives no key.
+//! 3. A repeated start imports no identities, so it revives no key.
 //! 4. A server that takes drives over serves no S3 request until all imports have started.
 
 mod bucket_plan;
@@ -14,6 +14,7 @@ mod inventory;
 mod minio_config;
 mod minio_rules;
 mod salvaged;
+mod second_copy;
 mod server_settings;
 mod start;
 mod take_over;

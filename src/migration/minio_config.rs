@@ -19,6 +19,7 @@ use quorate_registry::{Registry, RegistryError};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::LossKind;
 
+use super::changed_settings::CONFIG_SUBJECT;
 use super::drives::import_error;
 use super::inventory::Inventory;
 use super::minio_rules::{loss_of, minio_remedy, parse_switch, requests_feature};
@@ -63,12 +64,17 @@ pub(super) struct MinioConfig {
     /// The configuration, unless the source is not MinIO or does not reveal it.
     source: Option<ServerConfig>,
     /// The origins whose web pages may use the buckets, in the form of `s3.cors_origins`.
-    origins: Vec<String>,
+    pub(super) origins: Vec<String>,
     /// The names of the migrated buckets, or `None` in a takeover, whose cluster has no others.
     buckets: Option<Vec<String>>,
 }
 
 impl MinioConfig {
+    /// Returns whether only some origins may use the buckets.
+    pub(super) fn restricts_origins(&self) -> bool {
+        self.origins != ["**"]
+    }
+
     /// Stores the settings that belong to no bucket. It can be repeated.
     #[boxed]
     pub(super) async fn apply(&self, registry: &Registry) -> Result<(), RegistryError> {
@@ -146,7 +152,7 @@ impl Inventory {
         let pairs = config.stored.iter().filter(matters).map(|it| (&it.variable, &it.value));
         let sorted: SortedMap<_, _> = pairs.collect();
         let text: String = sorted.iter().flat_map(|(name, it)| [name, "=", it, "\n"]).collect();
-        self.fingerprint("the server's configuration", text.as_bytes());
+        self.fingerprint(CONFIG_SUBJECT, text.as_bytes());
         self.config.source = Some(config);
     }
 
@@ -179,8 +185,8 @@ impl Inventory {
         if value(ROOT_ACCESS).is_some_and(|it| requests_feature(ROOT_ACCESS, it)) {
             self.disable_root_keys();
         }
-        let note = "Bucket policies and built-in policies follow AWS's rules, so 's3:GetObject' and \
-                    'readonly' allow no reads by version ID; see docs/reference/iam-and-sts.md.";
+        let note = "Anonymous uploads with tags need 's3:PutObjectTagging', and policies are stricter in \
+                    a few other cases; see docs/reference/iam-and-sts.md.";
         self.notes.push(note.to_owned());
         if !node.replaced.contains(&UPLOAD_EXPIRY) {
             let note = "MinIO aborts stale multipart uploads. Quorate does so only with \

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_admin::admin_api::{IamPlan, MigrationPlan, StartMigrationRequest};
+use quorate_admin::admin_api::{
+    IamImportRequest, IamPlan, ImportedKind, MigrationPlan, StartMigrationRequest,
+};
 use quorate_admin::backend::import_identities;
 use quorate_base::env::{Tasks, log};
 use quorate_base::types::{SortedMap, SortedSet};
@@ -18,11 +20,14 @@ use quorate_registry::{
     BucketRecord, CompressionMode, CreateBucket, Credential, OwnerId, Registry, RegistryError,
     TargetKind, Versioning, parse_target_arn,
 };
-use quorate_sync::bucket_import::migration::{LossKind, Migration, SourceSpec, Stage};
+use quorate_sync::bucket_import::migration::{
+    DirectoryKind, LossKind, Migration, SourceSpec, Stage,
+};
 use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
+use super::changed_settings::BUCKET_SUBJECT;
 use super::inventory::{Inventory, Readers, source_of};
 use super::minio_config::MinioSettings;
 
@@ -46,7 +51,10 @@ fn conflict<T>(reason: String) -> Result<T, ImportError> {
 }
 
 /// Returns the credential whose account receives everything.
-fn owner_of(registry: &Registry, requested: Option<&str>) -> Result<Arc<Credential>, ImportError> {
+pub(super) fn owner_of(
+    registry: &Registry,
+    requested: Option<&str>,
+) -> Result<Arc<Credential>, ImportError> {
     let only = || <[_; 1]>::try_from(registry.credentials()).ok().map(|[only]| only);
     let found = match requested {
         Some(id) => registry.credential(id),
@@ -58,6 +66,15 @@ fn owner_of(registry: &Registry, requested: Option<&str>) -> Result<Arc<Credenti
                 .to_owned(),
         )
     })
+}
+
+/// Adds the `losses` that a migration does not list yet.
+pub(super) fn note_losses(migration: &mut Migration, losses: &[String]) {
+    for loss in losses {
+        if migration.not_kept.len() < NOT_KEPT_MAX && !migration.not_kept.contains(loss) {
+            migration.not_kept.push(loss.clone());
+        }
+    }
 }
 
 /// Returns the migration that `source` continues, if any, and gives `source` its kind.
@@ -108,8 +125,13 @@ pub struct Migrator<'a> {
 }
 
 impl Migrator<'_> {
-    fn registry(&self) -> &Registry {
+    pub(super) fn registry(&self) -> &Registry {
         self.catalog.registry()
+    }
+
+    pub(super) fn event_targets(&self) -> Vec<String> {
+        let targets = self.registry().targets().into_iter();
+        targets.filter(|it| it.kind() != TargetKind::S3).map(|it| it.name.clone()).collect()
     }
 
     /// Serves `POST /v1/migration`.
@@ -174,15 +196,20 @@ impl Migrator<'_> {
         }
         if earlier.as_ref().is_some_and(|it| it.stage == Stage::Running) {
             inventory.identities = None;
+            // A takeover has its origins from MinIO's variables, which are unknown here.
+            if source.kind().is_some_and(DirectoryKind::is_taken_over) {
+                inventory.config.origins.clear();
+            }
             let known = earlier.iter().flat_map(|it| &it.not_kept);
             inventory.not_kept.retain(|(kind, what)| {
                 *kind == LossKind::Buckets && !known.clone().any(|it| it.starts_with(what))
             });
         }
-        self.check_identities(inventory.identities.as_mut(), &owner.owner).await?;
-        let targets = registry.targets().into_iter().filter(|it| it.kind() != TargetKind::S3);
-        let plan = inventory
-            .plan(&targets.map(|it| it.name.clone()).collect::<Vec<_>>(), &options.accepted);
+        if let Some(identities) = &mut inventory.identities {
+            identities.skip_namesakes(&*registry.account(&owner.owner).map_err(identity_error)?);
+            self.check_identities(identities, &owner.owner, &[]).await?;
+        }
+        let plan = inventory.plan(&self.event_targets(), &options.accepted);
         if !plan.unaccepted.is_empty() {
             return Ok(plan);
         }
@@ -197,7 +224,9 @@ impl Migrator<'_> {
         let mut record = Migration { selected, ..self.record_of(source, earlier, &plan) };
         record.regions.extend(inventory.regions.clone());
         for (subject, digest) in &inventory.fingerprints {
-            record.fingerprints.entry(subject.clone()).or_insert(*digest);
+            if record.stage == Stage::Preparing || subject.starts_with(BUCKET_SUBJECT) {
+                record.fingerprints.entry(subject.clone()).or_insert(*digest);
+            }
         }
         let store = |current: &mut Option<Migration>| match current.as_ref() == stored.as_deref() {
             true => {
@@ -232,10 +261,7 @@ impl Migrator<'_> {
         if record.readers.is_empty() && source.kind().is_some() {
             record.readers = members.chain([context.node]).collect();
         }
-        let new: Vec<String> =
-            plan.not_kept.iter().filter(|it| !record.not_kept.contains(it)).cloned().collect();
-        record.not_kept.extend(new);
-        record.not_kept.truncate(NOT_KEPT_MAX);
+        note_losses(&mut record, &plan.not_kept);
         Migration { source, ..record }
     }
 
@@ -267,17 +293,18 @@ impl Migrator<'_> {
     }
 
     /// Skips the identities that conflict with those of the cluster.
-    async fn check_identities(
+    #[boxed]
+    pub(super) async fn check_identities(
         &self,
-        plan: Option<&mut IamPlan>,
+        plan: &mut IamPlan,
         owner: &OwnerId,
+        outdated: &[(ImportedKind, String)],
     ) -> Result<(), ImportError> {
-        let Some(plan) = plan else { return Ok(()) };
         plan.request.dry_run = true;
         loop {
             let known = plan.skipped.len();
             plan.skip(
-                import_identities(self.registry(), owner, &plan.request)
+                import_identities(self.registry(), owner, &plan.request, outdated)
                     .await
                     .map_err(identity_error)?,
             );
@@ -286,6 +313,20 @@ impl Migrator<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// Stores identities that have passed [`Migrator::check_identities`].
+    #[boxed]
+    pub(super) async fn store_identities(
+        &self,
+        request: &IamImportRequest,
+        owner: &OwnerId,
+        outdated: &[(ImportedKind, String)],
+    ) -> Result<(), ImportError> {
+        let rejected = import_identities(self.registry(), owner, request, outdated).await;
+        rejected.map_err(identity_error)?.first().map_or(Ok(()), |it| {
+            conflict(format!("cannot import '{}': {}; repeat the command", it.name, it.reason))
+        })
     }
 
     /// Fails if a bucket of this name has objects, because they would hide those of the source.
@@ -333,14 +374,7 @@ impl Migrator<'_> {
             importer.migrate_bucket(&bucket, plan.versioning, options.bandwidth).await?;
         }
         if let Some(IamPlan { request, .. }) = &inventory.identities {
-            let rejected =
-                import_identities(registry, owner, request).await.map_err(identity_error)?;
-            if let Some(entity) = rejected.first() {
-                return conflict(format!(
-                    "cannot import '{}': {}; repeat the command",
-                    entity.name, entity.reason
-                ));
-            }
+            self.store_identities(request, owner, &[]).await?;
         }
         let run = |stored: &mut Option<Migration>| {
             if let Some(migration) = stored.as_mut().filter(|it| it.stage < Stage::Removing) {
@@ -363,7 +397,7 @@ impl Migrator<'_> {
         owner: &OwnerId,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         let registry = self.registry();
-        let mut bucket = match registry.bucket(plan.name.as_str()) {
+        let bucket = match registry.bucket(plan.name.as_str()) {
             Some(bucket) if is_migrating(&bucket) => return Ok(bucket),
             Some(bucket) => bucket,
             None => {
@@ -376,6 +410,21 @@ impl Migrator<'_> {
                 registry.create_bucket(CreateBucket { settings, ..creation }).await?
             }
         };
+        let bucket = self.configure(bucket, plan).await?;
+        match plan.notifications.is_empty() {
+            true => Ok(bucket),
+            false => self.subscribe_migrated(&bucket, &plan.notifications).await,
+        }
+    }
+
+    /// Applies all settings of `plan` except its notifications.
+    #[boxed]
+    pub(super) async fn configure(
+        &self,
+        mut bucket: Arc<BucketRecord>,
+        plan: &BucketPlan,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let registry = self.registry();
         if plan.versioning != Versioning::Never && bucket.versioning != plan.versioning {
             bucket = registry.set_versioning(&bucket, plan.versioning).await?;
         }
@@ -399,12 +448,13 @@ impl Migrator<'_> {
             let off = SettingsChange::Ownership(Some(Ownership::BucketOwnerEnforced));
             bucket = registry.change_settings(&bucket, off).await?;
         }
-        self.subscribe_migrated(bucket, &plan.notifications).await
+        Ok(bucket)
     }
 
-    async fn subscribe_migrated(
+    #[boxed]
+    pub(super) async fn subscribe_migrated(
         &self,
-        bucket: Arc<BucketRecord>,
+        bucket: &BucketRecord,
         rules: &[NotificationRule],
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         let mut groups: SortedMap<String, Vec<NotificationRule>> = SortedMap::new();
@@ -420,10 +470,7 @@ impl Migrator<'_> {
             settings.subscriptions.replace(Purpose::Notification, wanted.collect());
             Ok(())
         };
-        match rules.is_empty() {
-            true => Ok(bucket),
-            false => self.registry().change_settings_fenced(&bucket, subscribe).await,
-        }
+        self.registry().change_settings_fenced(bucket, subscribe).await
     }
 }
 

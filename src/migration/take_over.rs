@@ -13,7 +13,7 @@ use quorate_macros::boxed;
 use quorate_registry::identities::Secret;
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    DirectoryKind, DirectorySpec, LossKind, Migration, SourceSpec, Stage,
+    DirectoryKind, DirectorySpec, LossKind, Migration, SourceSpec, Stage, UNRECORDED,
 };
 
 use super::changed_settings::changed;
@@ -135,7 +135,8 @@ impl Migrator<'_> {
         let read = Box::pin(async {
             let source = self.source_after_restart(request, &migration).await;
             let source = source.unwrap_or_else(|_| migration.source.clone());
-            self.fingerprints(source, &migration.selected).await
+            let (inventory, _) = self.reread(source.clone(), &migration.selected).await?;
+            Ok::<_, ImportError>((inventory.map(|it| it.fingerprints), source))
         });
         // Failed drives must not keep the copies from being served.
         let now = match migration.stage {
@@ -145,18 +146,25 @@ impl Migrator<'_> {
             _ => None,
         };
         let mut reported = Vec::new();
-        while let Some((migration, (now, _))) =
+        while let Some((migration, (now, source))) =
             current().zip(now.as_ref().and_then(|it| it.as_ref().ok()))
-            && let subjects = changed(&migration, now)
-            && !subjects.is_empty()
+            && let subjects = changed(&migration, now.as_ref())
+            && subjects.iter().any(|it| it != UNRECORDED)
         {
             if subjects != reported {
                 log::error!(
                     "the S3 port stays closed, because MinIO has changed {} since the takeover; see 'quorate migrate status'",
                     subjects.join(", ")
                 );
+                // The operator must see the new losses, on the drives of this start, before accepting them.
+                drop(
+                    self.importer
+                        .edit_migration(Stage::Running, &|it| it.source = source.clone())
+                        .await,
+                );
+                drop(self.compare_settings(&[]).await);
             }
-            let record = |stored: &mut Migration| stored.changed = changed(stored, now);
+            let record = |stored: &mut Migration| stored.changed = changed(stored, now.as_ref());
             drop(self.importer.edit_migration(Stage::Running, &record).await);
             reported = subjects;
             clock.sleep(RETRY_DELAY).await;

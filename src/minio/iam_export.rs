@@ -26,7 +26,6 @@ pub const BUILT_IN: [(&str, &[&str]); 4] = [
 ];
 
 /// The contents of an export. The maps are keyed by name or by access key ID.
-#[derive(Serialize)]
 pub struct Export {
     /// The policy documents.
     pub policies: BTreeMap<String, Value>,
@@ -98,6 +97,14 @@ pub struct ServiceAccount {
     pub description: String,
     /// The time at which it expires.
     pub expiration: Option<String>,
+}
+
+impl ServiceAccount {
+    /// Returns whether its user belongs to an external identity provider.
+    #[must_use]
+    pub fn is_external(&self) -> bool {
+        ["ldapUser", "roleArn", "sub"].iter().any(|claim| self.claims.get(*claim).is_some())
+    }
 }
 
 /// The policies that are attached to one user or group.

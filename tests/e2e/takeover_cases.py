@@ -12,7 +12,7 @@ from cluster import until
 from content import KIB, data
 from installations import ORIGINS, Case, Installation, Step
 from issuer import self_signed
-from minio_server import IDENTITIES, UNTIL, VARIABLES, statement
+from minio_server import IDENTITIES, ROOT, UNTIL, VARIABLES, Minio, statement
 
 KMS = {"KMS_SECRET_KEY": VARIABLES["MINIO_KMS_SECRET_KEY"]}
 # MinIO stores an object of this size in part files.
@@ -198,6 +198,18 @@ def upload_public(it: Installation, bucket: str) -> list[int | None]:
     return [answer.get("Error") for answer in found]
 
 
+def put_minio_metadata(it: Installation, bucket: str) -> None:
+    s3 = it.client(it.root)
+    s3.meta.events.register("before-sign.s3", lambda request, **_: request.headers.add_header("X-Minio-Meta-A", "b"))
+    s3.create_bucket(Bucket=bucket)
+    s3.put_object(Bucket=bucket, Key="open", Body=b"a")
+    assert read_minio_metadata(it, bucket) == "b"
+
+
+def read_minio_metadata(it: Installation, bucket: str) -> object:
+    return it.s3.head_object(Bucket=bucket, Key="open")["ResponseMetadata"]["HTTPHeaders"].get("x-minio-meta-a")
+
+
 def backdate(it: Installation, bucket: str) -> None:
     s3 = it.client(it.root)
     time = "2020-01-01T00:00:00Z"
@@ -206,6 +218,44 @@ def backdate(it: Installation, bucket: str) -> None:
     )
     version = s3.put_object(Bucket=bucket, Key="backdated", Body=b"older")["VersionId"]
     assert it.s3.head_object(Bucket=bucket, Key="backdated", VersionId=version)["LastModified"].year == 2020
+
+
+def start_other_minio(it: Installation, bucket: str) -> Minio:
+    """Starts a second installation, which has `bucket` with versioning."""
+    home = it.home.parent / bucket
+    other = it.stack.enter_context(Minio("2025", [f"{home}/drive"], home))
+    other.mc(f"mc mb --with-versioning store/{bucket}")
+    return other
+
+
+def spare_metadata(it: Installation, bucket: str) -> None:
+    it.spare(path for drive in it.drives for path in drive.glob(f"{bucket}/open/xl.meta"))
+
+
+def move_to_tier(it: Installation, bucket: str) -> None:
+    endpoint = start_other_minio(it, bucket).endpoint
+    key = f"--access-key {ROOT[0]} --secret-key {ROOT[1]}"
+    it.mc(f"mc ilm tier add minio store COLD --endpoint {endpoint} {key} --bucket {bucket}")
+    it.mc(f"mc mb store/{bucket}; mc ilm rule add store/{bucket} --transition-days 0 --transition-tier COLD")
+    it.s3.put_object(Bucket=bucket, Key="open", Body=LARGE)
+    until(lambda: it.s3.head_object(Bucket=bucket, Key="open").get("StorageClass") == "COLD", 60, str)
+
+
+def replicate(it: Installation, bucket: str) -> None:
+    url = start_other_minio(it, bucket).endpoint.replace("//", f"//{ROOT[0]}:{ROOT[1]}@")
+    it.mc(f"mc mb --with-versioning store/{bucket}; mc replicate add store/{bucket} --remote-bucket {url}/{bucket}")
+    it.s3.put_object(Bucket=bucket, Key="open", Body=LARGE)
+    until(lambda: it.s3.head_object(Bucket=bucket, Key="open")["ReplicationStatus"] == "COMPLETED", 60, str)
+
+
+def put_with_customer_key(it: Installation, bucket: str) -> None:
+    """MinIO accepts such keys only over HTTPS."""
+    add_certificate("temporary")(it, bucket)
+    it.flags, it.scheme = [*it.flags, f"--certs-dir={it.home}/temporary"], "https"
+    it.restart_minio()
+    put(SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)(it, bucket)
+    it.flags, it.scheme = it.flags[:-1], "http"
+    it.restart_minio()
 
 
 def stored(config: str, word: str = "", **more: Any) -> Case:
@@ -384,7 +434,7 @@ VARIABLES_AND_FLAGS = [
     variable("STORAGE_CLASS_STANDARD", "EC:1", "storage.class", **PARITY),
     variable("STS_DURATION", "30m", is_loss=True),
     flag("--anonymous", "--json"),
-    flag("--certs-dir={home}/other/certs", **HTTPS, adjust=add_certificate("other/certs")),
+    flag("--certs-dir={home}/other/certs", **{**HTTPS, "claims": ("callers", "certificates")}, adjust=add_certificate("other/certs")),
     flag("--config={home}/minio.yaml", word="--config|minio.yaml", claims=("layout",), prepare=write_yaml),
     flag("--console-address=127.0.0.1:{port}"),
     flag("--ftp=address=127.0.0.1:{port}", is_loss=True),
@@ -430,9 +480,20 @@ DATA = [
     Case("workload", variables=KMS, fill=fill_everything),
     Case("reserved_tag", fill=put(Tagging="aws%3Acloudformation%3Astack-name=site")),
     Case("many_metadata_entries", fill=put(Metadata={f"k{number}": "v" for number in range(90)})),
+    Case("minio_metadata", fill=put_minio_metadata, probe=read_minio_metadata),
     Case("urn_policy", fill=add_urn_policy),
     Case("copy_with_context", variables=KMS, fill=copy_with_context),
     Case("public_kms_object", "SSE-KMS|b-public-kms-object", variables=KMS, fill=publish_encrypted),
+    Case(
+        "customer_key",
+        "b-customer-key",
+        is_loss=True,
+        claims=("finish=files", "certificates"),
+        fill=put_with_customer_key,
+        damage=spare_metadata,
+    ),
+    Case("remote_tier", "b-remote-tier", **FILES, fill=move_to_tier, damage=spare_metadata),
+    Case("replicated", "b-replicated", is_loss=True, fill=replicate),
     Case("public_read", fill=put(ACL="public-read"), probe=upload_public),
     Case(
         "reduced_redundancy",
@@ -467,7 +528,7 @@ RETURNS = [
     changed_key("backdated", backdate),
     changed_setting(
         "removed_user",
-        "the users",
+        "the user 'leaver'",
         lambda it, _: it.add_user("leaver", "readonly"),
         mc("mc admin user remove store leaver"),
     ),

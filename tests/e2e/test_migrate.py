@@ -11,7 +11,8 @@ from answers import assert_same, attempt, contents, permissions
 from cluster import Node, until
 from content import MIB, data
 from make_minio_fixtures import FIXTURES, SIZES, pattern
-from minio_server import BUCKETS, ROOT, Minio, Workload, s3_client
+from minio_clients import Shell
+from minio_server import BUCKETS, ROOT, Minio, Workload, s3_client, statement
 from replicas import PATIENCE_SECONDS, end_second
 from test_backup_commands import Clusters
 from test_backup_manual import write_profile
@@ -200,3 +201,26 @@ def test_salvaged_data_arrives_with_its_history(new_cluster: Any, tmp_path: path
     (tmp_path / "export").rename(tmp_path / "kept")
 
     assert_same(contents(client(new)), expected)
+
+
+@pytest.mark.lengthy
+@pytest.mark.needs("minio", "mc")
+def test_identities_are_not_merged_with_their_namesakes(new_cluster: Any, tmp_path: pathlib.Path) -> None:
+    node = new_cluster(1).nodes[0]
+    narrow = {"Version": "2012-10-17", "Statement": [statement("Allow", ["s3:GetObject"], "other/*")]}
+    (tmp_path / "narrow.json").write_text(json.dumps(narrow))
+    Shell(int(node.endpoint.rpartition(":")[2]), node.cluster.key, tmp_path)("""
+        mc admin policy create store readonly narrow.json
+        mc admin user add store ada local-secret
+        mc admin policy attach store readonly --user ada
+    """)
+    with Minio("2025", [str(tmp_path / "drive")], tmp_path / "minio") as source:
+        source.mc("mc mb store/photos; mc admin user add store ada ada-secret; mc admin user add store bob bob-secret")
+        source.mc("mc admin policy attach store readonly --user bob; mc admin policy attach store readwrite --user ada")
+        source.s3.put_object(Bucket="photos", Key="a", Body=b"a")
+
+        plan = migrate(node, "start", source.endpoint, *credentials(ROOT), "--skip-unsupported=access,hidden-keys")
+
+        assert {"the policy 'readonly'", "the user 'ada'", "the user 'bob'"} <= {it.split(":")[0] for it in plan["not_kept"]}
+        read = attempt(s3_client(node.endpoint, ("ada", "local-secret")).get_object, Bucket="photos", Key="a")
+        assert read == {"Error": 403}

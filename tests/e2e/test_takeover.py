@@ -2,11 +2,14 @@
 
 import contextlib
 import json
+import os
 import pathlib
 import random
 import shutil
 import subprocess
 import time
+import urllib.error
+import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
@@ -15,9 +18,9 @@ import pytest
 from answers import Answers, assert_same, attempt, contents, listing, permissions
 from cluster import PATIENCE_SECONDS, until
 from content import GIB, MIB, data, digest
-from minio_server import BUCKETS, ROOT, UNTIL, VARIABLES, Minio, s3_client
+from minio_server import BUCKETS, ROOT, UNTIL, VARIABLES, Minio, s3_client, statement
 from replicas import put_parts
-from servers import Server
+from servers import KV_PORT, Server
 from test_console import chromium, new_tab  # noqa: F401 (fixtures)
 
 pytestmark = [pytest.mark.lengthy, pytest.mark.needs("minio", "mc")]
@@ -282,6 +285,63 @@ def test_writes_after_a_return_to_minio_block_the_takeover(new_takeover: Any) ->
     until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
 
 
+def put_backdated(minio: Minio, **at: str) -> None:
+    s3, date = s3_client(minio.endpoint, ROOT), {"X-Minio-Source-Mtime": "2020-01-01T00:00:00Z"}
+    s3.meta.events.register("before-call.s3.PutObject", lambda params, **_: params["headers"].update(date))
+    s3.put_object(**at, Body=b"earlier")
+
+
+def test_changes_of_keys_that_were_copied_before_the_count_block_the_finish(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    keys = ["backdated", "deleted-here", "deleted-there", "unchanged"]
+    with it.minio:
+        it.minio.mc("mc mb --with-versioning store/photos")
+        old = {key: it.minio.s3.put_object(Bucket="photos", Key=key, Body=b"old")["VersionId"] for key in keys}
+        for key in keys:
+            it.minio.s3.put_object(Bucket="photos", Key=key, Body=b"new")
+    # The count cannot pass this key.
+    pipe = it.drives[0] / "photos/a/xl.meta"
+    pipe.parent.mkdir()
+    os.mkfifo(pipe)
+    it.server.start("--take-over")
+    for key in keys:
+        it.s3.head_object(Bucket="photos", Key=key)
+    it.s3.delete_object(Bucket="photos", Key="deleted-here", VersionId=old["deleted-here"])
+    assert it.migrate("status")["buckets"][0]["total_keys"] is None
+    it.server.kill()
+    shutil.rmtree(pipe.parent)
+    with it.minio:
+        put_backdated(it.minio, Bucket="photos", Key="backdated")
+        it.minio.s3.delete_object(Bucket="photos", Key="deleted-there", VersionId=old["deleted-there"])
+
+    it.server.start("--take-over")
+
+    problems = it.migrate("finish", "--yes", code=3)["buckets"][0]["problems"]
+    assert sorted(found["key"] for found in problems) == ["backdated", "deleted-there"]
+
+
+def test_freeing_after_a_return_spares_and_reports_the_changes(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb --with-versioning store/photos")
+        keys = ("backdated", "deleted", "unchanged")
+        old = {key: it.minio.s3.put_object(Bucket="photos", Key=key, Body=b"old")["VersionId"] for key in keys}
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    with it.minio:
+        put_backdated(it.minio, Bucket="photos", Key="backdated")
+        it.minio.s3.delete_object(Bucket="photos", Key="deleted", VersionId=old["deleted"])
+
+    it.server.start("--take-over", "--free-old-files")
+
+    until(lambda: not (it.drives[0] / "photos/unchanged").exists(), PATIENCE_SECONDS, it.server.tail)
+    problems = it.migrate("finish", "--yes", code=3)["buckets"][0]["problems"]
+    assert sorted(found["key"] for found in problems) == ["backdated", "deleted"]
+    assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
+    assert it.migrate("finish", "--yes")["state"] == "finished"
+    assert (it.drives[0] / "photos/backdated/xl.meta").exists()
+
+
 def test_locks_tags_and_backdated_versions_after_a_return_block_the_finish(new_takeover: Any) -> None:
     it = new_takeover("2025", 1)
     keys = ["backdated", "held", "retained", "tagged"]
@@ -307,10 +367,7 @@ def test_locks_tags_and_backdated_versions_after_a_return_block_the_finish(new_t
     assert it.server.stop() == 0
     with it.minio:
         repeat(it.minio.s3)
-        old = s3_client(it.minio.endpoint, ROOT)
-        date = {"X-Minio-Source-Mtime": "2020-01-01T00:00:00Z"}
-        old.meta.events.register("before-call.s3.PutObject", lambda params, **_: params["headers"].update(date))
-        old.put_object(**at("backdated"), Body=b"earlier")
+        put_backdated(it.minio, **at("backdated"))
     untouched = it.files()
 
     it.server.start("--take-over")
@@ -324,24 +381,120 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     it = new_takeover("2025", 4)
     with it.minio:
         it.minio.mc("mc mb store/photos; mc anonymous set download store/photos")
-        it.minio.mc("mc admin user add store ada ada-secret")
+        it.minio.mc("mc ilm rule add store/photos --expire-days 9; mc tag set store/photos team=blue")
+        for name in ("ada", "bob", "eve", "leaked"):
+            it.minio.mc(f"mc admin user add store {name} {name}-secret")
+        it.minio.mc("mc admin policy attach store readwrite --user ada; mc admin group add store staff eve")
+        it.minio.mc("mc admin policy attach store readwrite --user bob")
+        it.minio.mc("mc admin policy attach store readwrite --group staff")
+        it.minio.mc(f"mc admin user svcacct add store {ROOT[0]} --access-key robot --secret-key robot-secret")
         it.minio.s3.put_object(Bucket="photos", Key="a", Body=b"a")
+
+    def answers(endpoint: str) -> Answers:
+        found: Answers = {}
+        for name in ("ada", "bob", "eve", "new", "robot", None):
+            for operation in ("get_object", "list_objects_v2"):
+                s3 = s3_client(endpoint, name and (name, f"{name}-secret"))
+                key = {"Key": "a"} if operation == "get_object" else {}
+                found[f"{name} {operation}"] = attempt(getattr(s3, operation), Bucket="photos", **key).get("Error")
+        for operation in ("get_bucket_policy", "get_bucket_lifecycle_configuration", "get_bucket_tagging"):
+            found[operation] = attempt(getattr(s3_client(endpoint, ROOT), operation), Bucket="photos").get("Error")
+        return found
+
     it.server.start("--take-over")
-    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    assert {name for name, error in answers(it.server.s3_url).items() if error} == {
+        "new get_object",
+        "new list_objects_v2",
+    }
+    it.minio.mc(f"mc alias set new {it.server.s3_url} {ROOT[0]} {ROOT[1]}")
+    it.minio.mc("mc admin user rm new leaked; mc admin user add new local local-secret")
+    assert it.server.stop() == 0
     with it.minio:
         it.minio.mc("mc anonymous set none store/photos; mc admin user rm store ada")
+        it.minio.mc("mc ilm rule rm store/photos --all --force; mc tag remove store/photos")
+        it.minio.mc("mc admin policy detach store readwrite --user bob; mc admin group rm store staff eve")
+        it.minio.mc("mc admin policy attach store readonly --user bob; mc admin user svcacct rm store robot")
+        it.minio.mc("mc admin user add store new new-secret; mc admin policy attach store readwrite --user new")
+        it.minio.mc("mc admin config set store api object_max_versions=50")
         it.minio.mc("mc tag set store/photos/a changed=yes")
+        expected = answers(it.minio.endpoint)
 
     it.server.launch("--take-over")
 
     until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
     assert attempt(s3_client(it.server.s3_url, None).get_object, Bucket="photos", Key="a") == {"Error": 503}
+    claim = json.dumps({"access_key_id": "ada", "secret_access_key": "ada-secret"}).encode()
+    headers = {"content-type": "application/json"}
+    sign_in = urllib.request.Request(f"{it.server.admin_url}/console/api/session", claim, headers)
+    for request in (sign_in, f"http://{it.server.host}:{KV_PORT}/photos/a"):
+        with pytest.raises(urllib.error.HTTPError, match="503"):
+            urllib.request.urlopen(request, timeout=PATIENCE_SECONDS)
     blocked = it.migrate("finish", "--yes", code=3)
-    assert blocked["changed"] == ["the settings of the bucket 'photos'", "the users"]
+    assert {"the settings of the bucket 'photos'", "the user 'ada'", "the user 'new'"} <= set(blocked["changed"])
+    assert "object_max_versions" in str(blocked["not_kept"])
     assert [found["key"] for found in blocked["buckets"][0]["problems"]] == ["a"]
     accepted = it.server.cli("migrate", "compare", "--skip-failed=changes")
-    assert accepted.returncode == 0 and "the users" in accepted.stderr and "photos/a" in accepted.stderr
-    until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
+    assert accepted.returncode == 0 and "the user 'ada'" in accepted.stderr and "photos/a" in accepted.stderr
+    it.server.wait_ready()
+    assert_same(answers(it.server.s3_url), expected)
+    users = map(json.loads, it.minio.mc("mc admin user ls new --json").splitlines())
+    enabled = {user["accessKey"] for user in users if user["userStatus"] == "enabled"}
+    assert enabled == {"bob", "eve", "local", "new"}
+
+
+def test_policies_cover_versions_as_in_minio(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    rules = [
+        statement("Allow", ["s3:Get*", "s3:DeleteObject"], "fenced/*"),
+        statement("Deny", ["s3:GetObject", "s3:DeleteObject"], "fenced/secret"),
+    ]
+    policy = {"Version": "2012-10-17", "Statement": [{**rule, "Principal": {"AWS": ["*"]}} for rule in rules]}
+
+    def answers(endpoint: str) -> Answers:
+        found: Answers = {}
+        for name, key in {"anonymous": None, "reader": ("reader", "reader-secret")}.items():
+            for (bucket, at), version in versions.items():
+                s3 = s3_client(endpoint, key)
+                read = attempt(s3.get_object, Bucket=bucket, Key=at, VersionId=version)
+                found[f"{name} reads {bucket}/{at}"] = read.get("Error")
+                listed = attempt(s3_client(endpoint, key).list_object_versions, Bucket=bucket)
+                found[f"{name} lists {bucket}"] = listed.get("Error")
+        return found
+
+    with it.minio:
+        it.minio.mc("mc mb --with-versioning store/public store/fenced; mc anonymous set download store/public")
+        it.minio.mc("mc admin user add store reader reader-secret; mc admin policy attach store readonly --user reader")
+        it.minio.s3.put_bucket_policy(Bucket="fenced", Policy=json.dumps(policy))
+        keys = [("public", "open"), ("fenced", "open"), ("fenced", "secret")]
+        versions = {at: it.minio.s3.put_object(Bucket=at[0], Key=at[1], Body=b"a")["VersionId"] for at in keys}
+        expected = answers(it.minio.endpoint)
+
+    it.server.start("--take-over")
+
+    assert expected["anonymous reads fenced/secret"] == 403 and expected["reader reads fenced/secret"] is None
+    assert_same(answers(it.server.s3_url), expected)
+
+
+def test_lifecycle_rules_wait_for_the_finish(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/logs")
+        it.minio.s3.put_object(Bucket="logs", Key="old", Body=b"old")
+        it.minio.mc("mc ilm rule add store/logs --expire-days 1")
+    it.server.env["QUORATE_S3__LIFECYCLE_DAY"] = "1s"
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    it.s3.create_bucket(Bucket="later")
+    it.s3.put_object(Bucket="later", Key="new", Body=b"new")
+    rules = it.s3.get_bucket_lifecycle_configuration(Bucket="logs")["Rules"]
+    it.s3.put_bucket_lifecycle_configuration(Bucket="later", LifecycleConfiguration={"Rules": rules})
+
+    until(lambda: it.s3.list_objects_v2(Bucket="later")["KeyCount"] == 0, PATIENCE_SECONDS, it.server.tail)
+
+    assert it.keys("logs") == ["old"]
+    it.finish()
+    until(lambda: it.s3.list_objects_v2(Bucket="logs")["KeyCount"] == 0, PATIENCE_SECONDS, it.server.tail)
 
 
 def test_drives_that_rustfs_has_used_since_the_takeover_open_nothing(new_takeover: Any) -> None:
@@ -361,23 +514,31 @@ def test_drives_that_rustfs_has_used_since_the_takeover_open_nothing(new_takeove
     until(lambda: "Body" in attempt(it.s3.get_object, Bucket="photos", Key="a"), PATIENCE_SECONDS, it.server.tail)
 
 
-def test_copies_that_were_damaged_after_their_verification_block_the_finish(new_takeover: Any) -> None:
+@pytest.mark.parametrize("original", ["intact", "damaged"])
+def test_copies_that_were_damaged_after_their_verification(new_takeover: Any, original: str) -> None:
     it = new_takeover("2025", 1)
     with it.minio:
         it.minio.s3.create_bucket(Bucket="photos")
-        it.minio.s3.put_object(Bucket="photos", Key="a", Body=data(1, 2 * MIB))
-    untouched = it.files()
+        put_parts(it.minio.s3, "photos", "a", [5 * MIB, MIB])
+        expected = it.minio.s3.get_object(Bucket="photos", Key="a")
+        body = expected["Body"].read()
     it.server.start("--take-over")
     assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
-    segment = max(it.drives[0].glob(".quorate/segments/*.seg"), key=lambda at: at.stat().st_size)
-    with segment.open("r+b") as file:
-        file.seek(MIB)
-        file.write(b"rot")
+    flip(max(it.drives[0].glob(".quorate/segments/*.seg"), key=lambda at: at.stat().st_size), MIB)
+    if original == "damaged":
+        flip(next(it.drives[0].glob("photos/a/*/part.1")), -1)
+    untouched = it.files()
     it.server.start("--take-over")
 
-    finished = it.server.cli("migrate", "finish", "--yes", check=False)
-
-    assert finished.returncode != 0 and it.files() == untouched, finished.stdout + finished.stderr
+    if original == "damaged":
+        finished = it.server.cli("migrate", "finish", "--yes", check=False)
+        assert finished.returncode != 0 and it.files() == untouched, finished.stdout + finished.stderr
+    else:
+        assert it.migrate("compare")["state"] == "ready"
+        until(lambda: "OBJECTS_" not in it.server.cli("status", check=False).stdout, PATIENCE_SECONDS, it.server.tail)
+        it.finish()
+        copy = it.s3.get_object(Bucket="photos", Key="a")
+        assert (copy["Body"].read(), copy["ETag"]) == (body, expected["ETag"])
 
 
 def test_the_protection_covers_uncopied_objects_and_the_finish_asks(new_takeover: Any) -> None:

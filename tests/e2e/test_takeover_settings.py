@@ -140,6 +140,21 @@ def test_cors_outlasts_the_takeover_until_it_is_overridden(new: Any, stored: str
     assert not allows(it.server.start().s3_url, "old", PAGE)
 
 
+def test_a_repeated_start_keeps_the_origins_of_a_variable(new: Any) -> None:
+    it = new("2025", 1)
+    with it.minio:
+        it.minio.s3.create_bucket(Bucket="old")
+    it.server.env["MINIO_API_CORS_ALLOW_ORIGIN"] = PAGE
+    it.server.start("--take-over")
+    it.migrate("start")
+    it.server.kill()
+    del it.server.env["MINIO_API_CORS_ALLOW_ORIGIN"]
+
+    it.server.start("--take-over")
+
+    assert [allows(it.server.s3_url, "old", origin) for origin in (PAGE, STRANGER)] == [True, False]
+
+
 def test_a_migration_opens_no_other_bucket_to_web_pages(new: Any, tmp_path: pathlib.Path) -> None:
     it = new("2025", 1)
     root = {"MINIO_ROOT_USER": ROOT[0], "MINIO_ROOT_PASSWORD": ROOT[1]}

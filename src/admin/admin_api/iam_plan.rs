@@ -10,6 +10,7 @@ use super::iam_import::{
 };
 use quorate_base::types::{SortedMap, SortedSet};
 use quorate_network::signature::dates;
+use quorate_registry::identities::{Account, IdentityKind};
 
 use quorate_minio::iam_export::{
     BUILT_IN, Export, Mapping, ServiceAccount, Status, is_blank_policy,
@@ -21,12 +22,15 @@ pub struct IamPlan {
     pub request: IamImportRequest,
     /// The entities that cannot be imported.
     pub skipped: Vec<RejectedEntity>,
+    /// The policies whose holders get the built-in one if they are rejected.
+    defaults: Vec<String>,
 }
 
 impl IamPlan {
     /// Converts an export. The service accounts of `minio_root` become root keys.
-    pub fn new(export: Export, minio_root: &str) -> Self {
-        let mut plan = Self { request: IamImportRequest::default(), skipped: Vec::new() };
+    pub fn new(export: &Export, minio_root: &str) -> Self {
+        let (request, skipped, defaults) = <_>::default();
+        let mut plan = Self { request, skipped, defaults };
         for (name, document) in export.policies.iter().filter(|(name, it)| !is_built_in(name, it)) {
             let policy = ImportedPolicy { name: name.clone(), document: document.to_string() };
             plan.request.policies.push(policy);
@@ -39,7 +43,7 @@ impl IamPlan {
             plan.request.groups.push(ImportedGroup {
                 name: name.clone(),
                 enabled: group.status == Status::Enabled,
-                policies: attached(&export, export.group_policies.get(name)),
+                policies: attached(export, export.group_policies.get(name)),
             });
         }
         for (name, user) in &export.users {
@@ -47,12 +51,12 @@ impl IamPlan {
                 name: name.clone(),
                 secret_access_key: user.secret_key.clone(),
                 enabled: user.status == Status::Enabled,
-                policies: attached(&export, export.user_policies.get(name)),
+                policies: attached(export, export.user_policies.get(name)),
                 groups: memberships.remove(name.as_str()).unwrap_or_default(),
             });
         }
         for (id, account) in &export.service_accounts {
-            match convert_key(&export, minio_root, id, account) {
+            match convert_key(export, minio_root, id, account) {
                 Ok(key) => plan.request.access_keys.push(key),
                 Err(reason) => plan.skipped.push(entity(ImportedKind::AccessKey, id, reason)),
             }
@@ -74,6 +78,63 @@ impl IamPlan {
         plan
     }
 
+    /// Adds those attached default policies that allow more in MinIO's dialect than the built-in ones.
+    pub fn add_defaults(&mut self, export: &Export) {
+        let IamImportRequest { users, groups, policies, .. } = &mut self.request;
+        let held = users.iter().map(|it| &it.policies).chain(groups.iter().map(|it| &it.policies));
+        for (name, document) in &export.policies {
+            if matches!(name.as_str(), "readonly" | "writeonly")
+                && is_built_in(name, document)
+                && held.clone().any(|it| it.contains(name))
+            {
+                policies
+                    .push(ImportedPolicy { name: name.clone(), document: document.to_string() });
+                self.defaults.push(name.clone());
+            }
+        }
+    }
+
+    /// Skips the entities whose names `account` uses for something else, because the import would merge
+    /// their rights.
+    pub fn skip_namesakes(&mut self, account: &Account) {
+        let json = |text: &str| serde_json::from_str::<Value>(text).ok();
+        let mut taken = Vec::new();
+        for ImportedPolicy { name, document } in &self.request.policies {
+            let existing = account.policy_by_name(name).ok().filter(|it| !it.is_builtin);
+            if existing.is_some_and(|it| json(it.document().text()) != json(document)) {
+                self.defaults.retain(|it| it != name);
+                taken.push((ImportedKind::Policy, name));
+            }
+        }
+        for ImportedGroup { name, policies, .. } in &self.request.groups {
+            let Ok(existing) = account.identity(IdentityKind::Group, name) else { continue };
+            let attached = account.attached_to(existing).map(|it| &it.name);
+            let differs = SortedSet::from_iter(attached) != SortedSet::from_iter(policies);
+            taken.extend(differs.then_some((ImportedKind::Group, name)));
+        }
+        for ImportedUser { name, secret_access_key, .. } in &self.request.users {
+            let differs = account.identity(IdentityKind::User, name).is_ok()
+                && !account.key(name).is_ok_and(|it| it.secret.0 == *secret_access_key);
+            taken.extend(differs.then_some((ImportedKind::User, name)));
+        }
+        let reason = "the cluster has another one with this name; rename one of them";
+        let rejected = taken.into_iter().map(|(kind, name)| entity(kind, name, reason.to_owned()));
+        self.skip(rejected.collect());
+    }
+
+    /// Removes the entities that are not `selected`, except for the defaults and the disabled root keys.
+    pub fn select(&mut self, selected: &[(ImportedKind, String)]) {
+        let has = |kind, name: &str| selected.iter().any(|it| it.0 == kind && it.1 == name);
+        let IamImportRequest { policies, groups, users, access_keys, .. } = &mut self.request;
+        policies
+            .retain(|it| has(ImportedKind::Policy, &it.name) || self.defaults.contains(&it.name));
+        groups.retain(|it| has(ImportedKind::Group, &it.name));
+        users.retain(|it| has(ImportedKind::User, &it.name));
+        access_keys.retain(|it| {
+            has(ImportedKind::AccessKey, &it.access_key_id) || (it.user.is_none() && !it.enabled)
+        });
+    }
+
     /// Removes the rejected entities from the request, together with all that depend on them.
     pub fn skip(&mut self, rejected: Vec<RejectedEntity>) {
         use ImportedKind::{AccessKey, Group, Policy, User};
@@ -81,7 +142,7 @@ impl IamPlan {
         let reasons: SortedMap<(ImportedKind, String), String> =
             rejected.into_iter().map(|it| ((it.kind, it.name), it.reason)).collect();
         let mut removed: BTreeSet<(ImportedKind, String)> = BTreeSet::new();
-        let Self { request, skipped } = self;
+        let Self { request, skipped, defaults } = self;
         let mut keep = |kind: ImportedKind, name: &str, needs: &[(ImportedKind, &[String])]| {
             let key = (kind, name.to_owned());
             let mut needed = needs
@@ -95,7 +156,7 @@ impl IamPlan {
                 },
             };
             skipped.push(entity(kind, name, reason));
-            removed.insert(key);
+            removed.extend((kind != Policy || !defaults.contains(&key.1)).then_some(key));
             false
         };
         request.policies.retain(|it| keep(Policy, &it.name, &[]));
@@ -146,7 +207,7 @@ fn convert_key(
     account: &ServiceAccount,
 ) -> Result<ImportedKey, String> {
     let parent = &account.parent;
-    if ["ldapUser", "roleArn", "sub"].iter().any(|claim| account.claims.get(*claim).is_some()) {
+    if account.is_external() {
         return Err(format!("its parent '{parent}' belongs to an external identity provider"));
     }
     let user = export.users.contains_key(parent).then(|| parent.clone());

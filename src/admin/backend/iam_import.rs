@@ -28,7 +28,7 @@ pub(super) async fn run(
         let message = format!("account '{}' does not exist", request.account);
         AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
     })?;
-    match import_identities(&registry, &owner, &request).await {
+    match import_identities(&registry, &owner, &request, &[]).await {
         Ok(rejected) => Ok(IamImportReport { rejected }),
         Err(IamError::Registry(error)) => Err(backend.registry_error(error)),
         Err(IamError::ValidationError(message)) => {
@@ -39,7 +39,7 @@ pub(super) async fn run(
 }
 
 /// Stores all entities of `request` in the account `owner`, or stores nothing and returns those that
-/// are invalid.
+/// are invalid. The `outdated` entities of an earlier import first lose their rights.
 ///
 /// # Errors
 /// Returns an error if the account cannot hold the entities, or if the registry is unavailable.
@@ -48,6 +48,7 @@ pub async fn import_identities(
     registry: &Registry,
     owner: &OwnerId,
     request: &IamImportRequest,
+    outdated: &[(ImportedKind, String)],
 ) -> Result<Vec<RejectedEntity>, IamError> {
     let IamImportRequest { policies, groups, users, access_keys, .. } = request;
     if policies.len() + groups.len() + users.len() + access_keys.len() > ENTITIES_MAX {
@@ -56,6 +57,7 @@ pub async fn import_identities(
     }
     let mut discarded = None;
     let changed = Box::pin(registry.change_account(owner, |edit| {
+        withdraw(edit, request, outdated)?;
         let rejected = apply(edit, request);
         if rejected.is_empty() && !request.dry_run {
             discarded = None;
@@ -66,6 +68,50 @@ pub async fn import_identities(
     }))
     .await;
     discarded.map_or_else(|| changed.map(|()| Vec::new()), Ok)
+}
+
+/// Disables those of the entities that exist, and detaches their policies and groups. A policy that
+/// `request` does not replace is deleted, and its holders are disabled, because it may have restricted them.
+fn withdraw(
+    edit: &mut AccountEdit<'_>,
+    request: &IamImportRequest,
+    outdated: &[(ImportedKind, String)],
+) -> Result<(), IamError> {
+    for (kind, name) in outdated {
+        match kind {
+            ImportedKind::User => withdraw_identity(edit, IdentityKind::User, name)?,
+            ImportedKind::Group => withdraw_identity(edit, IdentityKind::Group, name)?,
+            ImportedKind::AccessKey if edit.key(name).is_ok() => {
+                edit.update_key(name, |key| key.is_disabled = true)?;
+            }
+            ImportedKind::Policy if request.policies.iter().all(|it| it.name != *name) => {
+                let policy = edit.policy_by_name(name).ok().filter(|it| !it.is_builtin).cloned();
+                let Some(policy) = policy else { continue };
+                for holder in Vec::from_iter(edit.holders_of(&policy).cloned()) {
+                    edit.disable(holder.kind, &holder.name)?;
+                    edit.detach_policy(holder.kind, &holder.name, &policy.reference())?;
+                }
+                edit.delete_policy(&policy.reference())?;
+            }
+            ImportedKind::AccessKey | ImportedKind::Policy => {}
+        }
+    }
+    Ok(())
+}
+
+fn withdraw_identity(
+    edit: &mut AccountEdit<'_>,
+    kind: IdentityKind,
+    name: &str,
+) -> Result<(), IamError> {
+    let Ok(holder) = edit.identity(kind, name).cloned() else { return Ok(()) };
+    for policy in Vec::from_iter(edit.attached_to(&holder).map(|it| it.reference())) {
+        edit.detach_policy(kind, name, &policy)?;
+    }
+    for group in Vec::from_iter(edit.groups_of(&holder).cloned()) {
+        edit.remove_member(&group.name, name)?;
+    }
+    edit.disable(kind, name)
 }
 
 /// Returns the entities that even an empty account would reject.

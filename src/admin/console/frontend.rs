@@ -1,6 +1,7 @@
 //! HTTP frontend of the console: routing, sign-in and sign-out.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::{DefaultBodyLimit, FromRequest as _, FromRequestParts, Request, State};
 use axum::middleware::map_response;
@@ -76,6 +77,8 @@ pub struct ConsoleConfig {
     pub limiter: RateLimiter,
     /// The throttle on wrong passwords and tokens.
     pub sign_ins: Arc<SignInThrottle>,
+    /// Whether access keys must wait for a takeover, whose source may have withdrawn them.
+    pub awaits_take_over: Arc<AtomicBool>,
 }
 
 /// State shared by all request handlers.
@@ -245,8 +248,11 @@ impl ConsoleState {
     /// Returns an error while this node's registry of buckets and credentials is not ready for
     /// authorization decisions. The error omits the cause, because it can name other nodes.
     pub(super) fn check_ready(&self) -> Result<(), ConsoleError> {
-        let reason = self.config.catalog.registry().unready();
-        reason.map_or(Ok(()), |_| Err(ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned())))
+        let is_ready = self.config.catalog.registry().unready().is_none()
+            && !self.config.awaits_take_over.load(Ordering::Relaxed);
+        is_ready
+            .then_some(())
+            .ok_or_else(|| ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned()))
     }
 
     /// Returns the identity of a session, unless it has expired or is that of a revoked operator.

@@ -75,7 +75,7 @@ pub(super) async fn run(
     let export = Export::read(&args.export)
         .with_context(|| format!("cannot read the IAM export '{}'", args.export.display()))?;
     let account = select(admin.get(endpoints::LIST_ACCOUNTS).await?, args.account.as_deref())?;
-    let mut plan = Plan::new(export, args.minio_root.as_deref().unwrap_or(&account.access_key_id));
+    let mut plan = Plan::new(&export, args.minio_root.as_deref().unwrap_or(&account.access_key_id));
     plan.request.account.clone_from(&account.number);
     let is_blocked = |plan: &Plan| !args.skip_unsupported && !plan.skipped.is_empty();
     loop {
@@ -89,7 +89,7 @@ pub(super) async fn run(
         ensure!(plan.skipped.len() > skipped_before, "the node rejected an unknown entity");
     }
     let exit = if is_blocked(&plan) { Exit::Failed } else { Exit::Ok };
-    let Plan { request, skipped } = plan;
+    let Plan { request, skipped, .. } = plan;
     let outcome = Outcome {
         account: account.number,
         imported: !request.dry_run,

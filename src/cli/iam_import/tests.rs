@@ -64,7 +64,7 @@ fn skipped(plan: &Plan) -> Vec<&str> {
 
 #[test]
 fn an_export_becomes_a_request() {
-    let Plan { request, skipped } = Plan::new(read(&files()).unwrap(), "admin");
+    let Plan { request, skipped, .. } = Plan::new(&read(&files()).unwrap(), "admin");
 
     let policies: Vec<&str> = request.policies.iter().map(|it| it.name.as_str()).collect();
     let (ann, bob) = (&request.users[0], &request.users[1]);
@@ -89,7 +89,7 @@ fn a_key_with_unknown_rights_is_skipped() {
     });
     files["stsuser_mappings.json"] = json!({ "uid=eve": { "policy": "readwrite" } });
 
-    let plan = Plan::new(read(&files).unwrap(), "admin");
+    let plan = Plan::new(&read(&files).unwrap(), "admin");
 
     assert_eq!(skipped(&plan), ["external", "lost-policy", "orphan", "uid=eve"]);
     assert!(plan.request.access_keys.is_empty());
@@ -97,7 +97,7 @@ fn a_key_with_unknown_rights_is_skipped() {
 
 #[test]
 fn skipping_a_policy_skips_everything_that_it_restricts() {
-    let mut plan = Plan::new(read(&files()).unwrap(), "admin");
+    let mut plan = Plan::new(&read(&files()).unwrap(), "admin");
     let (name, reason) = ("writeonly".to_owned(), "it is invalid".to_owned());
 
     plan.skip(vec![RejectedEntity { kind: ImportedKind::Policy, name, reason }]);

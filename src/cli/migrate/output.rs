@@ -5,6 +5,7 @@ use quorate_base::types::{ByteCount, counted, format_seconds};
 use quorate_migration::{CheckReport, SpaceEstimate};
 use quorate_sync::bucket_import::migration::{
     DirectoryKind, Leftovers, LossKind, MigratedBucket, MigrationState, MigrationStatus,
+    UNREADABLE, UNRECORDED,
 };
 
 use crate::table::Table;
@@ -190,10 +191,18 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
         (MigrationState::Preparing, _) if !is_taken_over => {
             &["Next: if no command is starting it, run: quorate migrate start"]
         }
+        (MigrationState::Blocked, _) if status.changed == [UNRECORDED] => &[
+            "Version 0.4.0 began this migration, and neither recorded nor checked the source's settings.",
+            "Next: repeat here any changes that were made there, and run: quorate migrate compare --skip-failed=changes",
+        ],
+        (MigrationState::Blocked, _) if status.changed == [UNREADABLE] => &[
+            "The log has the cause. Quorate may still give access that another server has withdrawn on these drives.",
+            "Next: remove the cause and restart, or keep Quorate's present access with: quorate migrate compare --skip-failed=changes",
+        ],
         (MigrationState::Blocked, _) if !status.changed.is_empty() && is_taken_over => &[
             "The S3 port is closed, because Quorate may still give access that MinIO has withdrawn.",
             "Next: to start over and lose all writes to Quorate, delete .quorate on every drive.",
-            "Or keep clients away, run 'quorate migrate compare --skip-failed=changes', and then repeat these changes here.",
+            "Or run 'quorate migrate compare --skip-failed=changes'. It gives these buckets and identities MinIO's state, even if you changed or deleted them here, and disables those that MinIO lacks.",
         ],
         (MigrationState::Blocked, _) if !status.changed.is_empty() => &[
             "Next: repeat these changes here, and run: quorate migrate compare --skip-failed=changes",

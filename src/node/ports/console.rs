@@ -63,6 +63,7 @@ pub(crate) fn handlers(
         federation,
         limiter,
         sign_ins,
+        awaits_take_over: Arc::clone(&node.awaits_take_over),
     });
     let shared = console.clone();
     ConsoleHandlers {

@@ -1,12 +1,16 @@
 //! The request handlers of a node. Every port gets its handler from here, so that the audit log sees
 //! every request.
 
+use std::future::{Ready, ready};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use anyhow::Context;
 use axum::body::Body;
+use axum::response::IntoResponse as _;
 use futures_util::FutureExt;
-use http::{Request, Response};
+use futures_util::future::Either;
+use http::{Request, Response, StatusCode};
 
 use quorate_access::audit::{self, Recorder};
 use quorate_admin::backend::{AdminBackend, proxy_reporter};
@@ -20,7 +24,8 @@ use super::s3_port::S3Port;
 use crate::config::{Config, Secret};
 use crate::process::control::NodeProcess;
 use crate::process::drain::Drain;
-use crate::process::readiness::HealthProbes;
+use crate::process::readiness::{HealthProbes, TAKING_OVER};
+use crate::start::Node;
 use crate::sync::placements::SiteFrontends;
 
 /// The handler of each [`Service`].
@@ -54,14 +59,15 @@ impl Handlers {
         // Websites share no port with the console or the APIs.
         let domains = &config.website.root_domains;
         let website = WebsiteFrontend::new(frontends.s3.clone(), node.registry().clone(), domains);
-        let website = proxies.unveil(move |request| website.clone().handle(request));
+        let website = after_take_over(node, move |request| website.clone().handle(request));
+        let website = proxies.unveil(website);
         let port = Arc::new(port);
         let s3 = move |request| Arc::clone(&port).handle(request);
         let for_kv = Arc::clone(&frontends);
-        let kv = move |request| {
+        let kv = after_take_over(node, move |request| {
             let frontends = Arc::clone(&for_kv);
             async move { frontends.kv.handle(request).await }
-        };
+        });
 
         let admin_token = config.admin.token.as_ref().context("admin.token is missing")?.reveal();
         let read_only_token = config.admin.read_only_token.as_ref().map(Secret::reveal);
@@ -113,6 +119,18 @@ impl Handlers {
             Service::Admin => &self.admin,
             Service::Console => &self.console,
         }
+    }
+}
+
+/// Closes `service` whenever a takeover keeps the S3 port closed.
+fn after_take_over<F: Future<Output = Response<Body>>, S: Fn(Request<Body>) -> F + Clone>(
+    node: &Node,
+    service: S,
+) -> impl Fn(Request<Body>) -> Either<Ready<Response<Body>>, F> + Clone + use<F, S> {
+    let is_closed = Arc::clone(&node.awaits_take_over);
+    move |request| match is_closed.load(Ordering::Relaxed) {
+        true => Either::Left(ready((StatusCode::SERVICE_UNAVAILABLE, TAKING_OVER).into_response())),
+        false => Either::Right(service(request)),
     }
 }
 

@@ -23,8 +23,11 @@ pub(super) fn routes() -> Routes {
             let request = call.input?;
             let accepted = if request.skip_failed { &LossKind::FOUND[..] } else { &request.accept };
             audit::parameter("losses", &LossKind::names(accepted));
-            // The scans report a source that cannot be read, and the finish repeats this.
-            drop(call.control.node.compare_migrated_settings(accepted).await);
+            let compared = call.control.node.compare_migrated_settings(accepted).await;
+            // Otherwise, the scans report a source that cannot be read, and the finish repeats this.
+            if accepted.contains(&LossKind::Changes) {
+                compared.map_err(migration_error)?;
+            }
             call.control
                 .migrator()?
                 .compare_migration(Some(accepted))
