@@ -245,6 +245,31 @@ impl Migrator<'_> {
         if source.kind() == Some(DirectoryKind::TakenOver) && importer.leads_migration() {
             importer.compare_migration(None).await?;
             self.compare_settings(&[]).await?;
+            if let Some(request) = request {
+                self.add_new_buckets(&current, source, &request.options).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the buckets that MinIO has created since the takeover. The finish reports any that are left.
+    #[boxed]
+    async fn add_new_buckets(
+        &self,
+        current: &Migration,
+        source: SourceSpec,
+        options: &StartOptions,
+    ) -> Result<(), ImportError> {
+        let (inventory, _) = self.reread(source.clone(), &current.selected).await?;
+        let plans = inventory.map(|it| it.buckets).unwrap_or_default();
+        if plans.iter().all(|plan| current.buckets.iter().any(|it| it == plan.name.as_str())) {
+            return Ok(());
+        }
+        match self.start_from(source, options).await {
+            Ok(plan) if plan.started => {}
+            Ok(plan) => log::warn!("{}", refusal(&plan, &options.accepted)),
+            Err(error @ ImportError::Unavailable(_)) => return Err(error),
+            Err(error) => log::warn!(%error, "cannot add MinIO's new buckets to the takeover"),
         }
         Ok(())
     }

@@ -428,7 +428,7 @@ mod tests {
     use std::sync::Arc;
 
     use quorate_base::env::UnixMillis;
-    use quorate_base::reconfiguration::{Protection, Reencoder, StoredBodies};
+    use quorate_base::reconfiguration::{Protection, Reencoder, StoredBodies, VoterCandidates};
     use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
     use quorate_base::types::{BucketId, ClusterId, Code, NodeId, ReencodingProgress, Zone};
     use quorate_cluster::tables::Level;
@@ -475,6 +475,18 @@ mod tests {
         let all = (0..).zip(sizes).flat_map(|(it, size)| (0..*size).map(move |n| disk(it, n)));
         let (cluster, partitions) = (ClusterId::from_bytes([9; 16]), PartitionCount::new(256));
         Layout::first(cluster, partitions.unwrap(), all.collect()).unwrap()
+    }
+
+    /// Returns `layout` once it has its ranges, and its voters have stopped moving.
+    fn settled(layout: Layout) -> Layout {
+        let layout = layout.with_server_ranges().unwrap();
+        let (candidates, mut voters) = (VoterCandidates::of(&layout, 3), layout.voters());
+        while let Some(next) = candidates.step(&voters.nodes, |_| true) {
+            voters.nodes = next;
+        }
+        let mut next = layout.successor();
+        next.rebalance.voters = Some(voters);
+        layout.succeeded(next).unwrap()
     }
 
     fn assess(layout: &Layout, bodies: &Settled) -> Margins {
@@ -525,7 +537,7 @@ mod tests {
             let requests = Topology::requests_survive(&target, &predicted);
             let stored = predicted.data.weaker(predicted.replicated);
 
-            let actual = assess(&target.with_server_ranges().unwrap(), &Settled(predicted));
+            let actual = assess(&settled(target), &Settled(predicted));
 
             let (promised, found) =
                 ([requests, stored].map(Some), [actual.available, actual.durable]);

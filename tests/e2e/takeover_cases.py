@@ -434,7 +434,11 @@ VARIABLES_AND_FLAGS = [
     variable("STORAGE_CLASS_STANDARD", "EC:1", "storage.class", **PARITY),
     variable("STS_DURATION", "30m", is_loss=True),
     flag("--anonymous", "--json"),
-    flag("--certs-dir={home}/other/certs", **{**HTTPS, "claims": ("callers", "certificates")}, adjust=add_certificate("other/certs")),
+    flag(
+        "--certs-dir={home}/other/certs",
+        **{**HTTPS, "claims": ("callers", "certificates")},
+        adjust=add_certificate("other/certs"),
+    ),
     flag("--config={home}/minio.yaml", word="--config|minio.yaml", claims=("layout",), prepare=write_yaml),
     flag("--console-address=127.0.0.1:{port}"),
     flag("--ftp=address=127.0.0.1:{port}", is_loss=True),

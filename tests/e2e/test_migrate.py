@@ -221,6 +221,7 @@ def test_identities_are_not_merged_with_their_namesakes(new_cluster: Any, tmp_pa
 
         plan = migrate(node, "start", source.endpoint, *credentials(ROOT), "--skip-unsupported=access,hidden-keys")
 
-        assert {"the policy 'readonly'", "the user 'ada'", "the user 'bob'"} <= {it.split(":")[0] for it in plan["not_kept"]}
+        listed = {it.split(":")[0] for it in plan["not_kept"]}
+        assert {"the policy 'readonly'", "the user 'ada'", "the user 'bob'"} <= listed
         read = attempt(s3_client(node.endpoint, ("ada", "local-secret")).get_object, Bucket="photos", Key="a")
         assert read == {"Error": 403}

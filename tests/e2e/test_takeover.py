@@ -418,6 +418,8 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
         it.minio.mc("mc admin user add store new new-secret; mc admin policy attach store readwrite --user new")
         it.minio.mc("mc admin config set store api object_max_versions=50")
         it.minio.mc("mc tag set store/photos/a changed=yes")
+        it.minio.s3.create_bucket(Bucket="late")
+        it.minio.s3.put_object(Bucket="late", Key="b", Body=b"b")
         expected = answers(it.minio.endpoint)
 
     it.server.launch("--take-over")
@@ -434,13 +436,17 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     assert {"the settings of the bucket 'photos'", "the user 'ada'", "the user 'new'"} <= set(blocked["changed"])
     assert "object_max_versions" in str(blocked["not_kept"])
     assert [found["key"] for found in blocked["buckets"][0]["problems"]] == ["a"]
-    accepted = it.server.cli("migrate", "compare", "--skip-failed=changes")
-    assert accepted.returncode == 0 and "the user 'ada'" in accepted.stderr and "photos/a" in accepted.stderr
+    accepted = it.server.cli("migrate", "compare", "--skip-failed=changes", check=False)
+    assert accepted.returncode == 3 and "the user 'ada'" in accepted.stderr and "photos/a" in accepted.stdout
     it.server.wait_ready()
+    until(lambda: "Body" in attempt(it.s3.get_object, Bucket="late", Key="b"), PATIENCE_SECONDS, it.server.tail)
     assert_same(answers(it.server.s3_url), expected)
     users = map(json.loads, it.minio.mc("mc admin user ls new --json").splitlines())
     enabled = {user["accessKey"] for user in users if user["userStatus"] == "enabled"}
     assert enabled == {"bob", "eve", "local", "new"}
+    it.s3.put_object_tagging(Bucket="photos", Key="a", Tagging={"TagSet": [{"Key": "changed", "Value": "yes"}]})
+    assert "Keep MINIO_KMS_SECRET_KEY" in it.server.cli("migrate", "finish", "--yes").stdout
+    assert it.files() == {}
 
 
 def test_policies_cover_versions_as_in_minio(new_takeover: Any) -> None:

@@ -16,7 +16,7 @@ const DICTIONARY: [&str; 8] =
 fn describe(export: anyhow::Result<Export>) -> String {
     let Ok(export) = export else { return "rejected".to_owned() };
     let keys = export.service_accounts.len();
-    let Plan { request, skipped } = Plan::new(export, "admin");
+    let Plan { request, skipped, .. } = Plan::new(&export, "admin");
     assert!(request.access_keys.len() + skipped.len() >= keys, "a key was left out silently");
     for user in request.access_keys.iter().filter_map(|key| key.user.as_ref()) {
         assert!(request.users.iter().any(|it| it.name == *user), "a key has an unknown user");

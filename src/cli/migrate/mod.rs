@@ -21,7 +21,7 @@ use quorate_base::types::{ByteCount, counted};
 use quorate_macros::boxed;
 use quorate_migration::{check, source_of};
 use quorate_sync::bucket_import::migration::{
-    BucketSurvey, DirectoryKind, LossKind, MigrationState, MigrationStatus, SurveyDepth,
+    BucketSurvey, DirectoryKind, MigrationState, MigrationStatus, SurveyDepth,
 };
 
 use super::bucket::parse_byte_limit;
@@ -224,11 +224,7 @@ async fn compare(
 ) -> anyhow::Result<MigrationStatus> {
     let before = settled(admin).await?;
     if !request.accept.is_empty() && before.state == MigrationState::Blocked {
-        let (kinds, found) = (LossKind::names(&request.accept), output::differences(&before));
-        drop(writeln!(
-            std::io::stderr(),
-            "Giving up the {kinds} among these differences:\n{found}"
-        ));
+        drop(writeln!(std::io::stderr(), "{}", output::acceptance(&before, &request.accept)));
     }
     admin.call(endpoints::COMPARE_MIGRATION, [], &request).await?;
     settled(admin).await

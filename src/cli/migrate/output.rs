@@ -160,15 +160,19 @@ fn row(bucket: &MigratedBucket) -> [String; 6] {
     ]
 }
 
-/// Returns one line for each setting and key that blocks the migration.
-pub(super) fn differences(status: &MigrationStatus) -> String {
-    let mut lines = status.changed.clone();
-    for MigratedBucket { name, problems, failed_keys, .. } in &status.buckets {
+/// Describes what the acceptance of these `kinds` of losses does to a blocked migration.
+pub(super) fn acceptance(status: &MigrationStatus, kinds: &[LossKind]) -> String {
+    let (mut lines, mut buckets) = (status.changed.clone(), &status.buckets[..]);
+    let mut heading = format!("Giving up the {} among these differences:", LossKind::names(kinds));
+    if status.accepts_settings_first(kinds) {
+        (heading, buckets) = ("Accepting that MinIO has changed:".to_owned(), &[]);
+    }
+    for MigratedBucket { name, problems, failed_keys, .. } in buckets {
         lines.extend(problems.iter().map(|it| format!("{name}/{}: {}", it.key, it.reason)));
         let more = failed_keys.saturating_sub(problems.len() as u64);
         lines.extend((more > 0).then(|| format!("{name}: {}", counted(more, "further key"))));
     }
-    lines.iter().map(|it| format!("  {}\n", escape(it))).collect()
+    lines.iter().fold(heading + "\n", |text, it| text + "  " + &escape(it) + "\n")
 }
 
 /// Returns the consequences of the migration's state, and the next step.
@@ -182,7 +186,8 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
             )];
         }
         (MigrationState::Finished, _) if is_taken_over => &[
-            "The files of MinIO's objects are removed. The server no longer needs --take-over, if you also remove MinIO's variables for its KMS key and compression.",
+            "The files of MinIO's objects are removed. The server no longer needs --take-over.",
+            "Keep MINIO_KMS_SECRET_KEY, if it is set. Unless you gave the cluster another secret, nothing can be decrypted without it.",
         ],
         (MigrationState::Finished, _) if !status.not_kept.is_empty() => {
             &["Keep the source while you need what was left out."]
@@ -202,7 +207,7 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
         (MigrationState::Blocked, _) if !status.changed.is_empty() && is_taken_over => &[
             "The S3 port is closed, because Quorate may still give access that MinIO has withdrawn.",
             "Next: to start over and lose all writes to Quorate, delete .quorate on every drive.",
-            "Or run 'quorate migrate compare --skip-failed=changes'. It gives these buckets and identities MinIO's state, even if you changed or deleted them here, and disables those that MinIO lacks.",
+            "Or run 'quorate migrate compare --skip-failed=changes'. It gives these buckets and identities MinIO's state, even if you changed or deleted them here, and disables those that MinIO lacks. It gives up no object.",
         ],
         (MigrationState::Blocked, _) if !status.changed.is_empty() => &[
             "Next: repeat these changes here, and run: quorate migrate compare --skip-failed=changes",

@@ -324,9 +324,12 @@ fn check_token(faults: &mut Faults, key: &'static str, token: Option<&Secret>) {
 fn check_secret(faults: &mut Faults, key: &'static str, secret: Option<&Secret>) {
     let length = secret.map_or(0, |secret| secret.reveal().len());
     let reason = match length {
-        0 => "is missing: set this key or its _file variant; generate a value with: openssl rand \
+        0 => {
+            "is missing: set this key or its _file variant, to the previous value if the node has \
+              data; otherwise, generate a value with: openssl rand \
              -hex 32"
-            .to_owned(),
+                .to_owned()
+        }
         _ => format!(
             "is too short: the length in bytes is {length}, and the minimum is {SECRET_BYTES_MIN}"
         ),

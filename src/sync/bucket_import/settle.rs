@@ -237,6 +237,10 @@ impl Scan {
             let bytes = pass.bytes.saturating_add(importer.received_bytes(bucket.id));
             self.progress.verification.advance(Amount { keys: pass.objects, bytes });
             self.progress.partial = Some(pass.clone());
+            // A repetition of this page would not find the freed keys again.
+            if state.frees {
+                self.progress.verification.tally = *tally;
+            }
             let is_shown = |stored: Arc<Progress>| {
                 (stored.verification.done, &stored.partial)
                     == (self.progress.verification.done, &self.progress.partial)

@@ -7,8 +7,9 @@ use quorate_sync::bucket_import::migration::{ChangesPage, LossKind, MigrationSta
 use quorate_sync::bucket_import::{ImportError, Importer};
 
 use crate::admin_api::{
-    AdminError, ApiResult, ChangesQuery, ErrorKind, FinishMigrationRequest, HealthLevel,
-    LatestMigration, MigrationPlan, StartMigrationRequest, endpoints,
+    AdminError, ApiResult, ChangesQuery, CompareMigrationRequest, ErrorKind,
+    FinishMigrationRequest, HealthLevel, LatestMigration, MigrationPlan, StartMigrationRequest,
+    endpoints,
 };
 use crate::backend::AdminBackend;
 use crate::backend::dispatch::Routes;
@@ -20,19 +21,7 @@ pub(super) fn routes() -> Routes {
             call.control.start_migration(call.input?).await
         })
         .serve(endpoints::COMPARE_MIGRATION, async |call| {
-            let request = call.input?;
-            let accepted = if request.skip_failed { &LossKind::FOUND[..] } else { &request.accept };
-            audit::parameter("losses", &LossKind::names(accepted));
-            let compared = call.control.node.compare_migrated_settings(accepted).await;
-            // Otherwise, the scans report a source that cannot be read, and the finish repeats this.
-            if accepted.contains(&LossKind::Changes) {
-                compared.map_err(migration_error)?;
-            }
-            call.control
-                .migrator()?
-                .compare_migration(Some(accepted))
-                .await
-                .map_err(migration_error)
+            call.control.compare_migration(call.input?).await
         })
         .serve(endpoints::FINISH_MIGRATION, async |call| {
             call.control.finish_migration(call.input?).await
@@ -68,6 +57,24 @@ impl AdminBackend {
         audit::parameter("skip_unsupported", &request.skip_unsupported.to_string());
         audit::parameter("losses", &LossKind::names(&request.accept));
         self.node.start_migration(request).await.map_err(migration_error)
+    }
+
+    async fn compare_migration(
+        &self,
+        request: CompareMigrationRequest,
+    ) -> ApiResult<MigrationStatus> {
+        let mut accepted = if request.skip_failed { &LossKind::FOUND[..] } else { &request.accept };
+        audit::parameter("losses", &LossKind::names(accepted));
+        let before = self.migration_status()?.migration;
+        let compared = self.node.compare_migrated_settings(accepted).await;
+        // Otherwise, the scans report a source that cannot be read, and the finish repeats this.
+        if accepted.contains(&LossKind::Changes) {
+            compared.map_err(migration_error)?;
+        }
+        if before.is_some_and(|it| it.accepts_settings_first(accepted)) {
+            accepted = &[];
+        }
+        self.migrator()?.compare_migration(Some(accepted)).await.map_err(migration_error)
     }
 
     async fn finish_migration(

@@ -99,7 +99,7 @@ impl Importer {
         if !missing.is_empty() && !forced {
             return Err(ImportError::Conflict(format!(
                 "cannot finish the migration, because these buckets of the source are new or were \
-                 cancelled: {}; start the migration again to add new buckets, or leave them behind \
+                 cancelled: {}; run 'quorate migrate start' to add new buckets, or leave them behind \
                  with --force",
                 missing.join(", ")
             )));

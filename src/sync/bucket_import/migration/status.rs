@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_catalog::is_migrating;
 
-use super::Leftovers;
 use super::record::{DirectoryKind, Migration, Stage};
+use super::{Leftovers, LossKind};
 use crate::bucket_import::progress::Progress;
 use crate::bucket_import::verification::remaining_seconds;
 use crate::bucket_import::{ImportError, ImportPhase, ImportProblem, Importer};
@@ -100,6 +100,17 @@ pub struct MigrationStatus {
     pub incomplete_buckets: Vec<String>,
     /// The reason why the old files cannot be removed; `null` if there is none.
     pub error: Option<String>,
+}
+
+impl MigrationStatus {
+    /// Returns whether the acceptance of `kinds` covers only the changed settings and identities. They keep
+    /// clients out of a takeover, so the operator has had no chance to repeat the changes of objects.
+    #[must_use]
+    pub fn accepts_settings_first(&self, kinds: &[LossKind]) -> bool {
+        kinds.contains(&LossKind::Changes)
+            && !self.changed.is_empty()
+            && self.kind.is_some_and(DirectoryKind::is_taken_over)
+    }
 }
 
 impl Importer {
