@@ -32,6 +32,8 @@ pub(super) struct BucketPlan {
     pub(super) not_kept: Vec<(LossKind, String)>,
     /// The sum of the hashes of the source's documents, which shows later changes to them.
     pub(super) digest: u64,
+    /// Whether damage hides those documents.
+    pub(super) is_unreadable: bool,
     /// The account that owned the bucket, if the source was a cluster that may have had several.
     pub(super) owner: Option<OwnerId>,
 }
@@ -99,10 +101,21 @@ fn is_default(resource: &str, root: &XmlElement) -> bool {
 impl BucketPlan {
     pub(super) fn new(name: BucketName) -> Self {
         let ((versioning, lock), kv) = (<_>::default(), KvMode::Strong);
-        let (notifications, not_kept, digest, owner) = <_>::default();
+        let (notifications, not_kept, digest, is_unreadable, owner) = <_>::default();
         // An existing bucket may heed the ACLs of uploads, which most sources ignore.
         let changes = vec![SettingsChange::Ownership(None)];
-        Self { name, versioning, lock, kv, changes, notifications, not_kept, digest, owner }
+        Self {
+            name,
+            versioning,
+            lock,
+            kv,
+            changes,
+            notifications,
+            not_kept,
+            digest,
+            is_unreadable,
+            owner,
+        }
     }
 
     pub(super) fn drop_setting(&mut self, kind: LossKind, setting: &str, reason: &str) {

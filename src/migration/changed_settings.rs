@@ -137,13 +137,17 @@ impl Migrator<'_> {
         else {
             return Ok(());
         };
-        let (mut inventory, source) =
-            self.reread(migration.source.clone(), &migration.selected).await?;
-        let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
         let resolved = match accepted.contains(&LossKind::Changes) {
             true => &migration.changed[..],
             false => &[],
         };
+        let read = self.reread(migration.source.clone(), &migration.selected).await;
+        // A source that is gone must not hold a migration of version 0.4.0 forever.
+        if read.is_err() && resolved == [UNRECORDED] {
+            return self.importer.edit_migration(Stage::Running, &|it| it.changed.clear()).await;
+        }
+        let (mut inventory, source) = read?;
+        let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
         if let Some(inventory) = &mut inventory
             && !changed(&migration, Some(&inventory.fingerprints)).is_empty()
         {

@@ -90,7 +90,7 @@ impl Inventory {
             let Some(mut plan) = self.plan_of(&name) else { continue };
             let settings = drives.bucket_settings(&name).unwrap_or_else(|error| {
                 // Versioning keeps whatever history the bucket has.
-                plan.versioning = Versioning::Enabled;
+                (plan.versioning, plan.is_unreadable) = (Versioning::Enabled, true);
                 plan.drop_setting(LossKind::Access, "settings", &error.to_string());
                 <_>::default()
             });

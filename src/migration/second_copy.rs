@@ -3,6 +3,8 @@
 
 use std::mem::discriminant;
 
+use quorate_admin::admin_api::{IamPlan, ImportedKind};
+use quorate_catalog::is_migrating;
 use quorate_macros::boxed;
 use quorate_registry::settings::SettingsChange;
 use quorate_registry::{BucketRecord, RegistryError};
@@ -12,7 +14,7 @@ use quorate_sync::bucket_import::migration::{LossKind, Migration};
 use super::bucket_plan::BucketPlan;
 use super::changed_settings::{BUCKET_SUBJECT, CONFIG_SUBJECT, identity_of};
 use super::inventory::Inventory;
-use super::start::{Migrator, owner_of};
+use super::start::{Migrator, identity_error, owner_of};
 
 impl Migrator<'_> {
     /// Gives `subjects` their state in `inventory`. It can be repeated.
@@ -26,11 +28,12 @@ impl Migrator<'_> {
         let registry = self.registry();
         for name in &migration.buckets {
             let is_changed = subjects.contains(&format!("{BUCKET_SUBJECT} '{name}'"));
-            let Some(bucket) = registry.bucket(name).filter(|_| is_changed) else { continue };
+            let plan = inventory.buckets.iter_mut().find(|it| it.name.as_str() == name);
+            let is_due = is_changed && !plan.as_ref().is_some_and(|it| it.is_unreadable);
+            let bucket = registry.bucket(name).filter(|it| is_due && is_migrating(it));
+            let Some(bucket) = bucket else { continue };
             let bucket = registry.change_settings(&bucket, SettingsChange::Policy(None)).await?;
-            let Some(plan) = inventory.buckets.iter_mut().find(|it| it.name == bucket.name) else {
-                continue;
-            };
+            let Some(plan) = plan else { continue };
             plan.require_targets(&self.event_targets());
             match self.reconfigure(&bucket, plan).await {
                 Err(RegistryError::Refused { reason } | RegistryError::Lockless { reason }) => {
@@ -44,13 +47,31 @@ impl Migrator<'_> {
         if has_new_config && inventory.config.restricts_origins() {
             inventory.config.apply(registry).await?;
         }
-        let outdated: Vec<_> = subjects.iter().filter_map(|it| identity_of(it)).collect();
-        let identities = inventory.identities.as_mut();
-        let Some(plan) = identities.filter(|_| has_new_config || !outdated.is_empty()) else {
-            return Ok(());
-        };
-        plan.select(&outdated);
-        let owner = &owner_of(registry, None)?.owner;
+        match &mut inventory.identities {
+            Some(plan) if has_new_config || subjects.iter().any(|it| identity_of(it).is_some()) => {
+                self.copy_identities(migration, plan, subjects).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn copy_identities(
+        &self,
+        migration: &Migration,
+        plan: &mut IamPlan,
+        subjects: &[String],
+    ) -> Result<(), ImportError> {
+        let owner = &owner_of(self.registry(), None)?.owner;
+        let account = self.registry().account(owner).map_err(identity_error)?;
+        let known = subjects.iter().filter(|it| migration.fingerprints.get(*it).is_some());
+        let mut outdated: Vec<_> = known.filter_map(|it| identity_of(it)).collect();
+        // The holders of a policy that can no longer be kept must not stay with its old version.
+        let holders = plan.skipped.iter().filter(|it| it.kind != ImportedKind::Policy);
+        if outdated.iter().any(|it| it.0 == ImportedKind::Policy) {
+            outdated.extend(holders.map(|it| (it.kind, it.name.clone())));
+        }
+        plan.select(&Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it))), &account);
+        plan.skip_namesakes(&account, &outdated);
         self.check_identities(plan, owner, &outdated).await?;
         self.store_identities(&plan.request, owner, &outdated).await
     }

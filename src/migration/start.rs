@@ -206,7 +206,8 @@ impl Migrator<'_> {
             });
         }
         if let Some(identities) = &mut inventory.identities {
-            identities.skip_namesakes(&*registry.account(&owner.owner).map_err(identity_error)?);
+            identities
+                .skip_namesakes(&*registry.account(&owner.owner).map_err(identity_error)?, &[]);
             self.check_identities(identities, &owner.owner, &[]).await?;
         }
         let plan = inventory.plan(&self.event_targets(), &options.accepted);
@@ -474,7 +475,7 @@ impl Migrator<'_> {
     }
 }
 
-fn identity_error(error: quorate_registry::identities::IamError) -> ImportError {
+pub(super) fn identity_error(error: quorate_registry::identities::IamError) -> ImportError {
     match error {
         quorate_registry::identities::IamError::Registry(error) => error.into(),
         other => ImportError::Invalid(format!("cannot import the identities: {other}")),

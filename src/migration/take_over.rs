@@ -1,6 +1,7 @@
 //! The migration that a server starts by itself, from the drives of MinIO on which it runs.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use quorate_macros::boxed;
 use quorate_registry::identities::Secret;
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{
-    DirectoryKind, DirectorySpec, LossKind, Migration, SourceSpec, Stage, UNRECORDED,
+    DirectoryKind, DirectorySpec, LossKind, Migration, SourceSpec, Stage, UNREADABLE, UNRECORDED,
 };
 
 use super::changed_settings::changed;
@@ -145,32 +146,46 @@ impl Migrator<'_> {
             }
             _ => None,
         };
-        let mut reported = Vec::new();
-        while let Some((migration, (now, source))) =
-            current().zip(now.as_ref().and_then(|it| it.as_ref().ok()))
+        if let Some(Ok((now, source))) = now
             && let subjects = changed(&migration, now.as_ref())
             && subjects.iter().any(|it| it != UNRECORDED)
         {
-            if subjects != reported {
-                log::error!(
-                    "the S3 port stays closed, because MinIO has changed {} since the takeover; see 'quorate migrate status'",
-                    subjects.join(", ")
-                );
-                // The operator must see the new losses, on the drives of this start, before accepting them.
-                drop(
-                    self.importer
-                        .edit_migration(Stage::Running, &|it| it.source = source.clone())
-                        .await,
-                );
-                drop(self.compare_settings(&[]).await);
-            }
+            log::error!(
+                "the S3 port stays closed, because MinIO has changed {} since the takeover; see 'quorate migrate status'",
+                subjects.join(", ")
+            );
+            // The operator must see the new losses, on the drives of this start, before accepting them.
+            drop(
+                self.importer
+                    .edit_migration(Stage::Running, &|it| it.source = source.clone())
+                    .await,
+            );
+            drop(self.compare_settings(&[]).await);
             let record = |stored: &mut Migration| stored.changed = changed(stored, now.as_ref());
-            drop(self.importer.edit_migration(Stage::Running, &record).await);
-            reported = subjects;
-            clock.sleep(RETRY_DELAY).await;
+            while self.importer.edit_migration(Stage::Running, &record).await.is_err() {
+                clock.sleep(RETRY_DELAY).await;
+            }
+            while current().is_some_and(|it| it.changed.iter().any(|it| it != UNRECORDED)) {
+                clock.sleep(RETRY_DELAY).await;
+            }
         }
         is_closed.store(false, Ordering::Relaxed);
         true
+    }
+
+    /// Sets `is_closed` whenever a later comparison finds changed settings, which a slow drive may have
+    /// hidden at the start. It returns once no takeover is running.
+    #[boxed]
+    pub async fn watch_take_over(&self, is_closed: &AtomicBool) {
+        let is_running = |it: &Arc<Migration>| {
+            it.stage == Stage::Running && it.source.kind().is_some_and(DirectoryKind::is_taken_over)
+        };
+        while let Some(migration) = self.importer.migration().ok().flatten().filter(is_running) {
+            let is_certain = |it: &String| it != UNRECORDED && it != UNREADABLE;
+            is_closed.store(migration.changed.iter().any(is_certain), Ordering::Relaxed);
+            self.catalog.coordinator().context().clock.sleep(RETRY_DELAY * 5).await;
+        }
+        is_closed.store(false, Ordering::Relaxed);
     }
 
     /// Starts the migration of a takeover, or waits until another node of the server has done so.
@@ -201,8 +216,8 @@ impl Migrator<'_> {
     /// Gives a running takeover the drives, the key and the mode of this start, and compares it again.
     #[boxed]
     pub async fn update_take_over(&self, request: Option<&TakeOver>) {
-        let mut is_reported = false;
-        while let Err(error) = self.try_to_update(request).await {
+        let (mut is_reported, mut is_compared) = (false, false);
+        while let Err(error) = self.try_to_update(request, &mut is_compared).await {
             if !std::mem::replace(&mut is_reported, true) {
                 log::warn!(%error, "failed to apply the options of the takeover; retrying");
             }
@@ -229,7 +244,11 @@ impl Migrator<'_> {
         Ok(source)
     }
 
-    async fn try_to_update(&self, request: Option<&TakeOver>) -> Result<(), ImportError> {
+    async fn try_to_update(
+        &self,
+        request: Option<&TakeOver>,
+        is_compared: &mut bool,
+    ) -> Result<(), ImportError> {
         let importer = self.importer;
         let Some(current) =
             importer.migration().ok().flatten().filter(|it| it.stage == Stage::Running)
@@ -243,7 +262,11 @@ impl Migrator<'_> {
         }
         // MinIO may have run since the last comparison.
         if source.kind() == Some(DirectoryKind::TakenOver) && importer.leads_migration() {
-            importer.compare_migration(None).await?;
+            // A retry must not cancel that comparison.
+            if !*is_compared {
+                importer.compare_migration(None).await?;
+                *is_compared = true;
+            }
             self.compare_settings(&[]).await?;
             if let Some(request) = request {
                 self.add_new_buckets(&current, source, &request.options).await?;

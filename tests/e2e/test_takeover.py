@@ -320,7 +320,8 @@ def test_changes_of_keys_that_were_copied_before_the_count_block_the_finish(new_
     assert sorted(found["key"] for found in problems) == ["backdated", "deleted-there"]
 
 
-def test_freeing_after_a_return_spares_and_reports_the_changes(new_takeover: Any) -> None:
+@pytest.mark.parametrize("remedy", ["delete", "accept"])
+def test_freeing_after_a_return_spares_and_reports_the_changes(new_takeover: Any, remedy: str) -> None:
     it = new_takeover("2025", 1)
     with it.minio:
         it.minio.mc("mc mb --with-versioning store/photos")
@@ -334,9 +335,15 @@ def test_freeing_after_a_return_spares_and_reports_the_changes(new_takeover: Any
 
     it.server.start("--take-over", "--free-old-files")
 
+    until(lambda: "'deleted'" in it.server.cli("migrate", "status", check=False).stdout, PATIENCE_SECONDS, str)
+    assert (it.drives[0] / "photos/unchanged").exists()
+    if remedy == "delete":
+        it.s3.delete_object(Bucket="photos", Key="deleted", VersionId=old["deleted"])
+    else:
+        it.server.cli("migrate", "compare", "--skip-failed=changes", check=False)
     until(lambda: not (it.drives[0] / "photos/unchanged").exists(), PATIENCE_SECONDS, it.server.tail)
     problems = it.migrate("finish", "--yes", code=3)["buckets"][0]["problems"]
-    assert sorted(found["key"] for found in problems) == ["backdated", "deleted"]
+    assert [found["key"] for found in problems] == ["backdated"]
     assert it.migrate("compare", "--skip-failed=changes")["state"] == "ready"
     assert it.migrate("finish", "--yes")["state"] == "finished"
     assert (it.drives[0] / "photos/backdated/xl.meta").exists()
@@ -447,6 +454,44 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     it.s3.put_object_tagging(Bucket="photos", Key="a", Tagging={"TagSet": [{"Key": "changed", "Value": "yes"}]})
     assert "Keep MINIO_KMS_SECRET_KEY" in it.server.cli("migrate", "finish", "--yes").stdout
     assert it.files() == {}
+
+
+def test_a_default_policy_that_minio_narrowed_after_a_return(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    narrow = {"Version": "2012-10-17", "Statement": [statement("Allow", ["s3:ListBucket"], "photos")]}
+    (it.minio.home / "narrow.json").write_text(json.dumps(narrow))
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
+        it.minio.mc("mc admin policy attach store readwrite --user bob")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    with it.minio:
+        it.minio.mc("mc admin policy create store readwrite narrow.json")
+    it.server.launch("--take-over")
+    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+
+    assert it.migrate("compare", "--skip-failed=changes")["not_kept"] == []
+
+    it.server.wait_ready()
+    bob = s3_client(it.server.s3_url, ("bob", "bob-secret"))
+    assert bob.list_objects_v2(Bucket="photos")["KeyCount"] == 0
+    assert attempt(bob.put_object, Bucket="photos", Key="a") == {"Error": 403}
+
+
+def test_changes_that_a_later_comparison_finds_close_the_port(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    with it.minio:
+        it.minio.mc("mc admin user rm store bob")
+
+    assert it.migrate("compare", code=3)["changed"] == ["the user 'bob'"]
+
+    until(lambda: attempt(it.s3.list_buckets) == {"Error": 503}, PATIENCE_SECONDS, it.server.tail)
+    it.migrate("compare", "--skip-failed=changes")
+    until(lambda: "Buckets" in attempt(it.s3.list_buckets), PATIENCE_SECONDS, it.server.tail)
 
 
 def test_policies_cover_versions_as_in_minio(new_takeover: Any) -> None:

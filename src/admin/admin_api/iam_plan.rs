@@ -95,8 +95,8 @@ impl IamPlan {
     }
 
     /// Skips the entities whose names `account` uses for something else, because the import would merge
-    /// their rights.
-    pub fn skip_namesakes(&mut self, account: &Account) {
+    /// their rights. The `outdated` ones are its own earlier copies.
+    pub fn skip_namesakes(&mut self, account: &Account, outdated: &[(ImportedKind, String)]) {
         let json = |text: &str| serde_json::from_str::<Value>(text).ok();
         let mut taken = Vec::new();
         for ImportedPolicy { name, document } in &self.request.policies {
@@ -117,13 +117,16 @@ impl IamPlan {
                 && !account.key(name).is_ok_and(|it| it.secret.0 == *secret_access_key);
             taken.extend(differs.then_some((ImportedKind::User, name)));
         }
+        taken.retain(|(kind, name)| !outdated.contains(&(*kind, (*name).clone())));
         let reason = "the cluster has another one with this name; rename one of them";
         let rejected = taken.into_iter().map(|(kind, name)| entity(kind, name, reason.to_owned()));
         self.skip(rejected.collect());
     }
 
-    /// Removes the entities that are not `selected`, except for the defaults and the disabled root keys.
-    pub fn select(&mut self, selected: &[(ImportedKind, String)]) {
+    /// Removes the entities that are not `selected`, except for the disabled root keys, and the defaults that
+    /// `account` lacks.
+    pub fn select(&mut self, selected: &[(ImportedKind, String)], account: &Account) {
+        self.defaults.retain(|name| account.policy_by_name(name).is_ok_and(|it| it.is_builtin));
         let has = |kind, name: &str| selected.iter().any(|it| it.0 == kind && it.1 == name);
         let IamImportRequest { policies, groups, users, access_keys, .. } = &mut self.request;
         policies

@@ -3,7 +3,7 @@
 
 use crate::admin_api::{
     AdminError, ErrorKind, IamImportReport, IamImportRequest, ImportedGroup, ImportedKey,
-    ImportedKind, ImportedUser, RejectedEntity,
+    ImportedKind, ImportedPolicy, ImportedUser, RejectedEntity,
 };
 use crate::minio_admin::changes::{self, Status};
 use crate::minio_admin::{ApiError, parse_policy};
@@ -70,8 +70,7 @@ pub async fn import_identities(
     discarded.map_or_else(|| changed.map(|()| Vec::new()), Ok)
 }
 
-/// Disables those of the entities that exist, and detaches their policies and groups. A policy that
-/// `request` does not replace is deleted, and its holders are disabled, because it may have restricted them.
+/// Disables those of the entities that exist, and detaches their policies and groups.
 fn withdraw(
     edit: &mut AccountEdit<'_>,
     request: &IamImportRequest,
@@ -84,19 +83,34 @@ fn withdraw(
             ImportedKind::AccessKey if edit.key(name).is_ok() => {
                 edit.update_key(name, |key| key.is_disabled = true)?;
             }
-            ImportedKind::Policy if request.policies.iter().all(|it| it.name != *name) => {
-                let policy = edit.policy_by_name(name).ok().filter(|it| !it.is_builtin).cloned();
-                let Some(policy) = policy else { continue };
-                for holder in Vec::from_iter(edit.holders_of(&policy).cloned()) {
-                    edit.disable(holder.kind, &holder.name)?;
-                    edit.detach_policy(holder.kind, &holder.name, &policy.reference())?;
-                }
-                edit.delete_policy(&policy.reference())?;
+            ImportedKind::AccessKey => {}
+            ImportedKind::Policy => {
+                withdraw_policy(edit, name, request.policies.iter().find(|it| it.name == *name))?;
             }
-            ImportedKind::AccessKey | ImportedKind::Policy => {}
         }
     }
     Ok(())
+}
+
+/// Moves the holders of a built-in policy to its `replacement`. Any other policy without one is deleted, and
+/// its holders are disabled, because it may have restricted them.
+fn withdraw_policy(
+    edit: &mut AccountEdit<'_>,
+    name: &str,
+    replacement: Option<&ImportedPolicy>,
+) -> Result<(), IamError> {
+    let document = replacement.and_then(|it| parse_policy(&it.document).ok());
+    let policy = edit.policy_by_name(name).ok().filter(|it| it.is_builtin == document.is_some());
+    let Some(policy) = policy.cloned() else { return Ok(()) };
+    let holders = Vec::from_iter(edit.holders_of(&policy).cloned());
+    holders.iter().try_for_each(|it| edit.detach_policy(it.kind, &it.name, &policy.reference()))?;
+    let Some(document) = document else {
+        holders.iter().try_for_each(|it| edit.disable(it.kind, &it.name))?;
+        return edit.delete_policy(&policy.reference());
+    };
+    edit.put_policy(name, document)?;
+    let new = edit.policy_by_name(name)?.reference();
+    holders.iter().try_for_each(|it| edit.attach_policy(it.kind, &it.name, &new))
 }
 
 fn withdraw_identity(

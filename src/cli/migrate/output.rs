@@ -204,10 +204,17 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
             "The log has the cause. Quorate may still give access that another server has withdrawn on these drives.",
             "Next: remove the cause and restart, or keep Quorate's present access with: quorate migrate compare --skip-failed=changes",
         ],
-        (MigrationState::Blocked, _) if !status.changed.is_empty() && is_taken_over => &[
+        (MigrationState::Blocked, Some(kind)) if !status.changed.is_empty() && is_taken_over => &[
             "The S3 port is closed, because Quorate may still give access that MinIO has withdrawn.",
-            "Next: to start over and lose all writes to Quorate, delete .quorate on every drive.",
-            "Or run 'quorate migrate compare --skip-failed=changes'. It gives these buckets and identities MinIO's state, even if you changed or deleted them here, and disables those that MinIO lacks. It gives up no object.",
+            "Next: run 'quorate migrate compare --skip-failed=changes'. It gives these buckets and identities MinIO's state, even if you changed or deleted them here, and disables those that MinIO lacks. It gives up no object.",
+            match kind {
+                DirectoryKind::Freed => {
+                    "Never delete .quorate, which has the only copy of the freed objects."
+                }
+                _ => {
+                    "Or, to start over and lose all writes to Quorate, delete .quorate on every drive."
+                }
+            },
         ],
         (MigrationState::Blocked, _) if !status.changed.is_empty() => &[
             "Next: repeat these changes here, and run: quorate migrate compare --skip-failed=changes",

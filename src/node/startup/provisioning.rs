@@ -180,9 +180,11 @@ impl NodeProcess {
         }
         self.is_provisioned.store(true, Ordering::Relaxed);
         let _receiver_may_be_gone = ready.send(());
-        if let Some(migrator) = migrator {
-            migrator.update_take_over(take_over.as_ref()).await;
-        }
+        let migration = async {
+            let Some(migrator) = &migrator else { return };
+            let watch = migrator.watch_take_over(&self.node.awaits_take_over);
+            join(migrator.update_take_over(take_over.as_ref()), watch).await;
+        };
         let pins = async {
             while self.node.registry().pin_target_users().await.is_err() {
                 clock.sleep(RETRY_DELAY).await;
@@ -194,7 +196,7 @@ impl NodeProcess {
                 self.apply_after_upgrade(&resources, &webhooks, &setup).await;
             }
         };
-        join(pins, skipped).await;
+        join(migration, join(pins, skipped)).await;
     }
 
     fn is_upgrading(&self) -> bool {

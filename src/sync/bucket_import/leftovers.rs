@@ -3,13 +3,13 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use quorate_base::types::counted;
 use quorate_catalog::{ListVersions, ListedVersion, VersionEntry, is_migrating};
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 
 use super::copier::started;
 use super::error::LossKind;
-use super::progress::Progress;
 use super::scan::Scan;
 use super::settle::CONCURRENT_COPIES;
 use super::source::SourceVersion;
@@ -19,8 +19,6 @@ use super::{ImportError, Importer};
 const PAGE_VERSIONS: usize = 1000;
 /// The number of keys at which a search ends. So many keys reach every cell.
 const CHANGED_KEYS_MAX: usize = 4000;
-/// The number of deleted keys that a takeover remembers once it frees files.
-const STORED_KEYS_MAX: usize = 200;
 const REASON: &str = "the source has deleted a version since it was copied; delete it here too";
 
 /// The differences that a search of the bucket's own keys finds.
@@ -82,31 +80,31 @@ impl Scan {
             verification.leftovers =
                 self.importer.source().await?.leftovers(bucket.name.as_str()).await?;
         }
-        let mut keys = verification.deleted.clone();
-        if verification.note_changes() {
-            keys = self.changed_keys(bucket, Search::Deleted).await?;
+        if !verification.note_changes() {
+            return Ok(());
         }
-        let Progress { verification, current, .. } = &mut self.progress;
-        for key in keys.iter().map(String::as_bytes) {
-            if !verification.accepts(key, Some(LossKind::Changes))
-                && verification.note_failure(key, None)
-            {
-                current.report(key, &ImportError::Conflict(REASON.to_owned()));
+        for key in self.changed_keys(bucket, Search::Deleted).await? {
+            if self.progress.verification.note_failure(key.as_bytes(), None) {
+                let error = ImportError::Conflict(REASON.to_owned());
+                self.progress.current.report(key.as_bytes(), &error);
             }
         }
         Ok(())
     }
 
-    /// Stores the keys that the source has deleted, before freed keys look the same.
-    pub(super) async fn note_deletions(
-        &mut self,
-        bucket: &BucketRecord,
-    ) -> Result<(), ImportError> {
-        if self.progress.verification.has_any_changed() {
-            self.progress.verification.deleted = self.changed_keys(bucket, Search::Deleted).await?;
-            self.progress.verification.deleted.truncate(STORED_KEYS_MAX);
+    /// Fails if the source has deleted any copied version, which a freed key would later hide.
+    pub(super) async fn check_deletions(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        let verification = &self.progress.verification;
+        if !verification.has_any_changed() || verification.keeps_deleted {
+            return Ok(());
         }
-        Ok(())
+        let keys = self.changed_keys(bucket, Search::Deleted).await?;
+        let Some(first) = keys.first() else { return Ok(()) };
+        Err(ImportError::Conflict(format!(
+            "cannot free old files, because the source has deleted copied versions of at least {}, such \
+             as '{first}'; delete them here too, or keep them with --skip-failed=changes",
+            counted(keys.len() as u64, "key")
+        )))
     }
 
     /// Notes the keys that the source changed after a client's request had copied them, but before the

@@ -191,15 +191,15 @@ impl Scan {
         }
         self.find_early_changes(bucket).await?;
         self.checkpoint().await?;
-        let Count { total, original, spare, .. } = std::mem::take(&mut self.count);
-        self.progress.verification.count(total, original, spare.unwrap_or(u8::MAX));
+        let Count { total, original, spare, .. } = &self.count;
+        self.progress.verification.count(*total, original.clone(), spare.unwrap_or(u8::MAX));
         // A pass that an earlier release began has no fingerprint.
         if self.progress.passes > 0 {
             self.progress.rewind();
         }
         let is_recount = self.progress.verification.awaits_recount;
         if is_recount {
-            self.note_deletions(bucket).await?;
+            self.check_deletions(bucket).await?;
         }
         self.progress.verification.awaits_recount = false;
         // No file may be freed while another scan would count again.

@@ -90,8 +90,8 @@ pub(super) struct Verification {
     /// Whether the source must be counted again before its first file is freed. Afterward, a count would
     /// no longer show its changes.
     pub(super) awaits_recount: bool,
-    /// Some of the keys whose copies the source lacked at that count.
-    pub(super) deleted: Vec<String>,
+    /// Whether the operator keeps the copies that the source lacked at that count.
+    pub(super) keeps_deleted: bool,
     /// Whether a thorough pass reads every copy again, because the old files may be removed after it.
     pub(super) rereads: bool,
     /// The contents of the source, once they are counted.

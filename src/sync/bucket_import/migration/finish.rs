@@ -46,7 +46,12 @@ impl Importer {
         for bucket in buckets.iter().filter(|_| migration.stage == Stage::Running) {
             let generation = self.new_generation();
             let restart = |progress: &mut Progress| {
-                if progress.verification.unverified.is_some() {
+                let keeps_copies = accepted.is_some_and(|it| it.contains(&LossKind::Changes));
+                if progress.verification.awaits_recount && progress.error.is_some() && keeps_copies
+                {
+                    (progress.generation, progress.error) = (generation, None);
+                    progress.verification.keeps_deleted = true;
+                } else if progress.verification.unverified.is_some() {
                     progress.compare_again(generation, accepted.unwrap_or_default());
                     progress.verification.rereads |=
                         accepted.is_some() && keeps_old_files(&migration);
