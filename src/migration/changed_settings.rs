@@ -20,6 +20,8 @@ use super::start::{Migrator, note_losses};
 pub(super) const BUCKET_SUBJECT: &str = "the settings of the bucket";
 pub(super) const CONFIG_SUBJECT: &str = "the server's configuration";
 const EXTERNAL_SUBJECT: &str = "the rights of external identities";
+/// The digest of a subject that damage hides.
+pub(super) const UNREADABLE_DIGEST: u32 = u32::MAX;
 /// The loss that the operator accepts with [`UNREADABLE`].
 const UNREAD_CHANGES: &str =
     "any later changes of the source's settings and identities: they cannot be read";
@@ -44,35 +46,49 @@ pub(super) fn identity_of(subject: &str) -> Option<(ImportedKind, String)> {
 /// source's settings cannot be read.
 pub(super) fn changed(migration: &Migration, now: Option<&Fingerprints>) -> Vec<String> {
     let known = &migration.fingerprints;
-    let Some(now) = now else {
-        let is_accepted = migration.not_kept.iter().any(|it| it == UNREAD_CHANGES);
-        return Vec::from_iter((!is_accepted).then(|| UNREADABLE.to_owned()));
-    };
-    let differing = known.iter().filter(|it| now.get(it.0) != Some(it.1));
+    let (mut subjects, mut is_unreadable) = (Vec::new(), now.is_none());
+    for (subject, digest) in known.iter() {
+        match now.map(|it| it.get(subject)) {
+            Some(found) if found == Some(digest) => {}
+            None | Some(Some(&UNREADABLE_DIGEST)) => is_unreadable = true,
+            Some(_) => subjects.push(subject.clone()),
+        }
+    }
     // The finish reports new buckets.
-    let new = now.iter().filter(|(subject, _)| {
+    let new = now.into_iter().flat_map(|it| it.iter()).filter(|(subject, _)| {
         known.get(*subject).or(known.get(UNRECORDED)).is_none() && identity_of(subject).is_some()
     });
-    differing.chain(new).map(|it| it.0.clone()).collect()
+    subjects.extend(new.map(|it| it.0.clone()));
+    if is_unreadable && !migration.not_kept.iter().any(|it| it == UNREAD_CHANGES) {
+        subjects.push(UNREADABLE.to_owned());
+    }
+    subjects
 }
 
 /// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
 fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[String]) {
-    let Some(now) = now else {
-        if changed(migration, None).iter().any(|it| resolved.contains(it)) {
-            migration.not_kept.push(UNREAD_CHANGES.to_owned());
-        }
-        return;
-    };
+    if changed(migration, now).iter().any(|it| it == UNREADABLE && resolved.contains(it)) {
+        migration.not_kept.push(UNREAD_CHANGES.to_owned());
+    }
+    let Some(now) = now else { return };
     let known = &mut migration.fingerprints;
     let lacks_baseline = known.get(UNRECORDED).is_some();
     for (subject, digest) in now.iter().filter(|_| lacks_baseline) {
         known.entry(subject.clone()).or_insert(*digest);
     }
-    for subject in resolved {
+    for subject in resolved.iter().filter(|it| now.get(*it) != Some(&UNREADABLE_DIGEST)) {
         known.remove(subject);
         known.extend(now.get(subject).map(|it| (subject.clone(), *it)));
     }
+}
+
+/// Accepts the changes of a source that is gone. Those that cannot be copied need a second acceptance.
+fn give_up(migration: &mut Migration) {
+    let mut lost = std::mem::take(&mut migration.changed);
+    lost.retain(|it| it != UNRECORDED && it != UNREADABLE);
+    migration.changed.extend((!lost.is_empty()).then(|| UNREADABLE.to_owned()));
+    lost.iter_mut().for_each(|it| *it = format!("the source's change of {it}: it cannot be read"));
+    note_losses(migration, &lost);
 }
 
 impl Inventory {
@@ -142,9 +158,11 @@ impl Migrator<'_> {
             false => &[],
         };
         let read = self.reread(migration.source.clone(), &migration.selected).await;
-        // A source that is gone must not hold a migration of version 0.4.0 forever.
-        if read.is_err() && resolved == [UNRECORDED] {
-            return self.importer.edit_migration(Stage::Running, &|it| it.changed.clear()).await;
+        // A server that does not respond may return.
+        if matches!(read, Err(ImportError::Invalid(_))) && !resolved.is_empty()
+            || read.is_err() && resolved == [UNRECORDED]
+        {
+            return self.importer.edit_migration(Stage::Running, &give_up).await;
         }
         let (mut inventory, source) = read?;
         let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
@@ -171,7 +189,7 @@ impl Migrator<'_> {
 mod tests {
     use quorate_sync::bucket_import::migration::{Migration, UNREADABLE, UNRECORDED};
 
-    use super::{Fingerprints, changed, resolve};
+    use super::{Fingerprints, UNREADABLE_DIGEST, changed, give_up, resolve};
 
     /// The record of a takeover as version 0.4.0 stores it.
     const OLD_RECORD: &str = r#"{
@@ -199,6 +217,31 @@ mod tests {
             changed(&migration, Some(&users(&["bob"]))),
             ["the user 'ada'", "the user 'bob'"]
         );
+    }
+
+    #[test]
+    fn damage_is_no_change_and_no_baseline() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        let bucket = |digest| Fingerprints::from_iter([("the bucket".to_owned(), digest)]);
+        let (intact, damaged) = (bucket(1), bucket(UNREADABLE_DIGEST));
+        migration.fingerprints = intact.clone();
+        assert_eq!(changed(&migration, Some(&damaged)), [UNREADABLE]);
+
+        resolve(&mut migration, Some(&damaged), &[UNREADABLE.to_owned(), "the bucket".to_owned()]);
+
+        assert_eq!([damaged, intact].map(|it| changed(&migration, Some(&it)).len()), [0, 0]);
+    }
+
+    #[test]
+    fn changes_of_a_source_that_is_gone_are_listed_before_they_are_given_up() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        migration.changed = vec!["the user 'ada'".to_owned()];
+
+        give_up(&mut migration);
+        assert!(migration.changed == [UNREADABLE] && migration.not_kept[0].contains("'ada'"));
+        give_up(&mut migration);
+
+        assert_eq!(migration.changed, [""; 0]);
     }
 
     #[test]

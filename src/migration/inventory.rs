@@ -22,7 +22,7 @@ use quorate_sync::bucket_import::migration::{
 };
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::BUCKET_SUBJECT;
+use super::changed_settings::{BUCKET_SUBJECT, UNREADABLE_DIGEST};
 use super::drives::{DriveDirectory, remove};
 use super::minio_config::MinioConfig;
 use super::salvaged::{SUMMARY_FILE, SalvagedDirectory, read_file};
@@ -202,7 +202,10 @@ impl Inventory {
         };
         for plan in &inventory.buckets {
             let subject = format!("{BUCKET_SUBJECT} '{}'", plan.name);
-            inventory.fingerprints.insert(subject, plan.digest as u32);
+            inventory.fingerprints.insert(
+                subject,
+                if plan.is_unreadable { UNREADABLE_DIGEST } else { plan.digest as u32 },
+            );
         }
         Ok((inventory, source))
     }

@@ -4,8 +4,9 @@
 use std::mem::discriminant;
 
 use quorate_admin::admin_api::{IamPlan, ImportedKind};
-use quorate_catalog::is_migrating;
+use quorate_catalog::MIGRATION_TARGET;
 use quorate_macros::boxed;
+use quorate_registry::identities::IdentityKind;
 use quorate_registry::settings::SettingsChange;
 use quorate_registry::{BucketRecord, RegistryError};
 use quorate_sync::bucket_import::ImportError;
@@ -30,7 +31,11 @@ impl Migrator<'_> {
             let is_changed = subjects.contains(&format!("{BUCKET_SUBJECT} '{name}'"));
             let plan = inventory.buckets.iter_mut().find(|it| it.name.as_str() == name);
             let is_due = is_changed && !plan.as_ref().is_some_and(|it| it.is_unreadable);
-            let bucket = registry.bucket(name).filter(|it| is_due && is_migrating(it));
+            // A client may have deleted the bucket, and created another with its name.
+            let is_copy = |it: &BucketRecord| {
+                self.importer.status(it).is_some_and(|it| it.target == MIGRATION_TARGET)
+            };
+            let bucket = registry.bucket(name).filter(|it| is_due && is_copy(it));
             let Some(bucket) = bucket else { continue };
             let bucket = registry.change_settings(&bucket, SettingsChange::Policy(None)).await?;
             let Some(plan) = plan else { continue };
@@ -65,14 +70,21 @@ impl Migrator<'_> {
         let account = self.registry().account(owner).map_err(identity_error)?;
         let known = subjects.iter().filter(|it| migration.fingerprints.get(*it).is_some());
         let mut outdated: Vec<_> = known.filter_map(|it| identity_of(it)).collect();
-        // The holders of a policy that can no longer be kept must not stay with its old version.
-        let holders = plan.skipped.iter().filter(|it| it.kind != ImportedKind::Policy);
-        if outdated.iter().any(|it| it.0 == ImportedKind::Policy) {
-            outdated.extend(holders.map(|it| (it.kind, it.name.clone())));
-        }
         plan.select(&Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it))), &account);
         plan.skip_namesakes(&account, &outdated);
         self.check_identities(plan, owner, &outdated).await?;
+        // The holders of a policy that can no longer be kept must not get a built-in one in its place.
+        let mut lost = plan.skipped.clone();
+        lost.retain(|it| {
+            it.kind == ImportedKind::Policy && outdated.contains(&(it.kind, it.name.clone()))
+        });
+        for policy in lost.iter().filter_map(|it| account.policy_by_name(&it.name).ok()) {
+            outdated.extend(account.holders_of(policy).filter_map(|it| match it.kind {
+                IdentityKind::User => Some((ImportedKind::User, it.name.clone())),
+                IdentityKind::Group => Some((ImportedKind::Group, it.name.clone())),
+                IdentityKind::Role => None,
+            }));
+        }
         self.store_identities(&plan.request, owner, &outdated).await
     }
 

@@ -181,8 +181,12 @@ impl Migrator<'_> {
             it.stage == Stage::Running && it.source.kind().is_some_and(DirectoryKind::is_taken_over)
         };
         while let Some(migration) = self.importer.migration().ok().flatten().filter(is_running) {
-            let is_certain = |it: &String| it != UNRECORDED && it != UNREADABLE;
-            is_closed.store(migration.changed.iter().any(is_certain), Ordering::Relaxed);
+            let has_changed =
+                migration.changed.iter().any(|it| it != UNRECORDED && it != UNREADABLE);
+            // A failed read neither closes the ports nor opens them.
+            if has_changed || migration.changed.iter().all(|it| it != UNREADABLE) {
+                is_closed.store(has_changed, Ordering::Relaxed);
+            }
             self.catalog.coordinator().context().clock.sleep(RETRY_DELAY * 5).await;
         }
         is_closed.store(false, Ordering::Relaxed);
@@ -261,9 +265,9 @@ impl Migrator<'_> {
             self.set_bandwidth(&current, request.options.bandwidth).await?;
         }
         // MinIO may have run since the last comparison.
-        if source.kind() == Some(DirectoryKind::TakenOver) && importer.leads_migration() {
+        if source.kind().is_some_and(DirectoryKind::is_taken_over) && importer.leads_migration() {
             // A retry must not cancel that comparison.
-            if !*is_compared {
+            if !*is_compared && source.kind() == Some(DirectoryKind::TakenOver) {
                 importer.compare_migration(None).await?;
                 *is_compared = true;
             }

@@ -456,26 +456,28 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     assert it.files() == {}
 
 
-def test_a_default_policy_that_minio_narrowed_after_a_return(new_takeover: Any) -> None:
+def test_a_default_policy_that_minio_narrowed_and_restored(new_takeover: Any) -> None:
     it = new_takeover("2025", 1)
     narrow = {"Version": "2012-10-17", "Statement": [statement("Allow", ["s3:ListBucket"], "photos")]}
     (it.minio.home / "narrow.json").write_text(json.dumps(narrow))
     with it.minio:
         it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
         it.minio.mc("mc admin policy attach store readwrite --user bob")
+        it.minio.mc("mc admin policy info store readwrite --policy-file default.json")
     it.server.start("--take-over")
-    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
-    with it.minio:
-        it.minio.mc("mc admin policy create store readwrite narrow.json")
-    it.server.launch("--take-over")
-    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
-
-    assert it.migrate("compare", "--skip-failed=changes")["not_kept"] == []
-
-    it.server.wait_ready()
     bob = s3_client(it.server.s3_url, ("bob", "bob-secret"))
-    assert bob.list_objects_v2(Bucket="photos")["KeyCount"] == 0
-    assert attempt(bob.put_object, Bucket="photos", Key="a") == {"Error": 403}
+
+    for document, error in (("narrow.json", 403), ("default.json", None)):
+        assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+        with it.minio:
+            it.minio.mc(f"mc admin policy create store readwrite {document}")
+        it.server.launch("--take-over")
+        until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+
+        assert it.migrate("compare", "--skip-failed=changes")["not_kept"] == []
+
+        until(lambda: "Error" not in attempt(bob.list_objects_v2, Bucket="photos"), PATIENCE_SECONDS, it.server.tail)
+        assert attempt(bob.put_object, Bucket="photos", Key="a").get("Error") == error
 
 
 def test_changes_that_a_later_comparison_finds_close_the_port(new_takeover: Any) -> None:

@@ -9,6 +9,7 @@ use crate::minio_admin::changes::{self, Status};
 use crate::minio_admin::{ApiError, parse_policy};
 use quorate_base::env::{Entropy, UnixMillis};
 use quorate_macros::boxed;
+use quorate_minio::iam_export::BUILT_IN;
 use quorate_registry::identities::limits::ACCOUNT_BYTES_MAX;
 use quorate_registry::identities::{AccountEdit, IamError, IdentityKind, NewAccessKey, Secret};
 use quorate_registry::{OwnerId, Registry};
@@ -92,8 +93,8 @@ fn withdraw(
     Ok(())
 }
 
-/// Moves the holders of a built-in policy to its `replacement`. Any other policy without one is deleted, and
-/// its holders are disabled, because it may have restricted them.
+/// Moves the holders of a built-in policy to its `replacement`. Any other policy without one is deleted. Its
+/// holders get the built-in policy that it hid, or else are disabled, because it may have restricted them.
 fn withdraw_policy(
     edit: &mut AccountEdit<'_>,
     name: &str,
@@ -104,13 +105,17 @@ fn withdraw_policy(
     let Some(policy) = policy.cloned() else { return Ok(()) };
     let holders = Vec::from_iter(edit.holders_of(&policy).cloned());
     holders.iter().try_for_each(|it| edit.detach_policy(it.kind, &it.name, &policy.reference()))?;
-    let Some(document) = document else {
-        holders.iter().try_for_each(|it| edit.disable(it.kind, &it.name))?;
-        return edit.delete_policy(&policy.reference());
-    };
-    edit.put_policy(name, document)?;
-    let new = edit.policy_by_name(name)?.reference();
-    holders.iter().try_for_each(|it| edit.attach_policy(it.kind, &it.name, &new))
+    match document {
+        Some(document) => edit.put_policy(name, document)?,
+        None => edit.delete_policy(&policy.reference())?,
+    }
+    // A built-in policy that only Quorate has is no successor.
+    let is_known = replacement.is_some() || BUILT_IN.iter().any(|it| it.0 == name);
+    let new = edit.policy_by_name(name).ok().filter(|_| is_known).map(|it| it.reference());
+    holders.iter().try_for_each(|it| match &new {
+        Some(new) => edit.attach_policy(it.kind, &it.name, new),
+        None => edit.disable(it.kind, &it.name),
+    })
 }
 
 fn withdraw_identity(

@@ -167,7 +167,8 @@ pub(super) fn acceptance(status: &MigrationStatus, kinds: &[LossKind]) -> String
     if status.accepts_settings_first(kinds) {
         (heading, buckets) = ("Accepting that MinIO has changed:".to_owned(), &[]);
     }
-    for MigratedBucket { name, problems, failed_keys, .. } in buckets {
+    for MigratedBucket { name, problems, failed_keys, error, .. } in buckets {
+        lines.extend(error.iter().map(|error| format!("{name}: {error}")));
         lines.extend(problems.iter().map(|it| format!("{name}/{}: {}", it.key, it.reason)));
         let more = failed_keys.saturating_sub(problems.len() as u64);
         lines.extend((more > 0).then(|| format!("{name}: {}", counted(more, "further key"))));

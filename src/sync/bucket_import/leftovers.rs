@@ -19,6 +19,9 @@ use super::{ImportError, Importer};
 const PAGE_VERSIONS: usize = 1000;
 /// The number of keys at which a search ends. So many keys reach every cell.
 const CHANGED_KEYS_MAX: usize = 4000;
+/// The start of the error with which deletions hold back the removal of old files.
+pub(super) const DELETIONS: &str =
+    "cannot free old files, because the source has deleted copied versions";
 const REASON: &str = "the source has deleted a version since it was copied; delete it here too";
 
 /// The differences that a search of the bucket's own keys finds.
@@ -101,7 +104,7 @@ impl Scan {
         let keys = self.changed_keys(bucket, Search::Deleted).await?;
         let Some(first) = keys.first() else { return Ok(()) };
         Err(ImportError::Conflict(format!(
-            "cannot free old files, because the source has deleted copied versions of at least {}, such \
+            "{DELETIONS} of at least {}, such \
              as '{first}'; delete them here too, or keep them with --skip-failed=changes",
             counted(keys.len() as u64, "key")
         )))

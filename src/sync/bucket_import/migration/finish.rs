@@ -11,6 +11,7 @@ use quorate_registry::BucketRecord;
 use super::record::{Migration, SourceSpec, Stage};
 use super::status::{MigrationState, MigrationStatus};
 use super::{DirectoryKind, Leftovers, LossKind, Removal, Source};
+use crate::bucket_import::leftovers::DELETIONS;
 use crate::bucket_import::progress::Progress;
 use crate::bucket_import::{ImportError, ImportPhase, Importer};
 
@@ -47,7 +48,8 @@ impl Importer {
             let generation = self.new_generation();
             let restart = |progress: &mut Progress| {
                 let keeps_copies = accepted.is_some_and(|it| it.contains(&LossKind::Changes));
-                if progress.verification.awaits_recount && progress.error.is_some() && keeps_copies
+                if keeps_copies
+                    && progress.error.as_ref().is_some_and(|it| it.starts_with(DELETIONS))
                 {
                     (progress.generation, progress.error) = (generation, None);
                     progress.verification.keeps_deleted = true;
