@@ -115,12 +115,17 @@ def test_an_unfinished_takeover_finishes_with_every_version(tmp_path: pathlib.Pa
     s3 = s3_client(server.s3_url, ROOT)
     with contextlib.ExitStack() as stack:
         stack.push(server).start(*stored.HELD_BACK)
-        assert report(server, "migrate", "status")["state"] == "copying"
+        status = report(server, "migrate", "status")
+        assert status["state"] == "blocked" and "copying" in {it["state"] for it in status["buckets"]}
         changes = server.cli("migrate", "changes", "-o", "json").stdout.splitlines()
         assert facts["written"] in {json.loads(it)["version_id"] for it in changes}
         server.kill()
 
-        assert report(server.start("--take-over"), "migrate", "finish", "--yes")["state"] == "finished"
+        # Version 0.4.0 did not record MinIO's settings, so only the operator can vouch for them.
+        refused = server.start("--take-over").cli("migrate", "finish", "--yes")
+        assert refused.returncode == 3 and "compare --skip-failed=changes" in refused.stdout
+        assert report(server, "migrate", "compare", "--skip-failed=changes")["state"] == "ready"
+        assert report(server, "migrate", "finish", "--yes")["state"] == "finished"
 
         assert [it for disk in server.disks for it in disk.glob("photos/**/xl.meta")] == []
         assert_same(stored.as_json(contents(s3)), facts["answers"])
