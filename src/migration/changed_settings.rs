@@ -158,7 +158,7 @@ impl Migrator<'_> {
             false => &[],
         };
         let read = self.reread(migration.source.clone(), &migration.selected).await;
-        // A server that does not respond may return.
+        // An outage is temporary, so it resolves no recorded change.
         if matches!(read, Err(ImportError::Invalid(_))) && !resolved.is_empty()
             || read.is_err() && resolved == [UNRECORDED]
         {

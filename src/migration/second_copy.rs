@@ -1,5 +1,5 @@
-//! The second copy of the settings and identities that MinIO has changed after a return to it. Nobody keeps
-//! access that MinIO has withdrawn, and whatever it has not changed stays as the cluster has it.
+//! The second copy of the settings and identities that MinIO has changed since the takeover. It replaces
+//! only the changed ones, and the root user's service accounts that MinIO has disabled.
 
 use std::mem::discriminant;
 

@@ -109,7 +109,7 @@ fn withdraw_policy(
         Some(document) => edit.put_policy(name, document)?,
         None => edit.delete_policy(&policy.reference())?,
     }
-    // A built-in policy that only Quorate has is no successor.
+    // The holders must not gain a built-in policy that MinIO does not have.
     let is_known = replacement.is_some() || BUILT_IN.iter().any(|it| it.0 == name);
     let new = edit.policy_by_name(name).ok().filter(|_| is_known).map(|it| it.reference());
     holders.iter().try_for_each(|it| match &new {

@@ -17,7 +17,7 @@ use super::verify::Counterpart;
 use super::{ImportError, Importer};
 
 const PAGE_VERSIONS: usize = 1000;
-/// The number of keys at which a search ends. So many keys reach every cell.
+/// The number of keys at which a search ends. That many almost certainly cover all 256 cells.
 const CHANGED_KEYS_MAX: usize = 4000;
 /// The start of the error with which deletions hold back the removal of old files.
 pub(super) const DELETIONS: &str =
