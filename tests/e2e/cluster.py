@@ -255,6 +255,10 @@ token = "{self.cluster.token}"
     def log_text(self):
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
+    def await_log(self, text, count=1):
+        """A separate thread writes the log, so a line can follow the response to the request that caused it."""
+        until(lambda: self.log_text().count(text) >= count, PATIENCE_SECONDS, lambda: f"no {text!r}; {self.tail()}")
+
     def tail(self, lines=25):
         kept = self.log_text().splitlines()[-lines:]
         return f"the end of {self.log}:\n" + "\n".join(kept)

@@ -231,7 +231,7 @@ def test_paced_transfers_leave_capacity_for_other_tenants(new_cluster):
     assert all(upload.result()["ETag"] for upload in uploads)
     assert [download.read() == body for download in downloads] == [True, True]
     wait_for_paced_transfers(0)
-    assert "tenant reached a rate limit" in node.log_text()
+    node.await_log("tenant reached a rate limit")
 
 
 def test_limits_are_shown_validated_and_kept(cluster, tenant):

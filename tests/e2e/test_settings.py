@@ -33,8 +33,8 @@ def values(via: Node, key: str) -> dict[str, list[str]]:
     return {group["value"]: group["nodes"] for group in shown["settings"][0]["values"]}
 
 
-def logs_requests(node: Node) -> bool:
-    return node.s3().list_buckets()["ResponseMetadata"]["RequestId"] in node.log_text()
+def request_id(node: Node) -> str:
+    return str(node.s3().list_buckets()["ResponseMetadata"]["RequestId"])
 
 
 def report(via: Node, path: pathlib.Path) -> tuple[dict[str, Any], dict[str, str]]:
@@ -62,7 +62,7 @@ def test_a_reload_applies_only_valid_files_and_names_what_needs_a_restart(small_
     second.process.send_signal(signal.SIGHUP)
     wait_for(first, lambda: second.log_text().count("failed to reload the configuration") == 2)
     assert values(first, "log.filter") == {"info": ["n1", "n2"]}
-    assert not logs_requests(first) and not logs_requests(second)
+    quiet = {node: request_id(node) for node in (first, second)}
     assert [node.metric("quorate_config_reload_failed") for node in (first, second)] == [0, 1]
 
     configure(second, LOG_REQUESTS + "[packing]\nrepack_below = 7\n")
@@ -70,17 +70,22 @@ def test_a_reload_applies_only_valid_files_and_names_what_needs_a_restart(small_
         run = first.cli("config", "reload")
         assert run.stdout == f"n1: {result}\nn2: {result}\nn2: needs a restart for packing.repack_below\n"
         assert run.returncode == 3
-    assert logs_requests(first) and logs_requests(second)
+    for node, earlier in quiet.items():
+        node.await_log(request_id(node))
+        assert earlier not in node.log_text()
     assert "7" not in values(first, "packing.repack_below")
     assert second.metric("quorate_config_keys_pending_restart") == 1
 
     configure(second, "")
     second.process.send_signal(signal.SIGHUP)
     wait_for(first, lambda: second.metric("quorate_config_keys_pending_restart") == 0)
-    assert not logs_requests(second) and second.metric("quorate_config_reload_failed") == 0
+    last = request_id(second)
+    assert second.metric("quorate_config_reload_failed") == 0
     assert values(first, "log.filter") == {"info,quorate::s3=debug": ["n1"], "info": ["n2"]}
     differences = first.cli("config", "show", "--differences").stdout
     assert "log.filter *" in differences and "log.format" not in differences
+    second.stop()
+    assert last not in second.log_text()
 
 
 def test_a_reload_on_the_node_reports_the_mistake_in_the_file_that_holds_the_token(tmp_path: pathlib.Path) -> None:

@@ -245,7 +245,8 @@ def test_nodes_that_start_with_different_files_end_with_the_newest(
     write(late.variables["QUORATE_SETUP"], text.replace("'3'", "'5'"))
     os.utime(late.variables["QUORATE_SETUP"], (time.time() - 500,) * 2)
     late.start(wait="ready")
-    assert tag() == "4" and "a newer file has declared or pruned it" in late.log_text()
+    late.await_log("a newer file has declared or pruned it")
+    assert tag() == "4"
 
 
 @pytest.mark.lengthy

@@ -28,6 +28,7 @@ def test_guessed_passwords_throttle_only_their_address(new_cluster: Callable[...
 
     assert [attempt(f"guess-{it}", "127.0.0.2") for it in range(11)] == [401] * 10 + [429]
     assert (attempt(password, "127.0.0.2"), attempt(password, "127.0.0.1")) == (429, 201)
+    node.await_log("a sign-in failed", 10)
     logged = [line for line in node.log_text().splitlines() if "a sign-in failed" in line]
     assert len(logged) == 10 and "127.0.0.2" in logged[0] and "guess-" not in node.log_text()
     assert node.metric("quorate_failed_sign_ins_total") == 12

@@ -57,7 +57,7 @@ def test_a_system_call_filter_never_kills_the_node_and_mincore_replaces_cachesta
 
     restart_filtered(node, {MINCORE: KILL, CACHESTAT: KILL}, {})
     assert bytes_read_from_cache() == 0
-    assert "install the quorate.service of this release" in node.log_text()
+    node.await_log("install the quorate.service of this release")
 
     kind = subprocess.run(["stat", "-f", "-c", "%T", node.data_dir], capture_output=True, text=True, check=True)
     if kind.stdout.strip() in ("ext2/ext3", "xfs"):

@@ -79,7 +79,7 @@ def assert_reported(nodes, affected, kind, level):
         return finding and f"n{affected.number}" in finding["summary"] and level in finding["level"].lower()
 
     until(is_shown, PATIENCE_SECONDS, lambda: f"no {level} {code}: {findings(observer)}")
-    assert code in affected.log_text()
+    affected.await_log(code)
     with urllib.request.urlopen(f"{affected.admin_url}/metrics", timeout=10) as response:
         assert f'quorate_vault_fault{{kind="{kind}"}} 1' in response.read().decode()
     return findings(observer)[code]
