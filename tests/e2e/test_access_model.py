@@ -242,6 +242,14 @@ def a_successor_inherits_nothing(check):
     check.step("delete_policy", bucket)
 
 
+def a_foreign_session_ends_with_its_account(check):
+    _, owner, other = cast(check)
+    check.step("trust", owner.identities["role"], other)
+    check.step("toggle_administrator", other.identities["group"])
+    check.step("start_session", check.store.root(other), owner.identities["role"])
+    check.step("recreate_account", other)
+
+
 def a_former_owner_retains_nothing(check):
     bucket, owner, other = cast(check)
     check.step("toggle_acls", bucket)
@@ -262,6 +270,7 @@ SCENARIOS = [
     a_deny_covers_entries,
     a_network_rule_is_public_but_not_behind_a_proxy,
     a_successor_inherits_nothing,
+    a_foreign_session_ends_with_its_account,
     a_former_owner_retains_nothing,
     a_resumed_node_knows_every_withdrawal,
 ]

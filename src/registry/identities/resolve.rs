@@ -121,14 +121,14 @@ impl RegistryCache {
     ) -> Result<Principal, PrincipalError> {
         let resolved = self.key_principal(&parent.access_key_id, now);
         let principal = resolved.map_err(|_| PrincipalError::InvalidToken)?;
+        // The ID may now belong to another account, whose revisions say nothing about this token.
+        if fingerprint(&principal) != parent.fingerprint {
+            return Err(PrincipalError::InvalidToken);
+        }
         let (_, account) = self.account(principal.account()).ok_or(PrincipalError::InvalidToken)?;
         let of_key = principal.key.as_ref().map_or(0, |key| key.sessions_from);
         let of_user = principal.identity().map_or(0, |user| user.sessions_from);
-        check_revision(&account, parent.revision, &[of_key, of_user])?;
-        match fingerprint(&principal) == parent.fingerprint {
-            true => Ok(principal),
-            false => Err(PrincipalError::InvalidToken),
-        }
+        check_revision(&account, parent.revision, &[of_key, of_user]).map(|()| principal)
     }
 
     pub(super) fn session_principal(

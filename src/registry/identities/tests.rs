@@ -297,6 +297,17 @@ fn node_that_lacks_the_latest_change_does_not_reject_the_token_as_invalid() {
 }
 
 #[test]
+fn token_is_invalid_and_not_ahead_once_a_new_account_has_the_id_of_its_key() {
+    let node = Node::new();
+    node.add_role();
+    let token = node.assume(&node.key("ANN").unwrap());
+
+    node.store("ANN", "successor", "another secret");
+
+    assert_eq!(node.session(&token).err(), Some(PrincipalError::InvalidToken));
+}
+
+#[test]
 fn key_expires_and_takes_its_sessions_with_it() {
     let node = Node::new();
     let end = UnixMillis(NOW.0 + 5_000);
