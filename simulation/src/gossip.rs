@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_base::env::{Clock, Entropy, Monotonic, Tasks};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::{Gossip, Liveness, PeerState};
+use quorate_cluster::membership::{Gossip, Liveness, PeerFacts, PeerState};
 use tokio::sync::watch;
 
 use crate::clock::SimClock;
@@ -41,8 +41,7 @@ struct NodeState {
     heartbeat: u64,
     revision: u64,
     address: SocketAddr,
-    /// Shared between clones, because forwarding gossip is most of the work in an idle cluster.
-    facts: Arc<BTreeMap<String, String>>,
+    facts: PeerFacts,
 }
 
 struct Entry {
@@ -123,7 +122,7 @@ impl SimGossip {
             heartbeat: 1,
             revision: 1,
             address: member.address,
-            facts: Arc::default(),
+            facts: PeerFacts::default(),
         };
         let own = Entry { state, last_heard: clock.monotonic(), liveness: Liveness::Up };
         let view = View {
@@ -296,7 +295,7 @@ impl Gossip for SimGossip {
         }
         let mut view = self.view.lock();
         if let Some(own) = view.entries.get_mut(&self.member.node) {
-            Arc::make_mut(&mut own.state.facts).insert(fact.to_owned(), value);
+            own.state.facts.insert(fact.to_owned(), value);
             own.state.revision += 1;
             // Peers compare states by heartbeat, so the heartbeat must increase with every
             // revision.
@@ -312,7 +311,7 @@ impl Gossip for SimGossip {
             boot: entry.state.boot,
             peer_address: entry.state.address,
             liveness: entry.liveness,
-            facts: BTreeMap::clone(&entry.state.facts),
+            facts: entry.state.facts.clone(),
         };
         view.entries.iter().map(state).collect()
     }

@@ -169,7 +169,6 @@ pub(super) fn removed_finding(layout: &Layout, own: NodeId) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::{
         check_layout_matches, init_advice, no_layout_finding, reject_single_node_with_peers,
@@ -196,7 +195,7 @@ mod tests {
             boot: 1,
             peer_address: "127.0.0.1:9002".parse().unwrap(),
             liveness,
-            facts: BTreeMap::from([("layout".to_owned(), version.to_owned())]),
+            facts: <_>::from_iter([("layout".to_owned(), version.to_owned())]),
         }
     }
 

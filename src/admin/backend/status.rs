@@ -424,7 +424,6 @@ pub(super) fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::{HealthCode, mark_starting_as_down, should_list, urgency};
     use quorate_base::ring::{Capacity, Member};
@@ -437,7 +436,7 @@ mod tests {
             boot: 1,
             peer_address: "127.0.0.1:9002".parse().unwrap(),
             liveness,
-            facts: BTreeMap::new(),
+            facts: <_>::default(),
         }
     }
 

@@ -32,9 +32,9 @@ impl AdminBackend {
 
     /// Returns the fault of another node of this server, because any of them may receive the request.
     fn time_fault_of_sibling(&self) -> Option<String> {
-        self.node.peers().into_iter().find_map(|mut peer| {
+        self.node.peers().into_iter().find_map(|peer| {
             let is_sibling = self.process.supervisor_runs(peer.facts.get(facts::NAME)?);
-            let fault = peer.facts.remove(facts::TIME_FAULT).filter(|it| !it.is_empty())?;
+            let fault = peer.facts.get(facts::TIME_FAULT).filter(|it| !it.is_empty())?;
             (is_sibling && peer.liveness == Liveness::Up)
                 .then(|| format!("shares its clock with a node that {fault}"))
         })

@@ -131,7 +131,7 @@ impl ChitchatGossip {
         let id = ChitchatId::new(node.to_string(), u64::from(boot), peer_address);
         let running = Running::launch(id, &config, Box::new(socket), &state).await?;
         let own =
-            PeerState { node, boot, peer_address, liveness: Liveness::Up, facts: BTreeMap::new() };
+            PeerState { node, boot, peer_address, liveness: Liveness::Up, facts: <_>::default() };
         let shared = Arc::new(Shared {
             interval,
             unpublished: Mutex::default(),

@@ -81,7 +81,6 @@ pub fn find_node_conflict(nodes: &[PeerState]) -> Option<NodeConflict> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::find_node_conflict;
     use crate::membership::{Liveness, PeerState, facts};
@@ -95,7 +94,7 @@ mod tests {
                 boot: 1,
                 peer_address: ([10, 0, 0, *host], 9002).into(),
                 liveness: Liveness::Up,
-                facts: BTreeMap::from([(facts::NAME.to_owned(), (*name).to_owned())]),
+                facts: <_>::from_iter([(facts::NAME.to_owned(), (*name).to_owned())]),
             };
             let nodes: Vec<PeerState> = (1..).zip(nodes).map(node).collect();
             find_node_conflict(&nodes)

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -32,7 +34,31 @@ pub struct PeerState {
     pub liveness: Liveness,
     /// Small key-value pairs that the node publishes, such as its zone, software version, layout
     /// version and disk health.
-    pub facts: BTreeMap<String, String>,
+    pub facts: PeerFacts,
+}
+
+/// A node's facts. Clones share them until one is changed, because every reader gets all peers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerFacts(Arc<BTreeMap<String, String>>);
+
+impl Deref for PeerFacts {
+    type Target = BTreeMap<String, String>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for PeerFacts {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        Arc::make_mut(&mut self.0)
+    }
+}
+
+impl FromIterator<(String, String)> for PeerFacts {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(facts: I) -> Self {
+        Self(Arc::new(facts.into_iter().collect()))
+    }
 }
 
 /// A gossip service. Production uses `chitchat` over QUIC, and the simulation uses a deterministic

@@ -294,7 +294,7 @@ mod tests {
             boot: 1,
             peer_address: SocketAddr::from(([10, 0, 0, id], 1)),
             liveness: Liveness::Down,
-            facts: BTreeMap::new(),
+            facts: <_>::default(),
         }
     }
 

@@ -163,7 +163,7 @@ impl LocalGossip {
     ) -> Arc<Self> {
         let attachment = Arc::new(Notify::new());
         let own =
-            PeerState { node, boot, peer_address, liveness: Liveness::Up, facts: BTreeMap::new() };
+            PeerState { node, boot, peer_address, liveness: Liveness::Up, facts: <_>::default() };
         let mut state = hub.state.lock();
         state.nodes.insert(node, Entry { state: own, attachment: Some(Arc::clone(&attachment)) });
         state.notify(|_| true);

@@ -63,7 +63,7 @@ pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault, TimeVote};
 pub use conflicts::{NodeConflict, find_node_conflict};
 pub use disk_sizes::{DiskSize, new_member, usable_space};
 pub use features::Feature;
-pub use gossip::{Gossip, Liveness, PeerState};
+pub use gossip::{Gossip, Liveness, PeerFacts, PeerState};
 pub use identity::{IDENTITY_FILE, Identity, IdentityError};
 pub use incarnations::{DataDirectoryState, IncarnationRecord, StartupState};
 pub use layout_delta::LAYOUT_BYTES_MAX;

@@ -169,7 +169,7 @@ impl Membership {
         let is_local = |node| self.env.transport.is_local(node);
         let peers = if layout.is_none() { self.env.gossip.peers() } else { Vec::new() };
         let servers =
-            peers.into_iter().filter_map(|mut it| Some((it.node, it.facts.remove(facts::SERVER)?)));
+            peers.iter().filter_map(|it| Some((it.node, it.facts.get(facts::SERVER)?.clone())));
         let votes =
             MachineVotes::of(layout.as_deref(), me, &readings, &is_local, &servers.collect());
         keeper.clock.apply_round(started, &votes);

@@ -289,7 +289,7 @@ mod tests {
             boot: 1,
             peer_address: "127.0.0.1:9002".parse().unwrap(),
             liveness,
-            facts: BTreeMap::from([("disk".to_owned(), disk.to_owned())]),
+            facts: <_>::from_iter([("disk".to_owned(), disk.to_owned())]),
         }
     }
 

@@ -479,7 +479,7 @@ impl NodeProcess {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use super::{NodeCount, count_nodes};
     use quorate_base::types::NodeId;
@@ -493,7 +493,7 @@ mod tests {
             boot: 1,
             peer_address: "192.0.2.1:9002".parse().unwrap(),
             liveness,
-            facts: facts.map(|(fact, value)| (fact.to_owned(), value)).into(),
+            facts: facts.into_iter().map(|(fact, value)| (fact.to_owned(), value)).collect(),
         }
     }
 
@@ -503,7 +503,7 @@ mod tests {
         let names = |numbers: &[u8]| -> BTreeSet<String> {
             numbers.iter().map(|number| format!("q{number} (192.0.2.1:9002)")).collect()
         };
-        let starting = PeerState { facts: BTreeMap::new(), ..up(3) };
+        let starting = PeerState { facts: <_>::default(), ..up(3) };
 
         assert_eq!(count_nodes(&[up(1), up(2)], 3), NodeCount::TooFew(names(&[1, 2])));
         assert_eq!(count_nodes(&[up(1), up(2), starting], 3), NodeCount::TooFew(names(&[1, 2])));

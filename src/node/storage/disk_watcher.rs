@@ -157,7 +157,6 @@ fn record_state_change(state: DiskState) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::{classify, published_disk_state};
     use quorate_admin::admin_api::DiskState;
@@ -192,11 +191,11 @@ mod tests {
         };
 
         for state in DiskState::ALL {
-            let facts = BTreeMap::from([("disk".to_owned(), state.name().to_owned())]);
+            let facts = <_>::from_iter([("disk".to_owned(), state.name().to_owned())]);
             assert_eq!(published_disk_state(&peer(facts)), state);
             assert_eq!(serde_json::to_value(state).unwrap(), state.name());
         }
         // A peer publishes no state if it runs an older release or has not checked its disk yet.
-        assert_eq!(published_disk_state(&peer(BTreeMap::new())), DiskState::Ok);
+        assert_eq!(published_disk_state(&peer(<_>::default())), DiskState::Ok);
     }
 }

@@ -178,7 +178,6 @@ pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Opti
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::{WORST_DISK, findings, worst_disk_gossip_value};
     use quorate_base::types::NodeId;
@@ -209,7 +208,7 @@ mod tests {
             boot: 1,
             peer_address: "127.0.0.1:9002".parse().unwrap(),
             liveness,
-            facts: BTreeMap::from(facts),
+            facts: <_>::from_iter(facts),
         }
     }
 
