@@ -15,7 +15,7 @@ use quorate_base::reconfiguration::{Reencoder, StoredBodies};
 use quorate_base::ring::{FailuresSurvived, Layout, Partition};
 use quorate_base::types::{Code, NodeId, SortedMap};
 use quorate_blob::{fragment_write_quorum, protective_copies};
-use quorate_cluster::membership::facts;
+use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::{Level, METADATA_PARTITION, ReplicaSet};
 use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, shards};
@@ -25,6 +25,7 @@ use super::uncounted::UncountedReplicas;
 
 /// The name of the part that a bucket lists only if it is limited by it.
 pub const VOTERS_PART: &str = "metadata voters";
+const OLDER_PART: &str = "older replicated";
 
 /// The further failures that some data survives, or `None` if it may have had too many.
 pub type Margin = Option<FailuresSurvived>;
@@ -65,6 +66,8 @@ pub struct ClusterView<'a> {
     uncounted: UncountedReplicas,
     /// The other nodes that know of extents which they lack.
     fetching: BTreeSet<NodeId>,
+    /// Those of them whose lack no move explains.
+    damaged: BTreeSet<NodeId>,
     /// The rebuilt nodes that hold their data, but do not take part in consensus yet.
     voteless: BTreeSet<NodeId>,
     /// The other disks of servers that may not have made up for an earlier failure.
@@ -109,35 +112,15 @@ impl Topology {
         down: BTreeSet<NodeId>,
         uncounted: UncountedReplicas,
     ) -> ClusterView<'a> {
-        ClusterView {
-            layout,
-            reencoder: self.reencoder.get().map(|it| &**it),
-            down,
-            uncounted,
-            fetching: BTreeSet::new(),
-            voteless: BTreeSet::new(),
-            unverified: BTreeSet::new(),
-            bodies: RefCell::default(),
-            records: RefCell::default(),
-        }
+        let reencoder = self.reencoder.get().map(|it| &**it);
+        ClusterView { down, uncounted, ..ClusterView::intact(layout, reencoder) }
     }
 
     /// Adds the extents that the other nodes lack, or may lack.
     pub(super) fn with_gaps<'a>(&self, mut view: ClusterView<'a>) -> ClusterView<'a> {
-        let (layout, peers) = (view.layout, self.membership.gossip().peers());
-        let is_of_servers = layout.is_of_servers();
-        let stores = |node: NodeId| layout.member(node).is_some_and(|it| it.capacity.owns());
-        for peer in peers.iter().filter(|it| stores(it.node) && !view.down.contains(&it.node)) {
-            let is_set = |fact: &str| peer.facts.get(fact).is_some_and(|it| !it.is_empty());
-            let lacks_vote = peer.facts.get(facts::VOTES).is_some_and(|it| it == "no");
-            view.voteless.extend(lacks_vote.then_some(peer.node));
-            // A rebuild shows as uncounted replicas.
-            if is_set(facts::REBUILDING) {
-                continue;
-            }
-            view.fetching.extend(is_set(facts::FETCHING).then_some(peer.node));
-            let is_verified = is_set(facts::HAS_ALL_EXTENTS) && self.is_up(peer.node);
-            view.unverified.extend((is_of_servers && !is_verified).then_some(peer.node));
+        for peer in self.membership.gossip().peers() {
+            let liveness = if self.is_up(peer.node) { Liveness::Up } else { Liveness::Down };
+            view.note_gaps(&PeerState { liveness, ..peer });
         }
         view
     }
@@ -159,7 +142,46 @@ impl Topology {
     }
 }
 
-impl ClusterView<'_> {
+impl<'a> ClusterView<'a> {
+    fn intact(layout: &'a Layout, reencoder: Option<&'a dyn Reencoder>) -> Self {
+        let (down, uncounted, fetching, damaged, voteless, unverified, bodies, records) =
+            <_>::default();
+        Self {
+            layout,
+            reencoder,
+            down,
+            uncounted,
+            fetching,
+            damaged,
+            voteless,
+            unverified,
+            bodies,
+            records,
+        }
+    }
+
+    fn note_gaps(&mut self, PeerState { node, liveness, facts, .. }: &PeerState) {
+        let (layout, node) = (self.layout, *node);
+        // A returned member stores fragments in its reserved slots even while it is out.
+        let stores = || {
+            layout.member(node).is_some_and(|it| it.capacity.owns())
+                || layout.has_reserved_slot(node)
+        };
+        if self.down.contains(&node) || !stores() {
+            return;
+        }
+        let value = |fact: &str| facts.get(fact).map_or("", String::as_str);
+        self.voteless.extend((value(facts::VOTES) == "no").then_some(node));
+        // A rebuild shows as uncounted replicas.
+        if !value(facts::REBUILDING).is_empty() {
+            return;
+        }
+        self.fetching.extend((!value(facts::FETCHING).is_empty()).then_some(node));
+        self.damaged.extend((value(facts::FETCHING) == facts::AFTER_DAMAGE).then_some(node));
+        let is_verified = *liveness == Liveness::Up && !value(facts::HAS_ALL_EXTENTS).is_empty();
+        self.unverified.extend((!is_verified && layout.is_of_servers()).then_some(node));
+    }
+
     /// Returns the failures after which `needed` of `nodes` remain.
     fn tolerance(&self, partition: Partition, nodes: &[NodeId], needed: usize) -> Margin {
         let is_live = |node: &&NodeId| {
@@ -195,10 +217,11 @@ impl ClusterView<'_> {
         former.retain(|node| !nodes.contains(node));
         let (lost, former): (Vec<_>, Vec<_>) = former.iter().partition(|it| self.down.contains(it));
         let mut lacking = nodes.iter().filter(|it| self.fetching.contains(it)).count();
-        // During a plan, most nodes fetch what other nodes still have. One may also be damaged.
+        // During a plan, most nodes fetch what other nodes still have. One may also have missed a write.
         let rebalance = self.layout.rebalance();
         if rebalance.goal.is_some() || !rebalance.healing.out.is_empty() {
-            lacking = lacking.min(lost.len() + 1);
+            let damaged = nodes.iter().filter(|it| self.damaged.contains(it)).count();
+            lacking = lacking.min(lost.len() + damaged.max(1));
         }
         let added = if previous.len() >= needed { nodes.len() - previous.len() } else { 0 };
         let needed = needed + former.len() + lacking.max(unwritten).max(added);
@@ -333,8 +356,7 @@ impl ClusterView<'_> {
             };
             let replicated =
                 part("replicated", None, &|it| Some(self.bodies(it, writes, disks_survived)));
-            let older =
-                part("older replicated", None, &|it| Some(self.older_bodies(it, older_replicas?)));
+            let older = part(OLDER_PART, None, &|it| Some(self.older_bodies(it, older_replicas?)));
             let coded = codes.into_iter().filter_map(|code| {
                 part(&code.to_string(), Some(code), &|it| {
                     self.fragments((it, code), writes, disks_survived)
@@ -407,6 +429,19 @@ impl ClusterView<'_> {
         metadata.into_iter().chain(self.body_parts(bucket)).collect()
     }
 
+    /// Returns the number of nodes that can be destroyed right after a write whose class has `code`.
+    #[must_use]
+    pub fn new_write_survives(&self, bucket: &BucketRecord, code: Option<Code>) -> usize {
+        let mut bucket = bucket.clone();
+        Arc::make_mut(&mut bucket.settings).codes.extend(code);
+        let mut parts = self.stored_parts(&bucket);
+        parts.retain(|it| {
+            (it.code.is_none() || it.code == code) && !it.name.starts_with(OLDER_PART)
+        });
+        let margins = parts.iter().map(|it| it.survives.recent_writes);
+        margins.reduce(smaller).flatten().map_or(0, |it| it.disks)
+    }
+
     /// Works like [`ClusterView::stored_parts`], but adds the voters if the bucket needs more of them.
     #[must_use]
     pub fn parts(&self, bucket: &BucketRecord) -> Vec<Part> {
@@ -425,14 +460,11 @@ impl ClusterView<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use quorate_base::env::UnixMillis;
     use quorate_base::reconfiguration::{Protection, Reencoder, StoredBodies, VoterCandidates};
     use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
-    use quorate_base::types::{BucketId, ClusterId, Code, NodeId, ReencodingProgress, Zone};
-    use quorate_cluster::tables::Level;
-    use quorate_registry::{BucketRecord, OwnerId};
+    use quorate_base::types::{ClusterId, Code, NodeId, ReencodingProgress, Zone};
+    use quorate_cluster::membership::{Liveness, PeerState, facts};
+    use quorate_registry::BucketRecord;
 
     use super::{ClusterView, Margins, Topology};
 
@@ -489,35 +521,78 @@ mod tests {
         layout.succeeded(next).unwrap()
     }
 
-    fn assess(layout: &Layout, bodies: &Settled) -> Margins {
-        let bucket = BucketRecord {
-            id: BucketId::from_bytes([0; 16]),
-            name: "photos".parse().unwrap(),
-            owner: OwnerId("o".into()),
-            created: UnixMillis(0),
-            epoch: 1,
-            n: 3,
-            index_shards: 16,
-            level: Level::Strong,
-            versioning: <_>::default(),
-            lock: None,
-            asked: None,
-            plain_since: None,
-            settings: Arc::default(),
+    fn bucket(n: u8) -> BucketRecord {
+        let coded = crate::widening::tests::bucket(0, n, "2+1");
+        BucketRecord { settings: <_>::default(), ..BucketRecord::clone(&coded) }
+    }
+
+    fn assess(view: &ClusterView<'_>) -> Margins {
+        view.parts(&bucket(3)).iter().map(|it| it.survives).reduce(Margins::weaker).unwrap()
+    }
+
+    fn uniform(layout: &Layout) -> Settled {
+        Settled(
+            Protection::of(layout, layout.fragment_placement().automatic_code(3), 3).made_uniform(),
+        )
+    }
+
+    /// Returns the disks that stored data survives while `nodes` publish this value of `FETCHING`.
+    fn disks_while(layout: &Layout, bodies: &Settled, nodes: &[Member], fetching: &str) -> usize {
+        let mut view = ClusterView::intact(layout, Some(bodies));
+        for member in nodes {
+            let peer = PeerState {
+                node: member.node,
+                boot: 1,
+                peer_address: ([127, 0, 0, 1], 1).into(),
+                liveness: Liveness::Up,
+                facts: <_>::from_iter([(facts::FETCHING.to_owned(), fetching.to_owned())]),
+            };
+            view.note_gaps(&peer);
+        }
+        let coded = view.body_parts(&bucket(3)).pop().unwrap();
+        coded.survives.durable.unwrap().disks
+    }
+
+    #[test]
+    fn every_damaged_disk_counts_during_a_plan() {
+        let layout = settled(servers(&[4, 4, 4]));
+        let (bodies, mut next) = (uniform(&layout), layout.successor());
+        next.rebalance.goal = Some(Box::new(layout.clone()));
+        let moving = layout.succeeded(next).unwrap();
+        let three = &layout.members()[..3];
+
+        assert_eq!(disks_while(&moving, &bodies, three, "yes"), 3);
+        assert_eq!(disks_while(&moving, &bodies, three, facts::AFTER_DAMAGE), 1);
+    }
+
+    #[test]
+    fn returned_disk_that_is_still_out_counts_only_once_it_has_its_fragments() {
+        let layout = settled(servers(&[6]));
+        let (bodies, mut next) = (uniform(&layout), layout.successor());
+        next.members[5].capacity = Capacity(0);
+        let reserved = layout.succeeded(next).unwrap();
+
+        let disks = |value| disks_while(&reserved, &bodies, &reserved.members()[5..], value);
+
+        assert_eq!(["", "yes"].map(disks), [2, 1]);
+    }
+
+    #[test]
+    fn new_write_survives_no_more_than_its_fragments() {
+        let node = |number: u8| Member {
+            node: NodeId::from_bytes([number; 16]),
+            zone: Zone::new(number.to_string()),
+            capacity: Capacity(1),
+            tags: Vec::new(),
         };
-        let (down, uncounted, fetching, voteless, unverified) = <_>::default();
-        let view = ClusterView {
-            layout,
-            reencoder: Some(bodies),
-            down,
-            uncounted,
-            fetching,
-            voteless,
-            unverified,
-            bodies: <_>::default(),
-            records: <_>::default(),
-        };
-        view.parts(&bucket).iter().map(|it| it.survives).reduce(Margins::weaker).unwrap()
+        let (cluster, partitions) = (ClusterId::from_bytes([9; 16]), PartitionCount::new(64));
+        let layout =
+            Layout::first(cluster, partitions.unwrap(), (1..=6).map(node).collect()).unwrap();
+        let view = ClusterView::intact(&layout, None);
+
+        let codes = [None, "4+2".parse().ok()];
+
+        assert_eq!(codes.map(|code| view.new_write_survives(&bucket(5), code)), [2, 1]);
     }
 
     /// A plan describes a layout whose ranges do not exist yet, so it cannot be assessed directly.
@@ -537,7 +612,7 @@ mod tests {
             let requests = Topology::requests_survive(&target, &predicted);
             let stored = predicted.data.weaker(predicted.replicated);
 
-            let actual = assess(&settled(target), &Settled(predicted));
+            let actual = assess(&ClusterView::intact(&settled(target), Some(&Settled(predicted))));
 
             let (promised, found) =
                 ([requests, stored].map(Some), [actual.available, actual.durable]);

@@ -307,7 +307,7 @@ impl Widening {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::sync::Arc;
 
     use quorate_base::env::UnixMillis;
@@ -320,7 +320,7 @@ mod tests {
 
     use super::{Widening, default_sharing_threshold};
 
-    fn bucket(number: u32, n: u8, code: &str) -> Arc<BucketRecord> {
+    pub(crate) fn bucket(number: u32, n: u8, code: &str) -> Arc<BucketRecord> {
         let mut id = [0; 16];
         id[..4].copy_from_slice(&(number * 400_000).to_be_bytes());
         let settings = BucketSettings { codes: [code.parse().unwrap()].into(), ..<_>::default() };

@@ -79,17 +79,38 @@ impl AdminBackend {
     }
 
     pub(super) fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
-        let layout = self.node.membership.holder().current();
-        let mut replicas =
-            usize::from(bucket.n).min(layout.as_ref().map_or(1, |it| it.slots().max(1)));
-        let mut write_acks = bucket.level.writes(replicas);
-        let disks = self.node.catalog.disks_survived(bucket.n.into());
-        if let Some(layout) = layout {
-            let code = self.node.catalog.code_of(bucket.settings.class, bucket);
-            let disks = code.ok().flatten().map_or(disks, |code| code.parity().min(disks));
-            replicas = replicas.max(super::health::ranges::metadata_replicas(&layout, bucket));
-            write_acks = bucket.level.writes(replicas).min(write_acks.max(disks + 1));
-        }
+        self.bucket_infos([bucket]).remove(0)
+    }
+
+    /// Describes these buckets with one assessment, because most of them have the same protection.
+    pub(super) fn bucket_infos<'a>(
+        &self,
+        buckets: impl IntoIterator<Item = &'a BucketRecord>,
+    ) -> Vec<BucketInfo> {
+        let (layout, topology) = (self.node.membership.holder().current(), &self.node.topology);
+        let intact =
+            layout.as_ref().map(|it| topology.view_without(it, <_>::default(), <_>::default()));
+        let describe = |bucket: &BucketRecord| {
+            let (replicas, survives) =
+                layout.as_ref().zip(intact.as_ref()).map_or((1, 0), |(layout, view)| {
+                    let code =
+                        self.node.catalog.code_of(bucket.settings.class, bucket).ok().flatten();
+                    let plain = usize::from(bucket.n).min(layout.slots().max(1));
+                    let replicas =
+                        plain.max(super::health::ranges::metadata_replicas(layout, bucket));
+                    (replicas, view.new_write_survives(bucket, code))
+                });
+            self.describe_bucket(bucket, replicas, survives)
+        };
+        buckets.into_iter().map(describe).collect()
+    }
+
+    fn describe_bucket(
+        &self,
+        bucket: &BucketRecord,
+        replicas: usize,
+        survives: usize,
+    ) -> BucketInfo {
         BucketInfo {
             name: bucket.name.to_string(),
             id: bucket.id,
@@ -102,8 +123,8 @@ impl AdminBackend {
             r: saturating_u8(bucket.level.reads(replicas)),
             w: saturating_u8(bucket.level.writes(replicas)),
             label: super::levels::describe_guarantee(bucket, replicas),
-            survives: saturating_u8(write_acks.saturating_sub(1)),
-            write_acks: saturating_u8(write_acks),
+            survives: saturating_u8(survives),
+            write_acks: saturating_u8(survives + 1),
             index_shards: bucket.index_shards,
             class: bucket.settings.class,
             kept_as: match self.node.catalog.code_of(bucket.settings.class, bucket) {

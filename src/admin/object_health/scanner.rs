@@ -409,7 +409,10 @@ impl Scanner {
         let has_rows = had_recovered && self.has_recovered(assignment.layout());
         let is_complete = is_complete && has_rows;
         let has_all = is_complete && objects.is_empty() && assignment.layout().is_of_servers();
-        self.publish(facts::FETCHING, if objects.is_empty() { "" } else { "yes" });
+        let blobs = monitor.catalog.blobs();
+        let is_damaged = blobs.corrupt_extents() > 0 || blobs.unfetchable_extents() > 0;
+        let cause = if is_damaged { facts::AFTER_DAMAGE } else { "yes" };
+        self.publish(facts::FETCHING, if objects.is_empty() { "" } else { cause });
         self.publish(facts::HAS_ALL_EXTENTS, if has_all { "yes" } else { "" });
         objects.extend(self.sloppy.unreadable());
         objects.extend(monitor.catalog.corrupt_objects().take(REPORTED_MAX));

@@ -115,5 +115,7 @@ pub const FETCH_BACKLOG: &str = "fetch_backlog";
 pub const AUTOMATIC_CLASSES: &str = "class_auto";
 /// The gossip key whose value is non-empty while the node knows of extents that it has yet to fetch.
 pub const FETCHING: &str = "fetching";
+/// The value of [`FETCHING`] while some of those extents are corrupt here, or cannot be fetched.
+pub const AFTER_DAMAGE: &str = "damaged";
 /// The gossip key whose value is non-empty while a disk of a server is known to lack no extent.
 pub const HAS_ALL_EXTENTS: &str = "has_all";

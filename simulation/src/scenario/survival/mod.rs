@@ -48,7 +48,7 @@ const fn shape(servers: u8, disks: u8, promised: u32) -> Shape {
 }
 
 /// The shapes, of which a seed selects one by its remainder. The first ones have one of each code.
-pub const SHAPES: [Shape; 22] = [
+pub const SHAPES: [Shape; 28] = [
     shape(1, 3, 1),
     shape(1, 4, 2),
     shape(1, 12, 4),
@@ -71,6 +71,12 @@ pub const SHAPES: [Shape; 22] = [
     shape(4, 4, 4),
     shape(5, 3, 4),
     shape(6, 12, 4),
+    shape(3, 1, 1),
+    shape(4, 2, 2),
+    shape(4, 3, 4),
+    shape(5, 1, 2),
+    shape(5, 2, 4),
+    shape(6, 1, 2),
 ];
 
 /// The time within which a server must notice a disk that is gone.
@@ -144,7 +150,7 @@ impl Run {
                 // From five servers on, a further disk fails too.
                 let (size, extra) = (usize::from(self.shape.disks), self.shape.servers >= 5);
                 disks.sort_by_key(|disk| disk / size != 1);
-                lost = size + usize::from(extra && size > 1);
+                lost = size + usize::from(extra);
             }
             1 if summary.requests.disks > 1 => return Box::pin(self.rebuild(&disks, lost)).await,
             _ => {}

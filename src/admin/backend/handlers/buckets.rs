@@ -39,7 +39,8 @@ pub(super) fn routes() -> Routes {
 
 async fn buckets(Call { control, .. }: Call) -> ApiResult<Vec<BucketSummary>> {
     let buckets = control.node.registry.buckets();
-    Ok(buckets.iter().map(|it| BucketSummary::new(&control, control.bucket_info(it))).collect())
+    let infos = control.bucket_infos(buckets.iter().map(|it| &**it));
+    Ok(infos.into_iter().map(|it| BucketSummary::new(&control, it)).collect())
 }
 
 async fn create_bucket(
