@@ -567,10 +567,11 @@ mod tests {
 
     #[test]
     fn returned_disk_that_is_still_out_counts_only_once_it_has_its_fragments() {
-        let layout = settled(servers(&[6]));
-        let (bodies, mut next) = (uniform(&layout), layout.successor());
-        next.members[5].capacity = Capacity(0);
-        let reserved = layout.succeeded(next).unwrap();
+        let layout = servers(&[6]);
+        let (bodies, mut members) = (uniform(&layout), layout.members().to_vec());
+        members[5].capacity = Capacity::GATEWAY;
+        let (out, target) = (members[5].node, layout.next(members).unwrap());
+        let reserved = layout.reserve_slots(&target, 6, |it| it == out).unwrap();
 
         let disks = |value| disks_while(&reserved, &bodies, &reserved.members()[5..], value);
 

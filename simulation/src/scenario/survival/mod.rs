@@ -75,7 +75,7 @@ pub const SHAPES: [Shape; 28] = [
     shape(4, 2, 2),
     shape(4, 3, 4),
     shape(5, 1, 2),
-    shape(5, 2, 4),
+    shape(5, 2, 3),
     shape(6, 1, 2),
 ];
 
