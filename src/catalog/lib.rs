@@ -49,7 +49,9 @@ pub use classes::{AutomaticClasses, ClassFault, ClassSettings, RedundancyScheme,
 pub use encryption::error::{EncryptionError, KmsError};
 pub use encryption::key_generation::{KeyGeneration, KeySource, vault_key_version};
 pub use encryption::key_messages::Dependents;
-pub use encryption::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
+pub use encryption::kms_attributes::{
+    KmsAttributes, MANAGED_ALIAS, is_managed_key_id, key_name_of_id,
+};
 pub use encryption::kms_keys::KeyManagementService;
 pub use encryption::{Encryption, MasterKeyRef, NewEncryption};
 pub use error::CatalogError;
@@ -58,7 +60,8 @@ pub use lost_writes::LostWrite;
 pub use model::condition::{ExpectedAttributes, WriteCondition};
 pub use model::locks::{Bypass, LegalHold, ObjectLock};
 pub use model::records::{
-    LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
+    LateKey, METADATA_PREFIXES, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary,
+    UploadSummary,
 };
 pub use model::version_name::{InvalidVersionId, VersionId, VersionName};
 pub use object_record::PutReceipt;

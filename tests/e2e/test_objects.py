@@ -160,6 +160,14 @@ def test_metadata_of_other_bytes_than_ascii_comes_back_byte_for_byte(cluster, bu
     assert headers["x-amz-meta-name"].encode("latin-1") == value
 
 
+def test_metadata_with_the_prefix_of_minio_is_stored(cluster, bucket):
+    assert send(cluster.nodes[0], "PUT", f"/{bucket}/k", {"x-minio-meta-name": "a"}, b"x")[0] == 200
+
+    _, headers, _ = send(cluster.nodes[1], "HEAD", f"/{bucket}/k")
+
+    assert headers["x-minio-meta-name"] == "a"
+
+
 def test_metadata_beyond_ascii_comes_back_to_boto3(cluster, bucket):
     # boto3's own check is passed by; it sends UTF-8 and takes what comes back for Latin-1.
     client = cluster.nodes[0].s3()

@@ -23,7 +23,7 @@ pub(super) const HOST: &str = "localhost";
 /// Path prefix under which presigned S3 requests are served as file downloads.
 pub(super) const DOWNLOAD_PREFIX: &str = "/console/download";
 
-/// Request headers that are forwarded, in addition to `x-amz-*` and `x-quorate-*`. `Origin` is
+/// Request headers that are forwarded, in addition to those of `is_forwarded`. `Origin` is
 /// excluded so that a bucket's CORS rules cannot expose the console.
 const FORWARDED_HEADERS: [&str; 8] = [
     "accept",
@@ -115,6 +115,7 @@ fn is_forwarded(name: &HeaderName) -> bool {
     let name = name.as_str();
     FORWARDED_HEADERS.contains(&name)
         || name.starts_with("x-amz-")
+        || name.starts_with("x-minio-meta-")
         || name.starts_with("x-quorate-")
 }
 

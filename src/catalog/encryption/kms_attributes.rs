@@ -16,7 +16,7 @@ use quorate_registry::KeyName;
 use crate::error::CatalogError;
 
 /// The alias of the key that AWS manages for S3. Quorate maps it to the cluster's default key.
-const MANAGED_ALIAS: &str = "alias/aws/s3";
+pub const MANAGED_ALIAS: &str = "alias/aws/s3";
 
 /// Returns the resource part of an ARN: `key/NAME` or `alias/NAME` in AWS, or the bare name in
 /// MinIO's `arn:aws:kms:NAME`.

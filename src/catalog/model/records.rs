@@ -15,6 +15,9 @@ use crate::encryption::Encryption;
 pub use quorate_base::codec::multipart_checksum::PartMetadata;
 use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 
+/// The prefixes of the headers that hold user metadata. MinIO also stores the second one.
+pub const METADATA_PREFIXES: [&str; 2] = ["x-amz-meta-", "x-minio-meta-"];
+
 /// The mutable settings of an object, other than its headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -17,7 +17,7 @@ const CLASS: &str = "x-amz-storage-class";
 /// The header with an archive class, which [`CLASS`] reports as `GLACIER_IR`.
 const ARCHIVE_CLASS: &str = "x-quorate-storage-class";
 /// The prefixes of the headers that a copy takes from its source.
-const PRESERVED: [&str; 9] = [
+const PRESERVED: [&str; 10] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -25,6 +25,7 @@ const PRESERVED: [&str; 9] = [
     "content-type",
     "expires",
     "x-amz-meta-",
+    "x-minio-meta-",
     ENCRYPTION,
     "x-amz-website-redirect-location",
 ];

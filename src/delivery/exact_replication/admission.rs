@@ -12,7 +12,7 @@ use quorate_base::codec::object_checksum::{Checksum, ChecksumAlgorithm};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::stored::Stamps;
-use quorate_catalog::{MasterKeyRef, ObjectLock, VersionName};
+use quorate_catalog::{METADATA_PREFIXES, MasterKeyRef, ObjectLock, VersionName};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, DefaultEncryption, EventKind, Tags};
 
@@ -224,8 +224,7 @@ fn is_stored_header((name, value): &(String, String)) -> bool {
         "x-amz-website-redirect-location" => {
             ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
         }
-        // Only a migrated object has the second prefix.
-        name => name.starts_with("x-amz-meta-") || name.starts_with("x-minio-meta-"),
+        name => METADATA_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
     }
 }
 

@@ -39,7 +39,7 @@ const PARTS_MAX = 10_000;
 const MARK = 'x-amz-meta-quorate-restored';
 const ENCRYPTION = 'x-amz-server-side-encryption';
 /** The prefixes of the response headers that a copy takes from its source under the same name. */
-const PRESERVED = ['content-type', 'x-amz-meta-', 'x-amz-website-redirect-location', 'x-stored-', ENCRYPTION];
+const PRESERVED = ['content-type', 'x-amz-meta-', 'x-minio-meta-', 'x-amz-website-redirect-location', 'x-stored-', ENCRYPTION];
 /** The headers that the console's proxy accepts only with the prefix `x-stored-`, although its responses have no prefix. */
 const PREFIXED = ['content-disposition', 'content-language'];
 

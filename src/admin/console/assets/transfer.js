@@ -53,7 +53,7 @@ const picked = (headers, isWanted) => Object.fromEntries([...headers].filter(([n
  */
 function metadataOf(headers) {
   const stored = STORED_HEADERS.map((name) => [`x-stored-${name}`, headers.get(`x-stored-${name}`) ?? (name.startsWith('content-') && headers.get(name))]);
-  return { ...picked(headers, (name) => name === 'content-type' || name.startsWith('x-amz-meta-')), ...Object.fromEntries(stored.filter(([, value]) => value)) };
+  return { ...picked(headers, (name) => name === 'content-type' || /^x-(amz|minio)-meta-/.test(name)), ...Object.fromEntries(stored.filter(([, value]) => value)) };
 }
 
 /** @param {Snapshot} snapshot */

@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderValue};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
 use crate::s3::request::{Request, SIGNATURE_PARAMETERS};
-use quorate_catalog::NewObject;
+use quorate_catalog::{METADATA_PREFIXES, NewObject};
 use quorate_cluster::tables::{Level, ParseLevelError};
 use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::MAX_REPLICATION_FACTOR;
@@ -340,7 +340,7 @@ pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
     let mut stored: Vec<(String, String)> = Vec::new();
     let mut metadata_bytes = 0;
     for name in headers.keys().map(http::HeaderName::as_str) {
-        let metadata = name.strip_prefix("x-amz-meta-");
+        let metadata = METADATA_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
         if metadata.is_none() && !STORED_HEADERS.contains(&name) {
             continue;
         }
