@@ -153,8 +153,9 @@ impl Catalog {
             let (headers, settings) = (headers.clone(), change(&record)?);
             condition.evaluate(current)?;
             let data_write = Some(row.original_write());
+            let (stamps, imported) = (None, None);
             let object =
-                Some(StoredObject { headers, settings, data_write, stamps: None, ..object });
+                Some(StoredObject { headers, settings, data_write, stamps, imported, ..object });
             Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
         self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.context().now()).await

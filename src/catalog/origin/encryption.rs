@@ -11,6 +11,13 @@ use crate::encryption::{Encryption, NewEncryption};
 use crate::error::CatalogError;
 use crate::service::Catalog;
 
+impl OriginObject {
+    /// Returns the ID of the KMS key that the copy must have, if any.
+    pub(crate) fn kms_key_id(&self) -> Option<&String> {
+        self.headers.iter().find(|it| it.0 == KMS_KEY_METADATA).map(|it| &it.1)
+    }
+}
+
 impl Catalog {
     /// Creates the encryption that the bucket's default requires. Like any other copy of an
     /// encrypted object, the copy of an object that the origin encrypts is encrypted.
@@ -21,8 +28,7 @@ impl Catalog {
         object: &OriginObject,
     ) -> Result<Option<Box<Encryption>>, CatalogError> {
         let rule = bucket.settings.encryption.as_ref();
-        let archived = object.headers.iter().find(|it| it.0 == KMS_KEY_METADATA);
-        let archived = archived.map(|it| DefaultKey::Named(Some(it.1.clone())));
+        let archived = object.kms_key_id().map(|id| DefaultKey::Named(Some(id.clone())));
         let key_id = match archived.as_ref().or(rule.map(|rule| &rule.under)) {
             Some(DefaultKey::Named(key_id)) => key_id,
             None if !object.is_encrypted && !self.registry.encrypts_all() => return Ok(None),

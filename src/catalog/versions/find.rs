@@ -192,13 +192,18 @@ impl Catalog {
             VersionRead::Object(version, object, origin) => {
                 // Responses name the encryption that the copy will have. This key encrypts nothing.
                 let encryption = match object.is_encrypted {
-                    true => Box::pin(self.import_encryption(bucket, key, &object)).await.ok(),
-                    false => None,
+                    true => Box::pin(self.import_encryption(bucket, key, &object)).await,
+                    false => Ok(None),
+                };
+                // Without its KMS key, an object would be open to anonymous readers.
+                let encryption = match object.kms_key_id() {
+                    Some(_) => encryption?,
+                    None => encryption.unwrap_or(None),
                 };
                 let object = object.into_stored(bucket.settings.class);
                 Ok(Some(FoundVersion {
                     written: version.written(),
-                    object: StoredObject { encryption: encryption.flatten(), ..object },
+                    object: StoredObject { encryption, ..object },
                     inline: Bytes::new(),
                     served,
                     delivery: DeliveryState::default(),

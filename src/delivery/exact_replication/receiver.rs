@@ -119,6 +119,10 @@ impl ReplicaReceiver<'_> {
         let begun = ticket.min(now);
         let mut incoming = self.admitted(change)?;
         let (key, staged) = (incoming.change.key.clone(), data.staging_upload());
+        // An import copies only vacant keys. A bucket's home has done this for the other sites.
+        if self.bucket.is_versioned() && matches!(self.sender, ReplicaSender::Bucket(_)) {
+            self.catalog.fetch_from_origin(self.bucket, &key).await?;
+        }
         let mut reservation = None;
         if let Some(object) = incoming.change.object() {
             let bytes = match data {

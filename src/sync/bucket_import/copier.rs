@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    HistoryPage, ImportPlace, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginVersion,
-    VersionId, VersionRead, import_of, is_migrating, key_name_of_id,
+    HistoryPage, ImportPlace, MANAGED_ALIAS, OriginEntry, OriginObject, OriginPage, OriginQuery,
+    OriginVersion, VersionId, VersionRead, import_of, is_migrating, key_name_of_id,
 };
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
@@ -157,9 +157,10 @@ impl Importer {
             return Ok(VersionRead::Copied);
         }
         // The version stays readable although a full disk or another version prevents the copy.
-        let Some(object) = data.describe(bucket, key).await?.map(intact).transpose()? else {
+        let Some(object) = data.describe(bucket, key).await? else {
             return Ok(VersionRead::Absent);
         };
+        let object = self.servable(bucket, object).await?;
         let (catalog, bucket, key) = (self.catalog.clone(), bucket.clone(), key.clone());
         let download = Download {
             catalog,
@@ -350,20 +351,34 @@ impl Importer {
     }
 
     /// Creates the key that an object's encryption names. An object whose key cannot have that name
-    /// gets the cluster's key instead.
+    /// gets the default key of SSE-KMS instead.
     #[boxed]
     pub(super) async fn provide_key(&self, object: &mut OriginObject) -> Result<(), ImportError> {
-        let Some(index) = object.headers.iter().position(|it| it.0 == KMS_KEY_METADATA) else {
+        let Some((_, id)) = object.headers.iter_mut().find(|it| it.0 == KMS_KEY_METADATA) else {
             return Ok(());
         };
-        let Some(name) = key_name_of_id(&object.headers[index].1) else {
-            object.headers.remove(index);
-            return Ok(());
-        };
+        if key_name_of_id(id).is_none() {
+            MANAGED_ALIAS.clone_into(id);
+        }
+        let missing = key_name_of_id(id).filter(|it| self.registry().newest_key(it).is_none());
+        let Some(name) = missing else { return Ok(()) };
         match self.registry().create_key(&name).await {
             Ok(_) | Err(RegistryError::CredentialExists) => Ok(()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Prepares an uncopied object for a client, who must meet the same restrictions as with its copy.
+    pub(super) async fn servable(
+        &self,
+        bucket: &BucketRecord,
+        object: OriginObject,
+    ) -> Result<OriginObject, ImportError> {
+        let mut object = intact(object)?;
+        if is_migrating(bucket) {
+            self.provide_key(&mut object).await?;
+        }
+        Ok(object)
     }
 
     /// Works like [`super::migration::Directory::check_space`] for any source.

@@ -30,7 +30,7 @@ use super::body::{OriginBody, Transfer};
 use super::copier::SourceCache;
 use super::error::ImportError;
 use super::metrics;
-use super::remote::{RemoteOrigin, importer_agent, intact};
+use super::remote::{RemoteOrigin, importer_agent};
 use crate::target_clients::S3Clients;
 
 /// Size up to which a read waits for the object's copy, in bytes. A GET streams a larger object from
@@ -261,7 +261,7 @@ impl Importer {
             }
         }
         self.keep_served(bucket, key, head.size).await?;
-        let object = intact(origin.complete(bucket, key, &head).await?)?;
+        let object = self.servable(bucket, origin.complete(bucket, key, &head).await?).await?;
         let (key, described) = (key.clone(), object.clone());
         let reader = move |range| origin.clone().read(key.clone(), &described, range);
         Ok(OriginRead::Remote(object, Arc::new(reader)))
@@ -283,7 +283,7 @@ impl Importer {
         if !is_copied {
             self.keep_served(bucket, key, object.size).await?;
         }
-        intact(object).map(Some)
+        self.servable(bucket, object).await.map(Some)
     }
 
     async fn list_page(

@@ -19,9 +19,6 @@ use super::{ImportError, Importer};
 const PAGE_VERSIONS: usize = 1000;
 /// The number of keys at which a search ends. That many almost certainly cover all 256 cells.
 const CHANGED_KEYS_MAX: usize = 4000;
-/// The start of the error with which deletions hold back the removal of old files.
-pub(super) const DELETIONS: &str =
-    "cannot free old files, because the source has deleted copied versions";
 const REASON: &str = "the source has deleted a version since it was copied; delete it here too";
 
 /// The differences that a search of the bucket's own keys finds.
@@ -96,16 +93,21 @@ impl Scan {
     }
 
     /// Fails if the source has deleted any copied version, which a freed key would later hide.
-    pub(super) async fn check_deletions(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
+    pub(super) async fn check_deletions(
+        &mut self,
+        bucket: &BucketRecord,
+    ) -> Result<(), ImportError> {
         let verification = &self.progress.verification;
-        if !verification.has_any_changed() || verification.keeps_deleted {
-            return Ok(());
-        }
-        let keys = self.changed_keys(bucket, Search::Deleted).await?;
+        let keys = match verification.has_any_changed() && !verification.keeps_deleted {
+            true => self.changed_keys(bucket, Search::Deleted).await?,
+            false => Vec::new(),
+        };
+        self.progress.verification.has_deleted = !keys.is_empty();
         let Some(first) = keys.first() else { return Ok(()) };
         Err(ImportError::Conflict(format!(
-            "{DELETIONS} of at least {}, such \
-             as '{first}'; delete them here too, or keep them with --skip-failed=changes",
+            "cannot free old files, because the source has deleted copied versions of at least {}, \
+             such as '{first}'; delete them here too and run 'quorate migrate compare', or keep \
+             them with --skip-failed=changes",
             counted(keys.len() as u64, "key")
         )))
     }

@@ -13,7 +13,8 @@ use http_body_util::BodyExt as _;
 use quorate_base::env::{Clock, UnixMillis};
 use quorate_base::types::{BucketId, Key, SortSmall};
 use quorate_catalog::{
-    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, ObjectLock, OriginObject, is_migrating,
+    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, MANAGED_ALIAS, METADATA_PREFIXES,
+    ObjectLock, OriginObject, is_migrating,
 };
 use quorate_network::client::outbound::OutboundBody;
 use quorate_network::client::s3::{KMS_KEY_METADATA, RemoteError, RemoteHead, S3Client, S3Request};
@@ -144,7 +145,7 @@ pub fn with_attributes<'a>(
 }
 
 fn is_user_metadata(header: &str) -> bool {
-    ["x-amz-meta-", "x-minio-meta-"].iter().any(|prefix| header.starts_with(prefix))
+    METADATA_PREFIXES.iter().any(|prefix| header.starts_with(prefix))
 }
 
 fn is_lock(header: &str) -> bool {
@@ -184,10 +185,8 @@ pub(super) fn object_of(
     Ok(with_attributes(object, &mut headers, tags))
 }
 
-/// Adds the attributes that only a migration keeps: the KMS key and a composite checksum.
-fn add_migrated(object: &mut OriginObject, head: &RemoteHead) {
-    let key_id = head.header("x-amz-server-side-encryption-aws-kms-key-id");
-    object.headers.extend(key_id.map(|id| (KMS_KEY_METADATA.to_owned(), id.to_owned())));
+/// Adds a composite checksum, which only a migration keeps.
+fn add_composite_checksum(object: &mut OriginObject, head: &RemoteHead) {
     for algorithm in ChecksumAlgorithm::ALL {
         let value = head
             .header(&checksum_header(algorithm))
@@ -260,6 +259,14 @@ impl RemoteOrigin {
         let mut object = object_of(head, tags)?;
         // Only a backup may choose among this cluster's keys.
         object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
+        // SSE-KMS also keeps anonymous readers out, so a migration must not turn it into SSE-S3.
+        let uses_kms = head.header(ENCRYPTION_HEADER).is_some_and(|it| it.starts_with("aws:kms"));
+        if uses_kms && is_migrating(bucket) {
+            let id = head.header("x-amz-server-side-encryption-aws-kms-key-id");
+            object
+                .headers
+                .push((KMS_KEY_METADATA.to_owned(), id.unwrap_or(MANAGED_ALIAS).to_owned()));
+        }
         if bucket.lock.is_some() {
             self.confirm_lock(key.as_str(), &head.headers).await?;
             return Ok(object);
@@ -332,7 +339,7 @@ impl RemoteOrigin {
         }
         let mut object = OriginObject { parts, ..self.complete(bucket, key, &head).await? };
         if is_migrating(bucket) {
-            add_migrated(&mut object, &head);
+            add_composite_checksum(&mut object, &head);
         }
         let mut body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
         if is_checksum_ambiguous(&head) {

@@ -111,8 +111,17 @@ impl Scan {
                     self.progress.error = reported;
                 }
             }
-            self.importer.clock().sleep(RETRY_DELAY).await;
+            // A search for deletions reads the whole bucket, and only the operator can remove them.
+            match self.progress.verification.has_deleted && self.progress.error.is_some() {
+                true => self.rest().await,
+                false => self.importer.clock().sleep(RETRY_DELAY).await,
+            }
         }
+    }
+
+    async fn rest(&mut self) {
+        self.importer.clock().sleep(self.pass_delay).await;
+        self.pass_delay = PASS_BACKOFF.after(self.pass_delay);
     }
 
     /// Processes one page, or ends the import.
@@ -256,8 +265,7 @@ impl Scan {
             return Err(error);
         }
         if is_stuck || self.progress.is_clean() {
-            self.importer.clock().sleep(self.pass_delay).await;
-            self.pass_delay = PASS_BACKOFF.after(self.pass_delay);
+            self.rest().await;
         }
         Ok(())
     }

@@ -85,12 +85,16 @@ impl Fingerprint {
 pub(super) struct Verification {
     /// Whether the source has versions that the job takes.
     pub(super) is_versioned: bool,
+    /// Whether the bucket may have copies from an earlier import, which count as its own objects.
+    pub(super) has_earlier_copies: bool,
     /// Whether the old files of each verified key are removed.
     pub(super) frees: bool,
     /// Whether the source must be counted again before its first file is freed. Afterward, a count would
     /// no longer show its changes.
     pub(super) awaits_recount: bool,
-    /// Whether the operator keeps the copies that the source lacked at that count.
+    /// Whether the source lacked copied versions at that count.
+    pub(super) has_deleted: bool,
+    /// Whether the operator keeps those copies.
     pub(super) keeps_deleted: bool,
     /// Whether a thorough pass reads every copy again, because the old files may be removed after it.
     pub(super) rereads: bool,

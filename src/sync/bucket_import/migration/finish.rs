@@ -1,9 +1,11 @@
 //! The end of a migration: the last comparison, the operator's decision, and the removal of old files.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_base::env::log;
+use quorate_base::types::NodeId;
 use quorate_catalog::is_migrating;
 use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
@@ -11,7 +13,6 @@ use quorate_registry::BucketRecord;
 use super::record::{Migration, SourceSpec, Stage};
 use super::status::{MigrationState, MigrationStatus};
 use super::{DirectoryKind, Leftovers, LossKind, Removal, Source};
-use crate::bucket_import::leftovers::DELETIONS;
 use crate::bucket_import::progress::Progress;
 use crate::bucket_import::{ImportError, ImportPhase, Importer};
 
@@ -47,12 +48,12 @@ impl Importer {
         for bucket in buckets.iter().filter(|_| migration.stage == Stage::Running) {
             let generation = self.new_generation();
             let restart = |progress: &mut Progress| {
-                let keeps_copies = accepted.is_some_and(|it| it.contains(&LossKind::Changes));
-                if keeps_copies
-                    && progress.error.as_ref().is_some_and(|it| it.starts_with(DELETIONS))
-                {
+                // The error has shown the deletions to the operator.
+                if progress.verification.has_deleted && progress.error.is_some() {
                     (progress.generation, progress.error) = (generation, None);
-                    progress.verification.keeps_deleted = true;
+                    progress.verification.has_deleted = false;
+                    progress.verification.keeps_deleted =
+                        accepted.is_some_and(|it| it.contains(&LossKind::Changes));
                 } else if progress.verification.unverified.is_some() {
                     progress.compare_again(generation, accepted.unwrap_or_default());
                     progress.verification.rereads |=
@@ -175,6 +176,19 @@ impl Importer {
         let lost = i64::from(losses.replaced) + i64::from(losses.absent).max(down as i64);
         let is_empty = state.total.is_some_and(|it| it.keys == 0);
         (!is_empty).then(|| state.spare.map_or(0, |spare| i64::from(spare) - lost))
+    }
+
+    /// Returns whether the bucket has uncopied keys in directories that only `nodes` are known to reach.
+    #[must_use]
+    pub fn has_uncopied_only_on(&self, bucket: &BucketRecord, nodes: &BTreeSet<NodeId>) -> bool {
+        let Ok(layout) = self.catalog.coordinator().layout() else { return false };
+        let is_gone = |reader: &NodeId| nodes.contains(reader) || layout.member(*reader).is_none();
+        let is_cut_off = |it: Arc<Migration>| {
+            it.readers.iter().any(|reader| nodes.contains(reader)) && it.readers.iter().all(is_gone)
+        };
+        is_migrating(bucket)
+            && self.existing_migration().is_ok_and(is_cut_off)
+            && self.may_need_copy(bucket)
     }
 
     /// Ends the imports, removes the old files, and records the result.

@@ -53,7 +53,7 @@ pub struct MigratedBucket {
     pub total_keys: Option<u64>,
     /// The size of all their versions, in bytes; `null` while they are being counted.
     pub total_bytes: Option<u64>,
-    /// The number of keys that the first pass has handled.
+    /// The number of keys that the first pass, or a requested comparison, has handled.
     pub done_keys: u64,
     /// The size of all their versions, in bytes.
     pub done_bytes: u64,
@@ -82,7 +82,7 @@ pub struct MigrationStatus {
     pub state: MigrationState,
     /// The start, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// The size of the versions that the first pass has not reached, in bytes.
+    /// The size of the versions that the first pass, or a requested comparison, has not reached, in bytes.
     pub remaining_bytes: u64,
     /// The estimated duration of the rest of the first pass, in seconds; `null` if it is unknown.
     pub remaining_seconds: Option<u64>,
@@ -135,7 +135,11 @@ impl Importer {
             }
             _ => MigrationState::Comparing,
         };
-        let (verification, done) = (&progress.verification, progress.verification.reached());
+        let (verification, mut done) = (&progress.verification, progress.verification.reached());
+        if state == MigrationState::Comparing && progress.is_confirmed {
+            let pass = progress.partial.as_ref().unwrap_or(&progress.current);
+            (done.keys, done.bytes) = (done.keys.min(pass.objects), done.bytes.min(pass.bytes));
+        }
         let pass =
             progress.last.as_ref().or(progress.partial.as_ref()).unwrap_or(&progress.current);
         let migrated = MigratedBucket {
@@ -174,10 +178,8 @@ impl Importer {
         };
         let running =
             buckets.iter().zip(&progress).filter(|it| it.0.state != MigrationState::Cancelled);
-        let jobs: Vec<_> = running.map(|it| &it.1.verification).collect();
-        let left = jobs
-            .iter()
-            .map(|it| it.total.unwrap_or_default().bytes.saturating_sub(it.reached().bytes));
+        let jobs: Vec<_> = running.clone().map(|it| &it.1.verification).collect();
+        let left = running.map(|(it, _)| it.total_bytes.unwrap_or(0).saturating_sub(it.done_bytes));
         let mut leftovers = migration.leftovers.clone();
         for job in jobs.iter().filter(|_| migration.stage != Stage::Finished) {
             leftovers.merge(&job.leftovers);
